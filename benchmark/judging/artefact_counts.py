@@ -119,17 +119,19 @@ def _joint_count(
     names: list[str], detected: dict[str, PairedCounts], statuses: dict[str, str], results: AlignedResults
 ) -> ArtefactCount:
     """The count of the samples with any of these artefacts, of which the first has risen most."""
-    together, student = PairedCounts.together([detected[name] for name in names]), results.samples[1]
+    parts, student = [detected[name] for name in names], results.samples[1]
+    in_base = np.any([part.base for part in parts], axis=0)
+    in_student = np.any([part.student for part in parts], axis=0)
     titles = [TITLES.get(name, name) for name in names[:NAMED_PARTS]] + ["other artefacts"] * (len(names) > NAMED_PARTS)
     return ArtefactCount(
         name=names[0],
         what=results.what,
         says=f"show {', '.join(titles[:-1])} or {titles[-1]}",
         of=len(student.rows),
-        base=int(together.base.sum()),
-        student=int(together.student.sum()),
-        prompts=tuple(dict.fromkeys(student.prompts[together.student].tolist())),
-        p=together.p,
+        base=int(in_base.sum()),
+        student=int(in_student.sum()),
+        prompts=tuple(dict.fromkeys(student.prompts[in_student].tolist())),
+        p=PairedCounts.together(parts).p,
         notable=True,
         status=statuses[names[0]],
     )

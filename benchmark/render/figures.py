@@ -73,7 +73,8 @@ def estimate_of(change: Change, outcome: Outcome, since: str = "") -> Estimate:
         texts = _about_share(noun, share, where, concern)
     else:
         texts = _about_difference(change, where, concern)
-    return Estimate(change.metric, change.judged.n, concern, *texts)
+    n = change.n if 2 * change.judged.n > change.n else change.judged.n  # a row may skip prompts that stand still
+    return Estimate(change.metric, n, concern, *texts)
 
 
 def _concern(loss: float, margin: float, change: Change) -> Concern:

@@ -20,7 +20,7 @@ from ..samples.speed import SPEED
 from ..suites import DIVERSITY, FIRST_FRAMES, MOTION
 from . import words
 from .figures import Concern, Estimate, estimate_of, failure_words, kept_words, plain_title
-from .more_seeds import next_seeds, seeds_needed
+from .more_seeds import next_seeds
 from .words import with_and
 
 MAX_WORDS = 25
@@ -260,7 +260,7 @@ def _too_few(count: int, comparison: Comparison) -> list[str]:
     seeds, needed = next_seeds(comparison), words.needed(comparison)
     if count < MIN_PROMPTS:
         enough = f" (at least {MIN_PROMPTS} needed)"
-    elif seeds and seeds == seeds_needed(comparison):
+    elif seeds:
         enough = f" (try {seeds} seeds)"
     elif needed >= MAX_EXTRAPOLATION * count:
         enough = " (many more needed)"
