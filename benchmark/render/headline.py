@@ -219,7 +219,8 @@ def _undecided_with_count(
     seen = count.brief + SINCE_FIRST * check.since_first
     remarks = [remark for remark in _remarks(comparison) if remark.text != count.brief]
     if not check.holds_up and estimates and estimates[0].concern >= Concern.POSSIBLE:
-        reason = f": {seen}, and {estimates[0].words}; too few {comparison.units}"
+        loss = f"{estimates[0].words}; too few {comparison.units}"
+        reason = _fullest(f": {seen}, and {loss}", f": {seen}; {loss}")
         if _fits(reason):
             return Headline(UNDECIDED, reason, [*_still_open(estimates[1:]), *remarks])
     if check.holds_up and check.fault and check.fault.advice:

@@ -87,8 +87,8 @@ def test_only_an_upper_end_that_tells_nothing_is_left_out(change: float, low: fl
 
 
 def test_a_share_of_an_accuracy_does_not_reach_beyond_a_perfect_score(tmp_path) -> None:
-    base = write(tmp_path / "base", {FLOW: np.ones(4), "fidelity": np.array([1, 1, 0.9, 0.2])})
-    student = write(tmp_path / "student", {FLOW: np.ones(4), "fidelity": np.array([1, 0.2, 1, 1])})
+    base = write(tmp_path / "base", {FLOW: np.ones(4), "fidelity": np.array([1, 1, 0.8, 1])})
+    student = write(tmp_path / "student", {FLOW: np.ones(4), "fidelity": np.array([1, 1, 1, 0.6])})
     assert shares_kept(pdmd.compare(base, student))["prompt accuracy"].interval().startswith("at least ")
 
 
