@@ -421,16 +421,17 @@ def quickstart(session: nox.Session) -> None:
     to both trainings, and other arguments go to `pdmd bench`. A second run reuses the students and their clips.
     """
     settings, for_bench = split_arguments(session)
+    wants_raft = any(argument.startswith(("--fetch", "--weights")) for argument in for_bench)
+    packages = ["torch", "safetensors", *(["torchvision"] if wants_raft else [])]
     session.env.update(KEEP_BYTECODE)
     session.log("installing torch and the light install of pdmd")
-    session.install("--no-compile", "-c", "constraints.txt", "torch", "safetensors", "-r", "compare-only.txt")
+    session.install("--no-compile", "-c", "constraints.txt", *packages, "-r", "compare-only.txt")
     session.install("--no-deps", "-e", ".")
 
     runs = {method: Path("runs/quickstart", method) for method in ("sgts", "phased")}
     train_side_by_side(session, runs, settings)
 
     out, teacher = Path("bench/quickstart"), Path("bench/quickstart/pans")
-    wants_raft = any(argument.startswith(("--fetch", "--weights")) for argument in for_bench)
     bench = ["pdmd", "bench", "--suite=motion", "--with-teacher", f"--out={out}"]
     bench += [] if wants_raft else ["--flow=dis-2"]  # also where RAFT's weights are cached
     session.run(*bench, *(f"--model={run}" for run in runs.values()), *for_bench, env={} if wants_raft else ENV)

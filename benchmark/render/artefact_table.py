@@ -27,6 +27,7 @@ def artefact_table(by_label: Mapping[str, SavedResult], comparisons: Mapping[str
                 continue
             has_failed = check.status == FAILED
             judged = _model_count(count, has_failed and not count.joint, comparison, base_ids)
+            judged = replace(judged, is_part=count.joint is not None)
             columns[label][count.says] = _merged(judged, columns[label].get(count.says))
             if count.joint:  # its parts name the samples
                 joint = _model_count(count.joint, has_failed, comparison, base_ids)

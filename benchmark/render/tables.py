@@ -141,7 +141,8 @@ def has_row(change: Change) -> bool:
 
 
 def _table_row(change: Change, row: Judged, outcome: Outcome | None) -> TableRow:
-    name, means = title(change.metric), (row.base, row.student)
+    name = title(change.metric)
+    means = (change.base, change.student) if row.name == MEAN else (row.base, row.student)  # as in all other reports
     if row.name:
         name += f", {row.name.removesuffix(' prompt')}"
     is_geometric = change.scale == Ratio.name and row.name != MEAN

@@ -21,7 +21,8 @@ NOT_COUNTED = "–"
 class ModelCount:
     """`affected` of one model's `total` samples have the fault with this `name`. `prompts` are their ids, and `files`
     their names for people. A comparison adds the count `in_base`, whether the rise `stands_out`, and whether it
-    `failed`. If it has left out some of these samples, `in_pairs` is its own count."""
+    `failed`. If it has left out some of these samples, `in_pairs` is its own count. It `is_part` of a joint count if
+    only that decides."""
 
     name: str
     affected: int
@@ -32,6 +33,7 @@ class ModelCount:
     stands_out: bool = False
     failed: bool = False
     in_pairs: ModelCount | None = None
+    is_part: bool = False
 
     @property
     def examples(self) -> str:
@@ -122,7 +124,7 @@ class ArtefactTable:
         for label, column in self.columns.items():
             risen = []
             for artefact, count in column.items():
-                if count.stands_out and not (count.failed or self.is_ruin(count)):  # other lines name these
+                if count.stands_out and not (count.failed or count.is_part or self.is_ruin(count)):  # named elsewhere
                     risen.append(artefact)
             whose = f" of {label}" if len(self.columns) > 2 else ""
             if risen:
