@@ -16,6 +16,7 @@ from pdmd.reproduce.pans_trials import RAFT, Teacher, Trial, saved_line, true_mo
 from pdmd.reproduce.replicates import training_compute
 from pdmd.reproduce.students import ReproduceOptions
 from pdmd.sample import load_model
+from tests.scripts import paper_tables
 
 ROOT = Path(__file__).parents[2]
 PAPER = ROOT / "reports/paper"
@@ -67,6 +68,27 @@ def test_readme_has_the_pages_figures():
     assert f"lower learning rate | {motion} | {blur.strip('()')} |" in readme
     motion, blur = (cell.split()[0] for cell in with_four_cells["trajectory"])
     assert f"no critic | {motion} | {blur} |" in readme
+
+
+def test_the_paper_s_tables_come_from_the_saved_results():
+    page = (PAPER / "README.md").read_text(encoding="utf-8")
+    assert paper_tables.diversity_table() in page
+    assert paper_tables.motion_table() in page
+
+
+def test_the_ablations_are_tuned_and_tested_like_the_main_rows(monkeypatch):
+    """Each takes the rate with the least blur, here the lowest, although its motion is best at the highest."""
+
+    def outcome(_: ReproduceOptions, trials: list[Trial]) -> MotionAndBlur:
+        noise = np.random.default_rng(len(trials[0].name)).normal(size=len(trials))
+        motion = 90 if trials[0].row == pans_protocol.PHASED else 50 + 1e4 * trials[0].lr
+        return MotionAndBlur(motion + noise, np.full(len(trials), 0.1 + trials[0].lr))
+
+    for module in fast_motion, pans_protocol:
+        monkeypatch.setattr(module, "outcome", outcome)
+    monkeypatch.setattr(pans_protocol, "measured", lambda *_: [])
+    section = fast_motion.ablations(JudgedStudents(SAVED, {pans_protocol.PHASED: 6e-5}), trains=True)
+    assert section.count("**more motion**") == section.count("**6e-05: ") == len(pans_protocol.ABLATIONS)
 
 
 def test_values_by_different_weights_of_raft_are_not_mixed(tmp_path):

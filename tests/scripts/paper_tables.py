@@ -14,7 +14,6 @@ import numpy as np
 
 from pdmd.benchmark.render.markdown import grid
 from pdmd.benchmark.render.paper import PAPER, PHASED, SGTS
-from pdmd.benchmark.results.result import load
 from pdmd.reproduce import pans_protocol as pans
 from pdmd.reproduce.pans_trials import RAFT, Subject, Teacher, saved_line
 from pdmd.reproduce.replicates import complete
@@ -23,8 +22,7 @@ from pdmd.reproduce.students import ReproduceOptions
 FOLDER = Path(__file__).parents[2] / "reports/paper"
 SAVED = ReproduceOptions(out=FOLDER)
 ABSENT = "–"
-#: Each row of Table 2, with its name in our replicates and in the paper. The paper's SGTS has a network for each of its
-#: base's experts, so only one of our two is set beside it.
+#: Each row of Table 2, with its name in our replicates and in the paper.
 DIVERSITY_ROWS = {
     "base": ("teacher", "base"),
     "DMD, four steps": ("few-step", "DMD"),
@@ -32,13 +30,13 @@ DIVERSITY_ROWS = {
     "the same, with two networks": ("sgts-2-networks", ""),
     "Phased DMD": ("phased", PHASED),
 }
-#: Each row of Table 3, with its method on `pans`, its result on `sprites-i2v`, and its names in the paper.
+#: Each row of Table 3, with its method on `pans`, and its names in the paper.
 MOTION_ROWS = {
-    "base": (None, "sprites-i2v", ["base"]),
-    "DMD, four steps": (pans.FEW_STEP, "", []),
-    "DMD with SGTS": (pans.SGTS, "sgts", [SGTS]),
-    "the same, critic on finished rollouts": (pans.SGTS_FINISHED, "", []),
-    "Phased DMD": (pans.PHASED, "phased", ["Phased DMD (v3)", PHASED]),
+    "base": (None, ["base"]),
+    "DMD, four steps": (pans.FEW_STEP, []),
+    "DMD with SGTS": (pans.SGTS, [SGTS]),
+    "the same, critic on finished rollouts": (pans.SGTS_FINISHED, []),
+    "Phased DMD": (pans.PHASED, ["Phased DMD (v3)", PHASED]),
 }
 
 
@@ -85,26 +83,16 @@ def on_pans(models: Sequence[Subject]) -> str:
     return motion_cell(*np.mean(values, axis=0))
 
 
-def from_images(name: str) -> str:
-    """The means of a result of the suite motion-i2v by RAFT."""
-    file = FOLDER / "results/motion-i2v-raft" / f"{name}.json"
-    if not file.is_file():
-        return "not measured" if name else ABSENT
-    means = {metric.name: metric.value for metric in load(file).metrics}
-    return motion_cell(means["optical_flow"], means["dynamic_degree"])
-
-
 def motion_table() -> str:
     students = pans.JudgedStudents(SAVED, pans.choose_rates(SAVED))
     lines = []
-    for label, (method, result, theirs) in MOTION_ROWS.items():
-        from_text = on_pans(students.trials(method, pans.RAFT_SEEDS) if method else [Teacher()])
-        cells = []
-        for suite, ours in ("motion", from_text), ("motion-i2v", from_images(result)):
+    for label, (method, theirs) in MOTION_ROWS.items():
+        cells = [on_pans(students.trials(method, pans.RAFT_SEEDS) if method else [Teacher()])]
+        for suite in "motion", "motion-i2v":
             in_paper = published(suite, theirs)
-            cells += [ours, motion_cell(*in_paper) if in_paper else ABSENT]
+            cells.append(motion_cell(*in_paper) if in_paper else ABSENT)
         lines.append([label, *cells])
-    head = ["ours: `pans`", "paper: Wan2.2 T2V", "ours: `sprites-i2v`", "paper: Wan2.2 I2V"]
+    head = ["ours: `pans`", "paper: Wan2.2 T2V", "paper: Wan2.2 I2V"]
     return grid(["optical flow ↑ / dynamic degree ↑", *head], lines)
 
 
