@@ -107,7 +107,7 @@ BAD = {
     "train|--config|c.yaml": "train has no option --config; give --recipe FILE.toml",
     "train|--lr=1e-4": "train has no option --lr; give --set lr=VALUE",
     "train|--learning-rate|1e-4": "use --set KEY=VALUE with the key lr",
-    "train|--set|zzz=1": "unknown key 'zzz'; docs/settings.md lists all settings$",
+    "train|--set|zzz=1": "unknown key 'zzz'; docs/settings.md lists all settings",
     "bench|--videos_path|there": "bench has no option --videos_path; give --media DIR",
     "report|nope": "there is no result nope",
     "export|sprites|there": "there already exists; name a new folder",

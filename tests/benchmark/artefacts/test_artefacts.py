@@ -160,9 +160,8 @@ def test_clips_that_stand_still_are_counted_and_named(tmp_path) -> None:
     answer = compare(*files)
     assert "still" in answer.failed
     assert "5 of 8 clips stand still" in answer.summary[0]
-    assert "still: 5 of 8 clips stand still (base: 0): clip 0.mp4, clip 1.mp4, clip 2.mp4 and 2 more: FAILED" in str(
-        answer
-    )
+    line = "frozen clips: 5 of 8 clips stand still (base: 0): clip 0.mp4, clip 1.mp4, clip 2.mp4 and 2 more: FAILED"
+    assert line in str(answer)
     old, new, gates = *map(read_saved, files), default_gates("motion")
     few = replace(new, items=[*old.items[:2], *new.items[2:5], *old.items[5:]])
     (count,) = [count for count in count_artefacts(with_same_ids(old, few), gates) if count.name == "still"]

@@ -135,7 +135,7 @@ def test_the_teacher_is_the_one_of_the_training_and_every_report_begins_with_the
     teacher = result_of(home, "base").generation["model"]
     assert (teacher["guidance"], teacher["negative_prompt"], teacher["fine_tune"]["strength"]) == (2.5, "blurred", 0.5)
     answer = f"run against base: {speedup(result_of(home, 'base').speed, result_of(home, 'run').speed)}"
-    assert "3 times fewer calls" in answer
+    assert "3 times fewer NFE" in answer
     assert printed.startswith("run passed")
     assert f"\n{answer}" in printed
     assert "add --with-teacher" not in printed

@@ -190,7 +190,7 @@ def test_a_run_sets_the_others_against_the_first_teacher(make_renderer, tmp_path
         sprites.distance_metric(ours, theirs, 4, "base", metric.estimator) == metric
     )  # the files have all it is made of
     assert "frechet_sprites" not in pd.read_csv(tmp_path / "student" / "prompts.csv").columns
-    assert "frechet\\_sprites" in (tmp_path / "student" / "report.md").read_text()
+    assert "Fréchet distance" in (tmp_path / "student" / "report.md").read_text(encoding="utf-8")
     changes = [change.metric for change in compare(paths[0], paths[0]).changes]
     assert "sprites_distance" in changes
     assert "frechet_sprites" not in changes  # not a mean over prompts

@@ -46,7 +46,7 @@ def test_the_action_fails_a_worse_unconditional_student_against_an_accepted_one(
     assert cli("compare", "baseline", "bench/good/good", "--fail-if-undecided") == 0
     done = act(base="baseline", student="bench/ruined")
     assert (done.code, done.outputs["verdict"]) == (1, "failed"), done.log
-    assert done.outputs["summary"].startswith("unconditional: ruined against good: FAILED: kernel distance")
+    assert done.outputs["summary"].startswith("unconditional: ruined against good: FAILED: its kernel distance rose")
     assert "prompt" not in done.summary
 
     (tmp_path / "gates.toml").write_text("[gate.frechet_distance]\nmargin = 0.001\n")
