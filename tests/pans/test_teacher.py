@@ -50,7 +50,7 @@ def test_a_run_is_resumed_sampled_measured_and_compared_by_its_folder_alone(cli,
     [
         ("bench --suite diversity --model pans", "no prompts for 'pans'"),
         ("bench --suite camera --model pans", "no prompts for 'pans'"),
-        ("bench --suite motion-i2v --model pans", "takes no first frame"),
+        ("bench --suite motion-i2v --model pans", "such as the built-in --model sprites-i2v"),
         ("sample pans --prompt dog", "does not know the word 'dog'"),
         ("train --teacher pans --dry-run", "pans needs no GPU"),
         ("train --teacher pans --student lora", "takes no LoRA"),
@@ -87,3 +87,11 @@ def test_the_program_in_the_repository_trains_such_a_teacher():
         speed, blur = world.speed_and_blur(model.latents([grammar.EXAMPLE], range(1000)))
     assert float(speed.mean()) == pytest.approx(TRUE_SPEED, rel=0.15)
     assert float(blur.mean()) < 0.07
+
+
+@pytest.mark.integration
+def test_a_built_in_model_has_one_line_of_settings(cli, capfd):
+    assert cli("bench", "--suite", "motion", "--model", "pans", "--limit", "1") == 0
+    printed = capfd.readouterr()
+    assert "\npans: Euler, 40 steps, guidance 3, shift 1, 64 x 64\n" in printed.out
+    assert "timesteps" not in printed.out + printed.err

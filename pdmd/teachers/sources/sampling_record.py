@@ -147,7 +147,8 @@ def in_brief(record: SamplingRecord) -> str:
             changed.append(setting)
         elif setting.key not in ("grid", "height", "width"):
             usual.append(_short_phrase(setting))
-    if not any(setting.key in ("height", "width") for setting in changed):
+    is_size_changed = any(setting.key in ("height", "width") for setting in changed)
+    if record.height and record.width and not is_size_changed:
         usual.append(f"{record.height} x {record.width}")
     return "; ".join(filter(None, [", ".join(usual), _by_origin(changed)]))
 

@@ -347,3 +347,12 @@ def test_frames_directly_in_a_folder_are_one_clip(tmp_path) -> None:
     comparison = pdmd.compare(tmp_path / "base", tmp_path / "student", out=tmp_path / "out", quiet=True)
     assert comparison.suite == "motion"
     assert "1 of 1 clips stand still" in str(comparison)
+
+
+def test_quiet_leaves_only_the_answer(cli, tmp_path, capfd) -> None:
+    for side in "base", "student":
+        clips(tmp_path / side, 2, ["a", "b"])
+    assert cli("compare", "base", "student", "--quiet") == 0
+    printed = capfd.readouterr()
+    assert printed.out.startswith("motion: student against base: ")
+    assert printed.err == ""
