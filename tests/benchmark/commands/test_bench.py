@@ -134,8 +134,9 @@ def test_the_teacher_is_the_one_of_the_training_and_every_report_begins_with_the
     printed = capfd.readouterr().out
     teacher = result_of(home, "base").generation["model"]
     assert (teacher["guidance"], teacher["negative_prompt"], teacher["fine_tune"]["strength"]) == (2.5, "blurred", 0.5)
-    answer = f"run against base: {speedup(result_of(home, 'base').speed, result_of(home, 'run').speed)}"
-    assert "3 times fewer NFE" in answer
+    faster = speedup(result_of(home, "base").speed, result_of(home, "run").speed)
+    answer = f"run against base: {faster.in_words(nfe='calls')}"
+    assert "3 times fewer calls" in answer
     assert printed.startswith("run passed")
     assert f"\n{answer}" in printed
     assert "add --with-teacher" not in printed

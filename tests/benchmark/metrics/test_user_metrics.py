@@ -260,7 +260,7 @@ def test_a_gate_of_the_user_stops_a_run_early_and_has_a_column(make_renderer) ->
     assert "exposure" in load(files[1]).provenance["stopped"]["failed"]
     assert load(files[1]).expected == 16
     assert "exposure" in overview.head
-    assert "exposure" in overview.answers[0].headline
+    assert "it also fails on exposure" in overview.answers[0].remarks
 
 
 @pytest.mark.integration

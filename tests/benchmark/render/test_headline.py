@@ -70,7 +70,7 @@ def test_undecided_tells_a_good_model_from_a_probable_loss(tmp_path) -> None:
     assert "4 prompts are too few" in str(headline_of(good))
     assert "it probably lost 3" in str(headline_of(bad))
     assert "8 prompts are too few" in str(headline_of(bad))
-    assert "needed)" in str(headline_of(bad))
+    assert str(headline_of(bad)).endswith(" seeds)")
 
 
 @pytest.mark.parametrize(
