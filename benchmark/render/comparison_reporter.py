@@ -157,7 +157,7 @@ def _folded(comparison: Comparison) -> list[tuple[str, str]]:
     for change in comparison.changes:
         rows = _changed_most(change)
         if rows and comparison.has_prompts:
-            heading = f"Prompts that changed most: {title(change.metric)}"
+            heading = f"Prompts that changed most: {words.with_gate(change.metric)}"  # jobs look for the gate here
             sections.append((heading, markdown_table(["id", "prompt", "base", "student"], rows)))
     origins = [f"{what}: {origin}" for what, origin in tables.origins(comparison)]
     sections.append(("What was compared, and how", markdown_list([*words.background(comparison), *origins])))

@@ -147,6 +147,10 @@ def test_a_non_inferior_gate_tells_a_loss_from_a_lack_of_proof(tmp_path) -> None
     assert ["lost" in line for line in headlines] == [False, True]
 
 
+def test_the_comment_keeps_the_gate_s_name_where_jobs_find_it(tmp_path) -> None:
+    assert FLOW in ComparisonReporter(compared(tmp_path, 8, 0.3, 0.1)).markdown()
+
+
 def test_every_count_has_a_plain_title() -> None:
     assert set(TITLES) == {name for name, fault in FAULTS.items() if fault.says}
 
