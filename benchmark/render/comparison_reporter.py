@@ -116,7 +116,8 @@ def _answers_beside_the_table(comparison: Comparison, headline: Headline, is_bri
     the table has gets no line."""
     lines = {remark.text: False for remark in headline.remarks if not remark.is_shown_below}
     in_table = {change.metric for change in comparison.changes if tables.has_row(change)}
-    for answer in words.each_count_once(a for a in words.current_answers(comparison) if not a.is_repeat):
+    answers = [answer for answer in words.current_answers(comparison) if not answer.is_repeat]
+    for answer in words.each_count_once(answers):
         if isinstance(answer.evidence, ArtefactCount):
             line = _line_of_count(answer, answer.evidence, headline, is_brief)
         elif answer.name == SPEED and not answer.status:

@@ -97,7 +97,7 @@ def _about_share(noun: str, share: float, where: str, concern: Concern) -> tuple
 
 
 def _about_difference(change: Change, where: str, concern: Concern) -> tuple[str, str]:
-    """The words and the neutral words for a change that is no share of the base."""
+    """The words and the neutral words for a change that cannot be given as a share of the base."""
     name, size = plain_title(change.metric), _size(change)
     fell, fallen = ("fell", "fallen") if change.judged.change < 0 else ("rose", "risen")
     looks = "looks fine" if concern == Concern.FINE else "is borderline"

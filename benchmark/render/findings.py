@@ -61,9 +61,9 @@ def terminal(findings: Findings, width: int) -> Group:
 
 def _terminal_table(findings: Findings, width: int) -> Table:
     """A table that may not wrap gets narrower gaps if it is too wide, and then shorter titles."""
-    widths = [
-        max(cell_len(visible(cell)) for cell in column) for column in zip(findings.head, *findings.rows, strict=True)
-    ]
+    widths = []
+    for column in zip(findings.head, *findings.rows, strict=True):
+        widths.append(max(cell_len(visible(cell)) for cell in column))
     may_wrap = findings.stacked or bool(findings.wrapping_columns)
     gap = 2 if may_wrap or sum(widths) + 2 * (len(widths) - 1) <= width else 1
     room_for_titles = max(MIN_TITLE_WIDTH, width - sum(widths[1:]) - gap * (len(widths) - 1))

@@ -34,7 +34,7 @@ VERDICT_VERBS = {PASSED: "passed", UNDECIDED: "is undecided", FAILED: "FAILED"}
 @dataclass(frozen=True)
 class Remark:
     """Something that a reader has to know beside the verdict. A caveat also has a `short` form, without its cause.
-    `is_shown_below` means that a comparison has a row or a line for it anyway. A change of tone is no caveat."""
+    `is_shown_below` means that a comparison has a row or a line for it anyway. Tone is not a caveat."""
 
     text: str
     short: str = ""

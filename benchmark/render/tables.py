@@ -104,7 +104,8 @@ def check_rows(comparison: Comparison) -> list[CheckRow]:
     gate that cannot be judged, or a loss since the first baseline. The last three have a sentence above the table."""
     in_table = {change.metric for change in comparison.changes if has_row(change)}
     rows = []
-    for check in each_count_once(check for check in comparison.checks if check.holds_up and not check.is_repeat):
+    open_checks = [check for check in comparison.checks if check.holds_up and not check.is_repeat]
+    for check in each_count_once(open_checks):
         count = check.evidence.as_judged if isinstance(check.evidence, ArtefactCount) else None
         has_table_row = check.name in in_table and not (count or check.since_first)
         if has_table_row:
