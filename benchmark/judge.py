@@ -119,7 +119,7 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
     checks = [outcome.as_check() for outcome in (*outcomes, *decide_speed(gates, timing))]
     for check in *check_missing(results), *check_artefacts(results, gates), *pairs.checks, *inflated:
         checks.append(check.allowed() if gates.allows(check.name) else check)
-    return Comparison(
+    comparison = Comparison(
         schema_version=SCHEMA_VERSION,
         suite=results.base.result.suite,
         base=origin_of(results.base),
@@ -135,11 +135,11 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
         coverage=coverage_of(results),
         speedup=timing,
         distance=distance_to_base(results),
-        caveats=(*caveats_of(aligned, gates, outcomes), *pairs.caveats),
         follows_its_base=pairs.follows_its_base,
         shares_first_frames=pairs.shares_first_frames,
         tone=tone_of(results, gates.level),
     )
+    return comparison.with_caveats(*caveats_of(aligned, gates, outcomes), *pairs.caveats)
 
 
 def decide(gates: Gates, paired: Mapping[str, PairedValues], absent: Mapping[str, str]) -> tuple[Outcome, ...]:

@@ -7,6 +7,7 @@ unless its network has failed.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 
 from ..artefacts.decay import COLOUR
 from ..artefacts.detectors import PURE_NOISE, judged_by_thumbnail
@@ -35,19 +36,18 @@ from .gate_files import Gate, Gates
 from .gates import Outcome
 
 
-class Caveat(str):
-    """A clause that can follow "passed, but", with its cause in brackets. `claim` is the clause without the cause."""
+@dataclass(frozen=True)
+class Caveat:
+    """A `claim` that can follow "passed, but", and its `cause`."""
 
     claim: str
+    cause: str
+
+    def __str__(self) -> str:
+        return f"{self.claim} ({self.cause})"
 
 
-def caveat(claim: str, cause: str) -> Caveat:
-    text = Caveat(f"{claim} ({cause})")
-    text.claim = claim
-    return text
-
-
-WITHOUT_FIRST_BASELINE = caveat("the losses since the first baseline were not judged", "it cannot be compared")
+WITHOUT_FIRST_BASELINE = Caveat("the losses since the first baseline were not judged", "it cannot be compared")
 
 
 def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> tuple[Caveat, ...]:
@@ -81,7 +81,7 @@ def why_one_sided(results: AlignedResults, metric: str) -> str:
 def _stale_results(results: AlignedResults) -> Iterator[Caveat]:
     for side, saved in ("base", results.base), ("student", results.student):
         if error := why_stale(saved.path):
-            yield caveat(f"the {side}'s result is from an earlier run", f"its last benchmark ended with: {error}")
+            yield Caveat(f"the {side}'s result is from an earlier run", f"its last benchmark ended with: {error}")
 
 
 def _missing_frames(results: AlignedResults) -> Iterator[Caveat]:
@@ -90,14 +90,14 @@ def _missing_frames(results: AlignedResults) -> Iterator[Caveat]:
     is_short = lengths < expected
     if is_short.any():
         example = f"{lengths[is_short][0]:.0f} instead of {expected[is_short][0]:.0f}"
-        yield caveat(f"{is_short.sum()} of {len(lengths)} clips lack frames", example)
+        yield Caveat(f"{is_short.sum()} of {len(lengths)} clips lack frames", example)
 
 
 def _unmeasured_decay(results: AlignedResults) -> Iterator[Caveat]:
     in_base, in_student = (side.has(COLOUR.column) for side in results.samples)
     are_clips = all((side.own("frames") > 2).any() for side in results.samples)
     if in_base != in_student and are_clips:
-        yield caveat(
+        yield Caveat(
             "decay was not compared", f"the {'student' if in_base else 'base'} was measured by a pdmd before 0.9.0"
         )
 
@@ -107,7 +107,7 @@ def _roughly_judged_noise(results: AlignedResults) -> Iterator[Caveat]:
     is_uncertain = judged_by_thumbnail(student) & (student.own("noise") <= PURE_NOISE)
     if is_uncertain.any():
         cause = "the base was measured by a pdmd before 0.10.0; measure it again"
-        yield caveat(f"noise was only roughly told from texture in {is_uncertain.sum()} {results.what}", cause)
+        yield Caveat(f"noise was only roughly told from texture in {is_uncertain.sum()} {results.what}", cause)
 
 
 def _open_question(results: AlignedResults, gates: Gates, judged: Sequence[str]) -> Iterator[Caveat]:
@@ -119,13 +119,13 @@ def _open_question(results: AlignedResults, gates: Gates, judged: Sequence[str])
         seeds = [len(rows) for rows in results.readable[1].values()]
         if 0 < seeds.count(1) < len(seeds):
             prompts = f"{seeds.count(1)} of {len(seeds)} prompts"
-            yield caveat(f"diversity between seeds was not judged in {prompts}", "each has only one pair of samples")
+            yield Caveat(f"diversity between seeds was not judged in {prompts}", "each has only one pair of samples")
         elif seeds.count(1) == len(seeds):
-            yield caveat(
+            yield Caveat(
                 "diversity between seeds was not judged", "no two files are known to share a prompt; see --names"
             )
     elif gates.is_default and suite.name in TOPICS and not set(TOPICS[suite.name]) & set(judged):
-        yield caveat(f"{title(TOPICS[suite.name][0])} was not judged", "it has no default gate")
+        yield Caveat(f"{title(TOPICS[suite.name][0])} was not judged", "it has no default gate")
 
 
 def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator[Caveat]:
@@ -147,9 +147,9 @@ def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator
             titles_by_cause.setdefault(cause, []).append(title(metric))
     for cause, titles in titles_by_cause.items():
         if len(titles) == 1:
-            yield caveat(f"{titles[0]} was not judged", cause)
+            yield Caveat(f"{titles[0]} was not judged", cause)
         else:
-            yield caveat(f"{', '.join(titles)} were not judged", cause.replace("without it", "without them"))
+            yield Caveat(f"{', '.join(titles)} were not judged", cause.replace("without it", "without them"))
 
 
 def _rough_gates(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
@@ -157,11 +157,11 @@ def _rough_gates(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
     results = aligned.results
     compares_by_network = any(metric == "seeds_alike" or compares_seeds(metric) for metric in judged)
     if results.has_seeds and PICTURES_ALIKE in judged and not compares_by_network:
-        yield caveat("only thumbnails judged the diversity", "--fetch downloads LPIPS and DINOv3")
+        yield Caveat("only thumbnails judged the diversity", "--fetch downloads LPIPS and DINOv3")
     if SHARPNESS in judged and not is_custom(results.base.result, SHARPNESS):
         for side, saved in ("base", results.base), ("student", results.student):
             if not any(CONTRAST in row for row in saved.items):
-                yield caveat("contrast was not compared", f"the {side} was measured by a pdmd before 0.8.0")
+                yield Caveat("contrast was not compared", f"the {side} was measured by a pdmd before 0.8.0")
 
 
 def _skipped_prompts(results: AlignedResults) -> Iterator[Caveat]:
@@ -174,7 +174,7 @@ def _skipped_prompts(results: AlignedResults) -> Iterator[Caveat]:
     }
     for cause, prompts in prompts_by_cause.items():
         if prompts:
-            yield caveat(f"{len(prompts)} of {len(student)} {results.base.result.units} were not judged", cause)
+            yield Caveat(f"{len(prompts)} of {len(student)} {results.base.result.units} were not judged", cause)
 
 
 def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
@@ -191,32 +191,32 @@ def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator
     if skipped:
         cause = causes[0].partition("; ")[0] if causes else "they have too few samples"
         units = results.base.result.units
-        yield caveat(f"{len(skipped)} of {len(paired)} {units} were not judged on {listed(titles)}", cause)
+        yield Caveat(f"{len(skipped)} of {len(paired)} {units} were not judged on {listed(titles)}", cause)
 
 
 def _changed_metrics(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
     """The metrics whose definition differs between the two results, or is not known."""
     base, student = aligned.results.base.result, aligned.results.student.result
     if is_custom(base, SHARPNESS) != is_custom(student, SHARPNESS) and SHARPNESS not in judged:
-        yield caveat("sharpness was not judged", "only one result has your own metric of that name")
+        yield Caveat("sharpness was not judged", "only one result has your own metric of that name")
     for values in aligned.values:
         metric, name = values.metric, title(values.metric)
         before, after = recorded_judging(base, metric), recorded_judging(student, metric)
         recorded = before or after
         if before and after:
             if before.version != after.version and values.user_spec:
-                yield caveat(f"the base has other code for {name}", "measure both with the same --metric")
+                yield Caveat(f"the base has other code for {name}", "measure both with the same --metric")
             elif before.version != after.version:
-                yield caveat(
+                yield Caveat(
                     f"{name} has changed from version {before.version} to {after.version}", "measure both again"
                 )
             elif before.scale != after.scale:
-                yield caveat(f"{name} was judged by its {after.scale}", f"the base records the scale {before.scale}")
+                yield Caveat(f"{name} was judged by its {after.scale}", f"the base records the scale {before.scale}")
         elif is_custom(student, metric):
             if recorded and recorded.version != "1":
-                yield caveat(f"{name} may have changed", "only one result records its version; measure both again")
+                yield Caveat(f"{name} may have changed", "only one result records its version; measure both again")
             elif not recorded and metric in judged and spec(metric) is UNKNOWN_METRIC:
-                yield caveat(
+                yield Caveat(
                     f"{name} was judged by its difference", "neither result records its scale; measure both again"
                 )
 
@@ -226,4 +226,4 @@ def _one_sided_user_metrics(results: AlignedResults, gates: Gates) -> Iterator[C
     gated = {gate.metric for gate in gates.gates}
     for metric in user_metrics_of(results.student.result):
         if metric not in gated and (cause := why_one_sided(results, metric)):
-            yield caveat(f"{title(metric)} was not compared", cause)
+            yield Caveat(f"{title(metric)} was not compared", cause)

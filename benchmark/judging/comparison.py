@@ -17,6 +17,7 @@ from ..samples.speed import Speedup
 from ..stats import Interval, PValue
 from .align.aligned_results import AlignedResults
 from .artefact_counts import ArtefactCount
+from .caveats import Caveat
 from .checks import FAILED, UNDECIDED, CheckedResult
 from .coverage import Coverage
 from .gates import MEAN, Outcome
@@ -173,6 +174,7 @@ class Comparison(CheckedResult):
     follows_its_base: bool = False  # it draws nearly the same frames, as a cache does
     shares_first_frames: bool = False  # only the clips' beginnings agree, as in image-to-video
     to_html: Callable[[Comparison], str] | None = None  # how it shows itself at the end of a notebook's cell
+    short_caveats: tuple[str, ...] = ()  # the `caveats` without their causes, for the headline
 
     old, new = property(attrgetter("base")), property(attrgetter("student"))
     odd = property(attrgetter("faults"))
@@ -184,6 +186,12 @@ class Comparison(CheckedResult):
 
     def _repr_html_(self) -> str | None:
         return self.to_html(self) if self.to_html else None
+
+    def with_caveats(self, *caveats: Caveat) -> Comparison:
+        """The comparison with these caveats added, as plain strings that programs can store."""
+        texts = *self.caveats, *map(str, caveats)
+        claims = *self.short_caveats, *(caveat.claim for caveat in caveats)
+        return replace(self, caveats=texts, short_caveats=claims)
 
     @cached_property
     def outcomes(self) -> tuple[Outcome, ...]:

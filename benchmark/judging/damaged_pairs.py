@@ -29,7 +29,7 @@ from ..samples.preview import evenly
 from ..suites import FIRST_FRAMES
 from .align.aligned_results import AlignedResults
 from .artefact_counts import ArtefactCount, count_of
-from .caveats import caveat
+from .caveats import Caveat
 from .checks import FAILED, PASSED, UNDECIDED, Check, worst
 from .gate_files import Gates
 from .gates import decide_majority
@@ -58,7 +58,7 @@ class PairEvidence:
 
     checks: tuple[Check, ...] = ()
     main_cause: str = ""
-    caveats: tuple[str, ...] = ()
+    caveats: tuple[Caveat, ...] = ()
     notes: tuple[str, ...] = ()
     follows_its_base: bool = False
     shares_first_frames: bool = False
@@ -201,7 +201,7 @@ class _Pairs:
                 cause = f"the {side} lacks {signatures.FILE}; measure it again"
                 if is_pointer(saved.path.with_name(signatures.FILE)):
                     cause = f"the {side}'s {signatures.FILE} is only a Git LFS pointer; run git lfs pull"
-                return PairEvidence(caveats=(caveat(consequence, cause),))
+                return PairEvidence(caveats=(Caveat(consequence, cause),))
         return PairEvidence()
 
 

@@ -27,7 +27,7 @@ def with_first(comparison: Comparison, since_first: Comparison, is_early: bool) 
 def without_first(comparison: Comparison, reason: str) -> Comparison:
     """A comparison whose first baseline cannot be compared."""
     notes = *comparison.notes, f"the first baseline is left out: {reason}"
-    return replace(comparison, notes=notes, caveats=(*comparison.caveats, WITHOUT_FIRST_BASELINE))
+    return replace(comparison, notes=notes).with_caveats(WITHOUT_FIRST_BASELINE)
 
 
 def _checks_since_first(first: Comparison, is_early: bool) -> list[Check]:

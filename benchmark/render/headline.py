@@ -284,7 +284,8 @@ def _remarks(comparison: Comparison, tone: Sequence[str] | None = None) -> list[
         remarks.append(Remark(check.evidence.brief, is_shown_below=True))
     if switched_off := words.switched_off(comparison):
         remarks.append(Remark(switched_off))
-    remarks += [Remark(caveat, getattr(caveat, "claim", "")) for caveat in comparison.caveats]
+    for caveat, claim in zip(comparison.caveats, comparison.short_caveats, strict=True):
+        remarks.append(Remark(caveat, claim))
     if changes := words.tone_changes(comparison) if tone is None else tone:
         remarks.append(Remark(f"it has {with_and(changes)}", is_shown_below=True, is_tone=True))
     return remarks

@@ -58,7 +58,10 @@ def only_caveat(comparison: Comparison) -> str:
     """The caveat of a comparison that passed. Every format has to show it."""
     assert comparison.passed
     (caveat,) = set(comparison.caveats) - {THUMBNAILS}
-    assert caveat.claim in comparison.summary[0] or "among other caveats" in comparison.summary[0]
+    assert type(caveat) is str  # yaml.safe_dump refuses a subclass
+    claim = comparison.short_caveats[comparison.caveats.index(caveat)]
+    assert caveat.startswith(f"{claim} (")
+    assert claim in comparison.summary[0] or "among other caveats" in comparison.summary[0]
     for text in str(comparison), ComparisonReporter(comparison).junit():
         assert caveat in text
     return caveat
