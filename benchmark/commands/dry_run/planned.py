@@ -96,7 +96,21 @@ def _of_function(source: ModelSource) -> PlannedModel:
             identity[UNKNOWN_PARAMETERS] = bool(statement.decorator_list)
         elif domain := _text_assigned(statement, f"{source.spec}.domain"):
             model.domain = domain
+        elif _rebinds(statement, source.spec):
+            identity[UNKNOWN_PARAMETERS] = True
     return model
+
+
+def _rebinds(statement: ast.stmt, name: str) -> bool:
+    """Whether a statement may give a name another value, as `make = partial(make, image=...)` does."""
+    for node in ast.walk(statement):
+        if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store) and node.id == name:
+            return True
+        if isinstance(node, ast.FunctionDef | ast.ClassDef) and node.name == name:
+            return True
+        if isinstance(node, ast.alias) and (node.asname or node.name) in (name, "*"):
+            return True
+    return False
 
 
 def _text_assigned(statement: ast.stmt, target: str) -> str:

@@ -202,9 +202,18 @@ def test_a_dry_run_reads_whether_a_function_takes_a_first_frame(tmp_path, code: 
         check_model(SUITE, model, None, None, None)
 
 
-def test_a_dry_run_allows_for_a_decorator_that_supplies_the_image(tmp_path) -> None:
-    """The decorated function may take only a prompt and a seed."""
-    (tmp_path / "mine.py").write_text("@with_image\ndef make(prompt, seed, image): ...\n")
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ("@with_image", ""),
+        ("", "make = with_image(make)"),
+        ("", "if TEXT_ONLY:\n    def make(prompt, seed): ..."),
+        ("", "from engine import from_text as make"),
+    ],
+)
+def test_a_dry_run_allows_for_a_wrapper_that_supplies_the_image(tmp_path, before: str, after: str) -> None:
+    """The function that has the name in the end may take only a prompt and a seed."""
+    (tmp_path / "mine.py").write_text(f"{before}\ndef make(prompt, seed, image): ...\n{after}\n")
     model = plan_model(find_without_weights(f"{tmp_path}/mine.py:make"), compute_in("cpu", None))
     check_model(get_suite("motion"), model, None, None, None)
 
