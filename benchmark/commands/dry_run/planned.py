@@ -96,15 +96,15 @@ def _of_function(source: ModelSource) -> PlannedModel:
             identity[UNKNOWN_PARAMETERS] = bool(statement.decorator_list)
         elif domain := _text_assigned(statement, f"{source.spec}.domain"):
             model.domain = domain
-        elif _rebinds(statement, source.spec):
+        elif _mentions(statement, source.spec):
             identity[UNKNOWN_PARAMETERS] = True
     return model
 
 
-def _rebinds(statement: ast.stmt, name: str) -> bool:
-    """Whether a statement may give a name another value, as `make = partial(make, image=...)` does."""
+def _mentions(statement: ast.stmt, name: str) -> bool:
+    """Whether a statement has a function's name, and so may change its parameters, as `make = wrap(make)` does."""
     for node in ast.walk(statement):
-        if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store) and node.id == name:
+        if isinstance(node, ast.Name) and node.id == name:
             return True
         if isinstance(node, ast.FunctionDef | ast.ClassDef) and node.name == name:
             return True

@@ -207,6 +207,7 @@ def test_a_dry_run_reads_whether_a_function_takes_a_first_frame(tmp_path, code: 
     [
         ("@with_image", ""),
         ("", "make = with_image(make)"),
+        ("", "functools.update_wrapper(make, from_text)"),
         ("", "if TEXT_ONLY:\n    def make(prompt, seed): ..."),
         ("", "from engine import from_text as make"),
     ],
