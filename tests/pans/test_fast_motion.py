@@ -70,6 +70,14 @@ def test_readme_has_the_pages_figures():
     assert f"no critic | {motion} | {blur} |" in readme
 
 
+def test_the_findings_have_the_ablations_saved_figures():
+    rates = pans_protocol.choose_rates(SAVED, pans_protocol.RATES | pans_protocol.ABLATION_RATES)
+    judged, findings = JudgedStudents(SAVED, rates), rows_of(ROOT / "docs/findings.md")
+    for row in pans_protocol.PHASED, *pans_protocol.ABLATIONS:
+        result = pans_protocol.outcome(SAVED, judged.trials(row, pans_protocol.MAIN_SEEDS))
+        assert f"| {row.label} | {result.motion.mean():.0f} | {result.blur.mean():.3f} |" in findings
+
+
 def test_the_paper_s_tables_come_from_the_saved_results():
     page = (PAPER / "README.md").read_text(encoding="utf-8")
     assert paper_tables.diversity_table() in page

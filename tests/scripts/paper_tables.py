@@ -16,11 +16,13 @@ from pdmd.benchmark.render.markdown import grid
 from pdmd.benchmark.render.paper import PAPER, PHASED, SGTS
 from pdmd.reproduce import pans_protocol as pans
 from pdmd.reproduce.pans_trials import RAFT, Subject, Teacher, saved_line
-from pdmd.reproduce.replicates import complete
+from pdmd.reproduce.replicates import complete, means_of
 from pdmd.reproduce.students import ReproduceOptions
 
 FOLDER = Path(__file__).parents[2] / "reports/paper"
 SAVED = ReproduceOptions(out=FOLDER)
+#: The results of `pdmd bench` for image to video. A student's folder has the name of its method.
+I2V_RESULTS, I2V_TEACHER = FOLDER / "results/i2v-raft", "sprites-i2v"
 ABSENT = "–"
 #: Each row of Table 2, with its name in our replicates and in the paper.
 DIVERSITY_ROWS = {
@@ -77,22 +79,32 @@ def on_pans(models: Sequence[Subject]) -> str:
     values = []
     for model in models:
         line = saved_line(SAVED, model, RAFT)
-        if line is None:
-            return "not measured"
+        assert line, f"{model.name} has no saved values of RAFT"
         values.append([line["values"]["optical_flow"], line["values"]["dynamic_degree"]])
     return motion_cell(*np.mean(values, axis=0))
+
+
+def on_sprites_i2v(name: str) -> str:
+    """A model's means by RAFT."""
+    if not (I2V_RESULTS / name).is_dir():
+        return ABSENT
+    means = means_of(I2V_RESULTS / name, "optical_flow", "dynamic_degree")
+    return motion_cell(means["optical_flow"], means["dynamic_degree"])
+
+
+def on_wan(suite: str, methods: Sequence[str]) -> str:
+    in_paper = published(suite, methods)
+    return motion_cell(*in_paper) if in_paper else ABSENT
 
 
 def motion_table() -> str:
     students = pans.JudgedStudents(SAVED, pans.choose_rates(SAVED))
     lines = []
     for label, (method, theirs) in MOTION_ROWS.items():
-        cells = [on_pans(students.trials(method, pans.RAFT_SEEDS) if method else [Teacher()])]
-        for suite in "motion", "motion-i2v":
-            in_paper = published(suite, theirs)
-            cells.append(motion_cell(*in_paper) if in_paper else ABSENT)
-        lines.append([label, *cells])
-    head = ["ours: `pans`", "paper: Wan2.2 T2V", "paper: Wan2.2 I2V"]
+        from_text = on_pans(students.trials(method, pans.RAFT_SEEDS) if method else [Teacher()])
+        from_image = on_sprites_i2v(method.name if method else I2V_TEACHER)
+        lines.append([label, from_text, on_wan("motion", theirs), from_image, on_wan("motion-i2v", theirs)])
+    head = ["T2V, ours: `pans`", "T2V, paper: Wan2.2", "I2V, ours: `sprites-i2v`", "I2V, paper: Wan2.2"]
     return grid(["optical flow ↑ / dynamic degree ↑", *head], lines)
 
 
