@@ -37,7 +37,7 @@ from .judging.gates import (
 )
 from .judging.inflated_values import without_merit
 from .judging.missing_samples import check_missing
-from .judging.paired_tests import MIN_PROMPTS, PairedValues
+from .judging.paired_tests import MIN_PROMPTS, PairedValues, Ratio
 from .judging.votes import Ballots, count_votes
 from .results.saved import SavedResult
 from .samples.rounds import MIN_PROMPTS_TO_PASS, Round
@@ -178,14 +178,24 @@ def decide_gate(gate: Gate, paired: PairedValues, tails: tuple[float, float], is
     the typical prompt (a geometric mean). Both are shares of the base's flow, like the margin. The intervals are
     over prompts (judging/paired_tests.py), and `tails` are the chances that the true loss lies below or above them.
     """
-    rows = [replace(row, status=status_of(row.interval, gate.margin)) for row in rows_of(paired, tails)]
+    margin = margin_of(gate, paired)
+    rows = [replace(row, status=status_of(row.interval, margin)) for row in rows_of(paired, tails)]
     rows.sort(key=lambda row: (WORST_FIRST.index(row.status), -row.loss))
     row = rows[0]
     status, reason = row.status, REASONS[row.status] if row.interval else f"fewer than {MIN_PROMPTS} prompts"
     if gate.require == NON_INFERIOR and status == UNDECIDED and not is_early:
         status, reason = FAILED, "the loss is not shown to be below the margin" if row.interval else reason
-    outcome = Outcome(gate.metric, gate.margin, gate.require, status, reason, rows=tuple(rows))
+    outcome = Outcome(gate.metric, margin, gate.require, status, reason, rows=tuple(rows))
     return with_sensitivity(outcome, paired, tails)
+
+
+def margin_of(gate: Gate, paired: PairedValues) -> float:
+    """The loss that a gate allows: its margin, or its relative margin of the base's mean if that is less. A base whose
+    mean is 0 has no share to lose."""
+    if gate.relative_margin is None or not len(paired.base):
+        return gate.margin
+    base = 1.0 if paired.scale.name == Ratio.name else abs(float(paired.base.mean()))  # a ratio is a share already
+    return min(gate.margin, gate.relative_margin * base) or gate.margin
 
 
 def status_of(interval: Interval | None, margin: float) -> str:

@@ -33,13 +33,15 @@ UNNEEDED = "is no longer needed: results without fidelity are compared anyway"
 class Gate:
     """One gate. `margin` is the loss that it allows, in the metric's unit (for optical flow as a share). An `optional`
     gate is left out if the base lacks the metric. `small_frames_margin`, if given, replaces the margin for frames
-    with a short side below SMALL_FRAMES pixels."""
+    with a short side below SMALL_FRAMES pixels. `relative_margin`, if given, limits the margin to this share of the
+    base's mean."""
 
     metric: str
     margin: float
     require: str = NOT_WORSE
     optional: bool = False
     small_frames_margin: float | None = None
+    relative_margin: float | None = None
 
     def __post_init__(self) -> None:
         check_known(f"no require {self.require!r}", self.require, (NOT_WORSE, NON_INFERIOR))
@@ -108,6 +110,7 @@ class _GateTable:
     require: Literal["not-worse", "non-inferior"] = NOT_WORSE
     optional: bool = False
     small_frames_margin: Annotated[float, Range(0, 1, without=(0, 1))] | None = None
+    relative_margin: Annotated[float, Range(0, 1, without=(0, 1))] | None = None
 
 
 @dataclass(frozen=True)

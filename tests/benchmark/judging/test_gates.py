@@ -39,6 +39,38 @@ def test_every_suite_ships_gates_on_all_its_metrics(suite: str, metrics: set[str
     assert all(gate.optional for gate in gates.gates if gate.metric != "fidelity")
 
 
+def lpips_outcome(gates: Gates, base: float, kept: float) -> g.Outcome:
+    """The outcome of the gate on LPIPS for a student that keeps about this share in each of 21 prompts."""
+    values = base * np.random.default_rng(0).normal(1, 0.02, (2, 21))
+    outcomes = decide(gates, {"lpips": PairedValues("lpips", "higher", values[0], kept * values[1])}, {})
+    return next(outcome for outcome in outcomes if outcome.metric == "lpips")
+
+
+@pytest.mark.parametrize("base", [0.007, 0.07, 0.2, 0.6])
+def test_a_student_that_loses_over_15_percent_of_any_base_s_lpips_fails(base: float) -> None:
+    """An absolute margin alone passed a student of `pans` that had lost a third."""
+    assert lpips_outcome(default_gates("diversity"), base, kept=0.82).status == FAILED
+    unchanged = lpips_outcome(default_gates("diversity"), base, kept=1.0)
+    assert unchanged.status == PASSED
+    assert unchanged.margin == pytest.approx(min(0.035, 0.15 * base), rel=0.01)
+
+
+def test_a_file_without_a_relative_margin_keeps_its_absolute_margin() -> None:
+    outcome = lpips_outcome(gate_files.parse_gates("[gate.lpips]\nmargin = 0.035", "g.toml"), 0.07, kept=0.67)
+    assert (outcome.status, outcome.margin) == (PASSED, 0.035)
+
+
+def test_a_base_without_diversity_leaves_the_margin_as_it_is() -> None:
+    outcome = lpips_outcome(default_gates("diversity"), 0.0, kept=1.0)
+    assert (outcome.status, outcome.margin) == (PASSED, 0.035)
+
+
+def test_a_relative_margin_is_in_the_unit_of_a_metric_whose_losses_are_shares() -> None:
+    gates = Gates("g.toml", (Gate("sharpness", 0.35, relative_margin=0.1),))
+    (outcome,) = decide(gates, {"sharpness": pair("sharpness", 0.0, sd=0.01)}, {})
+    assert outcome.margin == 0.1
+
+
 def test_a_file_is_read_and_fidelity_comes_along(tmp_path) -> None:
     path = tmp_path / "g.toml"
     path.write_text('level = 0.9\n[gate.lpips]\nmargin = 0.1\nrequire = "non-inferior"\n')
@@ -64,6 +96,7 @@ def test_a_file_is_read_and_fidelity_comes_along(tmp_path) -> None:
         ("[gate.lpips]\n", "margin is missing"),
         ("[gate.lpips]\nmargin = 0\n", "margin = 0 is out of range: more than 0 and less than 1"),
         ("[gate.lpips]\nmargin = 1\n", "margin = 1 is out of range: more than 0 and less than 1"),
+        ("[gate.lpips]\nmargin = 0.1\nrelative_margin = 15\n", "relative_margin = 15 is out of range"),
         ("level = 95\n[gate.lpips]\nmargin = 0.1\n", "level = 95 is out of range: more than 0.5 and less than 1"),
         ("[gate.lpips]\nmargin = 0.1\nrequire = 'non-inferor'\n", "did you mean 'non-inferior'"),
     ],
