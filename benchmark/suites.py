@@ -158,6 +158,11 @@ def for_editing(suite: Suite) -> Suite:
     return replace(suite, first_frames=True) if suite.name == DIVERSITY.name else suite
 
 
+def for_clips_only(suite: Suite) -> Suite:
+    """A suite for models that cannot make single images: the diversity suite then compares clips."""
+    return replace(suite, frames=None) if suite.name == DIVERSITY.name else suite
+
+
 def suites_for(domains: Iterable[str], first_frames: bool, clips: bool) -> list[Suite]:
     """The suites that have prompts for all of these domains and match `first_frames`. Without `clips`, only suites of
     images count, and a model with `first_frames` edits images.

@@ -22,6 +22,7 @@ from ..suites import (
     MIXTURE,
     UNCONDITIONAL,
     Suite,
+    for_clips_only,
     for_editing,
     get_suite,
     load_prompts,
@@ -140,6 +141,8 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     if names and not (options.quiet or options.dry_run):
         show(f"loading {', '.join(names)}")  # it can take minutes
     models = _plan(options, sources, call, is_program) if sources else []
+    if any(source.module for source in sources) and all(model.frames > 1 for model in models):  # it has one length
+        requests = [replace(request, suite=for_clips_only(request.suite)) for request in requests]
     if options.batch_size is None:
         requests = [_with_default_batch_size(request, models) for request in requests]
     if options.action:

@@ -166,7 +166,7 @@ class Scorer:
     def _estimator(self, name: str, folder: SampleFolder) -> Estimator | None:
         spec = self.table[name]
         if folder.reader and spec.needs_reader:
-            return Formula(folder.reader.name)
+            return Formula(folder.reader.choices_name if spec.of_seeds else folder.reader.name)
         if spec.network is None:
             return Formula("pdmd.thumbnails" if spec.of_folder else f"pdmd.{name}")
         return self.networks.get(spec.network)

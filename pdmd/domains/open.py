@@ -25,6 +25,8 @@ class Reader(Protocol):
     name: str
     #: The height and width of the samples that it can read.
     size: tuple[int, int]
+    #: What results record for a metric over the factors of `choices`. It has to change when these factors do.
+    choices_name: str
 
     def stated(self, prompt: str) -> dict[str, str]:
         """The factors that a prompt states. Raises ValueError for a prompt of another world."""

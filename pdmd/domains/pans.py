@@ -13,6 +13,7 @@ from pdmd.pans import grammar, reader, scenery
 
 class PansReader:
     name, size = reader.NAME, (scenery.SIZE, scenery.SIZE)
+    choices_name = f"{reader.NAME} with direction and speed"
 
     def stated(self, prompt: str) -> dict[str, str]:
         return grammar.parse(prompt)
@@ -28,7 +29,9 @@ class PansReader:
         return reading.speed
 
     def choices(self, clips: bool) -> Mapping[str, int]:
-        return {name: len(values) for name, values in grammar.FACTORS.items()}
+        """The heading is where the camera starts. A clip also has the camera's direction and speed."""
+        factors = {**grammar.FACTORS, **reader.MOTION_FACTORS} if clips else grammar.FACTORS
+        return {name: len(values) for name, values in factors.items()}
 
 
 class Pans(Domain):

@@ -13,6 +13,7 @@ from pdmd.sprites import grammar, reader, world
 
 class SpritesReader:
     name, size = reader.NAME, (world.SIZE, world.SIZE)
+    choices_name = reader.NAME
 
     def stated(self, prompt: str) -> dict[str, str]:
         return grammar.parse(prompt)

@@ -15,6 +15,10 @@ NAME = "pdmd.pans.reader"
 SUBPIXELS = 8
 #: A clip shows no scene if the mean colours of its rows are further than this from every scene's (RMS, from 0 to 1).
 MAX_SCENE_ERROR = 0.05
+#: How the camera moves. No prompt states these factors, and a single frame has none.
+MOTION_FACTORS = {"direction": ("still", "left", "right"), "speed": ("slow", "fast")}
+#: In pixels a frame: a camera stands still below the first speed, and is fast from the second, half the top speed.
+STILL_BELOW, FAST_FROM = 1.0, 4.0
 
 
 @dataclass(frozen=True)
@@ -39,9 +43,20 @@ def read(frames: np.ndarray) -> Reading:
     errors = np.sqrt(np.square(_row_colours() - clip.mean((0, -1)).astype(np.float32)).mean((1, 2)))
     number = int(errors.argmin())
     if errors[number] > MAX_SCENE_ERROR:
-        return Reading(dict.fromkeys(FACTORS), None)
+        return Reading(dict.fromkeys(FACTORS | MOTION_FACTORS), None)
     cross_spectrum = np.einsum("cyk,fcyk->fk", np.fft.rfft(panoramas()[number]), np.fft.rfft(clip).conj())
     positions = np.fft.irfft(cross_spectrum, SUBPIXELS * SIZE).argmax(-1) / SUBPIXELS
     heading = FACTORS["heading"][int(positions[0] / SIZE * len(FACTORS["heading"]))]
     steps = (np.diff(positions) + SIZE / 2) % SIZE - SIZE / 2
-    return Reading({**SCENES[number], "heading": heading}, float(abs(steps.mean())) if len(steps) else None)
+    factors = {**SCENES[number], "heading": heading}
+    if not len(steps):
+        return Reading({**factors, **dict.fromkeys(MOTION_FACTORS)}, None)
+    velocity = float(steps.mean())
+    return Reading({**factors, **_motion_factors(velocity)}, abs(velocity))
+
+
+def _motion_factors(velocity: float) -> dict[str, str]:
+    """The direction and speed of a camera that turns to the right by `velocity` pixels a frame."""
+    if abs(velocity) < STILL_BELOW:
+        return {"direction": "still", "speed": "slow"}
+    return {"direction": "right" if velocity > 0 else "left", "speed": "fast" if abs(velocity) >= FAST_FROM else "slow"}

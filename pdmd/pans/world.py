@@ -60,13 +60,23 @@ def draw_clips(n: int, rng: torch.Generator, top_speed: float = TOP_SPEED) -> Cl
     return Clips(torch.cat([spot(path), CODE_HEIGHT * scenes[:, None]], dim=1), scenes, headings)
 
 
-def speed_and_blur(latents: Tensor) -> tuple[Tensor, Tensor]:
-    """The true speed of each clip in cells a frame, and its blur, both (n,).
+def path_and_blur(latents: Tensor) -> tuple[Tensor, Tensor]:
+    """The camera's true positions (n, FRAMES) in cells, and each clip's blur (n,).
 
-    Each frame is matched with the nearest perfect frame. The blur is their RMS distance. The speed is the net
-    displacement over the number of steps, because blur makes a spot jitter, and jitter is not motion.
+    Each frame is matched with the nearest perfect frame. The blur is their RMS distance.
     """
     candidates = torch.arange(0, CELLS, 0.02)
     distances, nearest = torch.cdist(latents[:, :FRAMES].cpu(), spot(candidates)).min(-1)
-    steps = wrapped(candidates[nearest].diff(dim=1))
-    return steps.mean(1).abs(), (distances.square().mean(1) / CELLS).sqrt()
+    return candidates[nearest], (distances.square().mean(1) / CELLS).sqrt()
+
+
+def velocity_of(path: Tensor) -> Tensor:
+    """The velocity (n,) of paths (n, FRAMES), in cells a frame. It is the net displacement over the number of steps,
+    because blur makes a spot jitter, and jitter is not motion."""
+    return wrapped(path.diff(dim=1)).mean(1)
+
+
+def speed_and_blur(latents: Tensor) -> tuple[Tensor, Tensor]:
+    """The true speed of each clip in cells a frame, and its blur, both (n,)."""
+    path, blur = path_and_blur(latents)
+    return velocity_of(path).abs(), blur

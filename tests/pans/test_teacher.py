@@ -22,7 +22,8 @@ def test_the_teacher_moves_as_its_world_does_and_shows_its_prompt():
     assert float(blur.mean()) < 0.07
     asked = [f"{prompt}, starting west" for prompt in prompts[::24]]
     shown = [reader.read(clip).factors for clip in model.generate(asked, range(len(asked)))]
-    assert shown == [grammar.parse(prompt) for prompt in asked]
+    for factors, prompt in zip(shown, asked, strict=True):
+        assert grammar.parse(prompt).items() <= factors.items()
     assert teacher.WEIGHTS.stat().st_size < 3e6
 
 
@@ -40,15 +41,25 @@ def test_a_run_is_resumed_sampled_measured_and_compared_by_its_folder_alone(cli,
     )
     result = json.loads((tmp_path / "b/motion/pans/result.json").read_text())
     assert result["generation"]["prompts"]["file"] == "pans/motion.jsonl"
+    assert (tmp_path / "b/diversity/pans-sgts/result.json").is_file()
     assert cli("compare", "b/motion/pans", "b/motion/pans-sgts") == 0
     assert "motion: pans-sgts against pans: undecided" in capfd.readouterr().out
     assert len(pdmd.load_student(tmp_path / "runs/pans-phased").experts) == 2
 
 
+@pytest.mark.integration
+def test_its_diversity_is_that_of_clips_and_of_the_camera_s_three_factors(tmp_path):
+    """It cannot make single images, so it needs no --clips."""
+    (result,) = pdmd.bench("diversity", ["pans"], tmp_path, limit=2, steps=[4], quiet=True)
+    metrics = {metric["name"]: metric for metric in json.loads(result.read_text())["metrics"]}
+    assert list(metrics["factor_diversity"]["details"]["by_factor"]) == ["heading", "direction", "speed"]
+    assert metrics["fidelity"]["estimator"] == "pdmd.pans.reader"
+    assert metrics["factor_diversity"]["estimator"] != "pdmd.pans.reader"  # pdmd 0.11 counted only the heading
+
+
 @pytest.mark.parametrize(
     ("command", "problem"),
     [
-        ("bench --suite diversity --model pans", "no prompts for 'pans'"),
         ("bench --suite camera --model pans", "no prompts for 'pans'"),
         ("bench --suite motion-i2v --model pans", "such as the built-in --model sprites-i2v"),
         ("sample pans --prompt dog", "does not know the word 'dog'"),

@@ -4,7 +4,9 @@ import numpy as np
 import pytest
 import torch
 
-from pdmd.benchmark.suites import MOTION, load_prompts
+from pdmd.benchmark.metrics.world.factor_diversity import open_entropies
+from pdmd.benchmark.suites import DIVERSITY, MOTION, load_prompts
+from pdmd.domains.pans import PansReader
 from pdmd.media import read_video, write_video
 from pdmd.pans import grammar, reader, scenery, world
 from pdmd.pans.decoder import decode
@@ -31,9 +33,10 @@ def sharpness(latents: torch.Tensor) -> float:
     return float(decode(latents).diff(dim=-1).abs().mean())
 
 
-def test_the_suite_has_220_scenes_and_says_nothing_about_the_motion():
-    stated = [grammar.parse(prompt.text) for prompt in load_prompts(MOTION, "pans").prompts]
-    assert len({tuple(scene.values()) for scene in stated}) == 220
+@pytest.mark.parametrize(("suite", "count"), [(MOTION, 220), (DIVERSITY, 21)])
+def test_a_suite_has_different_scenes_and_says_nothing_about_the_camera(suite, count):
+    stated = [grammar.parse(prompt.text) for prompt in load_prompts(suite, "pans").prompts]
+    assert len({tuple(scene.values()) for scene in stated}) == count
     assert all(scene in grammar.SCENES for scene in stated)
 
 
@@ -84,6 +87,29 @@ def test_the_heading_is_where_the_camera_starts():
     assert headings == ["north", "east", "south", "west"]
 
 
+@pytest.mark.parametrize(
+    ("velocity", "direction", "speed"),
+    [(0.0, "still", "slow"), (-0.2, "still", "slow"), (0.5, "right", "slow"), (-1.5, "left", "fast")],
+)
+def test_the_reader_names_the_direction_and_the_speed(velocity, direction, speed):
+    factors = reader.read(as_frames(moving(velocity))[0]).factors
+    assert (factors["direction"], factors["speed"]) == (direction, speed)
+
+
+def test_a_camera_that_turns_right_moves_the_picture_left():
+    first, second = as_frames(moving(1.0))[0, :2].astype(int)
+    assert np.abs(np.roll(first, -int(PIXELS_PER_CELL), axis=1) - second).mean() < 1
+
+
+def test_cameras_that_all_stand_still_have_a_third_of_the_factors_diversity():
+    """Their starts alone would make them look perfectly diverse."""
+    pans, starts = PansReader(), (1.0, 5.0, 9.0, 13.0)
+    readings = [pans.read(as_frames(moving(0.0, start))[0]).factors for start in starts]
+    entropies = open_entropies(pans, grammar.EXAMPLE, readings)
+    assert entropies == pytest.approx({"heading": 1, "direction": 0, "speed": 0})
+    assert pans.choices(clips=False).keys() == grammar.FACTORS.keys()
+
+
 def test_the_reader_sees_no_scene_in_noise():
     noise = np.random.default_rng(0).integers(0, 256, (world.FRAMES, scenery.SIZE, scenery.SIZE, 3), np.uint8)
-    assert reader.read(noise) == reader.Reading(dict.fromkeys(grammar.FACTORS), None)
+    assert reader.read(noise) == reader.Reading(dict.fromkeys(grammar.FACTORS | reader.MOTION_FACTORS), None)

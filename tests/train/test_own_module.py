@@ -376,8 +376,8 @@ def test_bench_measures_clips_of_a_teacher_and_its_student(tmp_path, capsys):
     assert table.optical_flow_dis[0] == pytest.approx(in_memory, rel=1e-3)
     assert pdmd.compare(base, result).verdict == "undecided"
     assert (tmp_path / "bench/report.html").is_file()
-    with pytest.raises(UserError, match="add clips=True"):
-        pdmd.bench("diversity", [teacher], tmp_path / "images", prompts=CLASSES)
+    (diversity,) = pdmd.bench("diversity", [teacher], tmp_path / "diversity", prompts=CLASSES[:1])
+    assert json.loads(diversity.read_text())["generation"]["media"]["frames"] is None  # clips, as with clips=True
 
 
 def test_samples_are_not_reused_after_the_users_code_has_changed(run):
