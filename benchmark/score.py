@@ -120,7 +120,7 @@ def score_clip(
         clip.frames = len(video)
         clip.fps = "" if video.still else str(video.fps or "")  # a clip that stands still fits every frame rate
 
-        score_flow(clip, video, frames, scorer.flow, metrics, kept)
+        score_flow(clip, video, frames, scorer.flow, metrics)
         for _ in frames:  # the rest, if the flow ended early
             pass
         kept.keep()
@@ -143,9 +143,7 @@ def score_clip(
         return PromptScore([Item.unreadable_clip(sample, [m.name for m in metrics], folder.without_folder(error))])
 
 
-def score_flow(
-    clip: Item, video: Clip, frames: Iterable[np.ndarray], flow: FlowEstimator, metrics: Metrics, kept: KeptFrames
-) -> None:
+def score_flow(clip: Item, video: Clip, frames: Iterable[np.ndarray], flow: FlowEstimator, metrics: Metrics) -> None:
     """Compute a clip's optical flow once, and feed it to a meter for each metric of flow.
 
     `flow` is RAFT (features/raft.py). Without RAFT's weights it is DIS, and the metrics' names end in _dis.
@@ -164,7 +162,6 @@ def score_flow(
         for pair in flow_pairs(frames, flow, frame_gap):  # the estimator runs here
             for meter in meters.values():
                 meter.add(pair)
-            kept.add_flow(pair)
     except ValueError as error:
         clip.problems |= dict.fromkeys(meters, str(error))
         return

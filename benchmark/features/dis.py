@@ -1,13 +1,13 @@
-"""OpenCV's dense inverse search flow (DIS; Kroeger et al., ECCV 2016), set to zero where the frames do not support it.
+"""OpenCV's dense inverse search flow (DIS; Kroeger et al., ECCV 2016), and the corrections that it needs.
 
-There are two versions: `Dis1` for the built-in world and for old results, `Dis` for everything else.
-reports/speed/README.md has the errors of both.
+There are three versions: `Dis1` for small objects in small frames and for old results, `PlainDis` for small frames that
+move as a whole, and `Dis` for everything else. reports/speed/README.md has their errors.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Any
+from typing import Any, TypeVar
 
 import cv2
 import numpy as np
@@ -35,6 +35,11 @@ COMPRESSION = 1  # squared grey levels: the error of moving in a clip without gr
 FLAT_GRAIN = 16  # times the grain: a region with a smaller mean squared slope is flat, and its flow is unknown
 SLACK = 2  # times the grain: by how much the error of moving may be larger on such a region
 EPSILON = 1e-3  # keeps a division finite
+#: Of dis-3.
+SMALLEST_SIDE = 12  # pixels: OpenCV refuses smaller frames
+UNEXPLAINED = 0.5  # the largest share of the squared change that a flow may leave. On noise, DIS leaves 0.6 to 0.7
+
+Frame = TypeVar("Frame")
 
 
 class Dis(Estimator):
@@ -216,14 +221,51 @@ class Dis1(Estimator):
 
     def pairs(self, frames: Iterable[np.ndarray], interval: int = 1) -> Iterator[PairFlow]:
         dis = inverse_search()
-        before: dict[int, GreyFrame] = {}  # by stride, the frame that the next flow starts from
-        for number, frame in enumerate(map(GreyFrame, frames)):
-            for stride in sorted({1, interval}):
-                if number % stride == 0:
-                    if stride in before:
-                        flow = between(before[stride], frame, dis)
-                        yield PairFlow(flow, flow, stride)
-                    before[stride] = frame
+        for before, after, stride in frame_pairs(map(GreyFrame, frames), interval):
+            flow = between(before, after, dis)
+            yield PairFlow(flow, flow, stride)
+
+
+class PlainDis(Estimator):
+    """DIS at the frames' own size, without corrections to single pixels: dis-3.
+
+    It suits a camera that pans over a small picture. It is wrong for objects on a still background, whose flow it
+    nearly doubles. DIS also finds motion in pure noise, so a flow that explains too little of the change is zero.
+    """
+
+    suffix = "_dis"
+
+    def label(self, height: int, width: int) -> str:
+        return "OpenCV DIS at the frames' own size (dis-3)"
+
+    def provenance(self) -> dict[str, Any]:
+        settings = {"patch_size": PATCH_SIZE, "patch_stride": PATCH_STRIDE, "unexplained": UNEXPLAINED}
+        return {"name": "dis-3", "opencv": cv2.__version__, **settings}
+
+    def pairs(self, frames: Iterable[np.ndarray], interval: int = 1) -> Iterator[PairFlow]:
+        """Raises ValueError for frames that are too small."""
+        height, width, frames = with_size(frames)
+        if min(height, width) < SMALLEST_SIDE:
+            raise ValueError(f"dis-3 needs frames of at least {SMALLEST_SIDE} pixels a side; use --flow dis-2")
+        dis = inverse_search()
+        greys = (cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY) for frame in frames)
+        for before, after, stride in frame_pairs(greys, interval):
+            flow = dis.calc(before, after, None)
+            start, end = before.astype(np.float32), after.astype(np.float32)
+            if np.square(difference(flow, start, end)).mean() > UNEXPLAINED * np.square(end - start).mean():
+                flow = np.zeros_like(flow)
+            yield PairFlow(flow, flow, stride)
+
+
+def frame_pairs(frames: Iterable[Frame], interval: int) -> Iterator[tuple[Frame, Frame, int]]:
+    """Each pair of consecutive frames, and each pair of consecutive `interval`-th frames, with the pair's stride."""
+    before: dict[int, Frame] = {}  # by stride, the frame that the next pair starts from
+    for number, frame in enumerate(frames):
+        for stride in sorted({1, interval}):
+            if number % stride == 0:
+                if stride in before:
+                    yield before[stride], frame, stride
+                before[stride] = frame
 
 
 def inverse_search() -> Any:
@@ -272,7 +314,7 @@ def evident(flow: np.ndarray, luma0: np.ndarray, luma1: np.ndarray) -> np.ndarra
 
 
 #: The versions of DIS by name.
-VERSIONS: dict[str, type[Dis] | type[Dis1]] = {"dis-1": Dis1, "dis-2": Dis}
+VERSIONS: dict[str, type[Dis | Dis1 | PlainDis]] = {"dis-1": Dis1, "dis-2": Dis, "dis-3": PlainDis}
 
 
 def dis_version(name: str) -> FlowEstimator:

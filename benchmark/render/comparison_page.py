@@ -25,7 +25,7 @@ from ..results.user_metrics import gate_spec_in, spec_in
 from . import tables, words
 from .artefact_table import artefact_table
 from .decay_plot import decay_plot
-from .exhibits import PageMedia
+from .exhibits import PageMedia, estimator_for_pictures
 from .flow_plot import flow_plot
 from .opening import choose_opening
 from .results_page import PromptGroup, each_once, first_samples, gallery, leading_scores
@@ -160,7 +160,7 @@ def worst_pair(comparison: Comparison) -> Markup:
     html = Markup("<p>Greatest loss in {}: {}</p>").format(title(change.metric), visible(worst.prompt or worst.id))
     base, student = comparison.results.base, comparison.results.student
     for saved, file, value in ((base, worst.base_file, worst.base), (student, worst.student_file, worst.student)):
-        sample = PageMedia().show(saved.home, {"seed": "", "file": file})
+        sample = PageMedia().show(saved.home, {"seed": "", "file": file}, estimator_for_pictures(saved.result))
         if sample.problem:
             return Markup("")
         caption = f"{visible(saved.name)}: {value:.3g} {change.unit}"

@@ -16,6 +16,7 @@ from pathlib import Path
 import cv2
 import numpy as np
 
+from pdmd.domains import domain_of
 from pdmd.errors import UserError
 from pdmd.io.checksums import digest, json_sha256
 from pdmd.io.files import cache_folder, parse_json, read_cached, write_cached
@@ -32,7 +33,9 @@ from pdmd.media import (
     write_video,
 )
 
-from ..features.dis import Dis
+from ..features.dis import VERSIONS, Dis, dis_version
+from ..features.estimators import FlowEstimator
+from ..results.result import Result
 from ..samples import preview as previews
 from ..samples.preview import SMALL, STRIP, ClipPreview, preview_of, shrunk
 from .markup import data_uri, relative_url
@@ -87,12 +90,13 @@ class PageMedia:
     folder: Path | None = None
     small: bool = False
 
-    def show(self, home: Path, row: Mapping[str, str]) -> Shown:
-        """One sample: a row of items.csv, whose file is in `home`."""
+    def show(self, home: Path, row: Mapping[str, str], estimator: FlowEstimator | None = None) -> Shown:
+        """One sample: a row of items.csv, whose file is in `home`. The `estimator` draws a clip's flow."""
+        estimator = estimator or Dis()
         try:
             path = path_inside(home, row["file"])
             link = relative_url(path, self.folder) if self.folder else ""
-            pictures = cached_pictures(path)
+            pictures = cached_pictures(path, estimator)
             if pictures is None:
                 preview = preview_of(path)
                 if preview.length == 1:
@@ -100,9 +104,9 @@ class PageMedia:
                     return Shown(
                         row["seed"], preview.width, preview.height, picture, link=link, read=row.get("read", "")
                     )
-                pictures = render_media(preview)
+                pictures = render_media(preview, estimator)
                 with contextlib.suppress(UserError, OSError):  # the page does not need the cache
-                    write_cached(_cache_file(path), json.dumps(asdict(pictures)))
+                    write_cached(_cache_file(path, estimator), json.dumps(asdict(pictures)))
             return replace(pictures, seed=row["seed"], clip=self._clip(path), link=link)
         except (UserError, ValueError, cv2.error) as error:
             return Shown(row["seed"], problem=str(error).replace(f"{home}{os.sep}", ""))
@@ -117,6 +121,14 @@ class PageMedia:
             copy = Path(folder) / "clip.mp4"
             encode(path, copy, self.small)
             return data_uri(copy.read_bytes(), "video/mp4")
+
+
+def estimator_for_pictures(result: Result) -> FlowEstimator:
+    """The version of DIS that measured a result's flow. RAFT is too slow for pages, so its results get the DIS of their
+    domain."""
+    name = result.provenance.get("flow", {}).get("name")
+    domain = result.generation.get("model", {}).get("domain", "open")
+    return dis_version(name if name in VERSIONS else domain_of(domain).flow)
 
 
 def page_media(folder: Path | None, samples: Iterable[tuple[Path, str]]) -> PageMedia:
@@ -166,26 +178,25 @@ def image_uri(path: Path) -> str:
     return data_uri(cv2.imencode(".png", image[..., ::-1])[1].tobytes(), "image/png")
 
 
-def render_media(preview: ClipPreview) -> Shown:
+def render_media(preview: ClipPreview, estimator: FlowEstimator) -> Shown:
     """The pictures of a clip: its first frame, frames in a strip, and below each the flow to the next as colour."""
-    flows = preview.flows or [next(Dis().pairs(step)).flow for step in preview.steps]
-    colours = [flow_colour(flow) for flow in flows]
+    colours = [flow_colour(next(estimator.pairs(step)).flow) for step in preview.steps]
     strip, flow = picture_uri(side_by_side(list(preview.strip))), picture_uri(side_by_side(colours))
     return Shown("", preview.width, preview.height, picture_uri(preview.first), strip=strip, flow=flow)
 
 
-def _cache_file(path: Path) -> Path:
+def _cache_file(path: Path, estimator: FlowEstimator) -> Path:
     """The cache file of a clip's pictures. Its key covers the clip's bytes and the code that renders them. Raises
     OSError if the clip cannot be read."""
-    basis = [digest(path), digest(Path(__file__)), digest(Path(previews.__file__)), Dis().provenance()]
+    basis = [digest(path), digest(Path(__file__)), digest(Path(previews.__file__)), estimator.provenance()]
     key = json_sha256(basis)
     return cache_folder("pictures") / key[:2] / f"{key}.json"
 
 
-def cached_pictures(path: Path) -> Shown | None:
+def cached_pictures(path: Path, estimator: FlowEstimator) -> Shown | None:
     """The pictures of a clip from an earlier page. None if there are none, or they are damaged."""
     try:
-        return Shown(**parse_json(read_cached(_cache_file(path))))
+        return Shown(**parse_json(read_cached(_cache_file(path, estimator))))
     except (OSError, ValueError, TypeError):
         return None
 

@@ -19,7 +19,7 @@ from ..results.values import Values, values
 from ..samples.preview import evenly
 from . import charts, markup
 from .charts import answer
-from .exhibits import Shown, page_media, wheel
+from .exhibits import Shown, estimator_for_pictures, page_media, wheel
 from .flow_plot import flow_plot
 from .markdown import facts, next_command, note
 from .opening import Opening, choose_opening, opening_scenes
@@ -164,7 +164,8 @@ def gallery(
 
     @cache
     def show(label: str, key: str) -> list[Shown]:
-        return [media.show(homes[label], row) for row in samples[label, key][:MAX_SEEDS]]
+        estimator = estimator_for_pictures(saved[label].result)
+        return [media.show(homes[label], row, estimator) for row in samples[label, key][:MAX_SEEDS]]
 
     def exhibit(label: str, key: str) -> dict[str, Any]:
         """What one model made of a prompt."""

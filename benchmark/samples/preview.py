@@ -29,8 +29,7 @@ T = TypeVar("T")
 class ClipPreview:
     """A few frames of a clip, uint8 (h, w, 3). `length`, `height` and `width` are the clip's. `first` is its first
     frame, and `strip` has up to STRIP evenly spaced frames. `steps` pairs each strip frame with the clip's next frame;
-    the clip's last frame is paired with its predecessor. `flows` has the flow (h, w, 2) of each step, if scoring has
-    computed it."""
+    the clip's last frame is paired with its predecessor."""
 
     length: int
     height: int
@@ -38,7 +37,6 @@ class ClipPreview:
     first: np.ndarray
     strip: Sequence[np.ndarray]
     steps: Sequence[tuple[np.ndarray, np.ndarray]]
-    flows: Sequence[np.ndarray]
 
 
 def evenly(items: Sequence[T], n: int) -> list[T]:
@@ -57,7 +55,6 @@ class PreviewFrames:
         self.indices = sorted({*self.strip, *self.starts, *(start + 1 for start in self.starts)})
         self.first = np.empty(0, np.uint8)
         self.frames: dict[int, np.ndarray] = {}
-        self.flows: dict[int, np.ndarray] = {}
 
     def add(self, index: int, frame: np.ndarray) -> None:
         """Take a frame, uint8 (H, W, 3), if the preview has it."""
@@ -66,22 +63,15 @@ class PreviewFrames:
         if index in self.indices:
             self.frames[index] = shrunk(frame, STRIP_SIDE)
 
-    def add_flow(self, index: int, flow: np.ndarray) -> None:
-        """Take the flow (H, W, 2) from a frame to the next, if the preview has these frames at their full size."""
-        if index in self.starts and self.frames[0].shape[:2] == self.size:
-            self.flows[index] = flow
-
     def preview(self) -> ClipPreview:
         strip = [self.frames[index] for index in self.strip]
         steps = [(self.frames[start], self.frames[start + 1]) for start in self.starts]
-        flows = [self.flows[start] for start in self.starts] if self.flows else []
-        return ClipPreview(self.length, *self.size, self.first, strip, steps, flows)
+        return ClipPreview(self.length, *self.size, self.first, strip, steps)
 
     def keep(self, path: Path) -> None:
         """Put the frames into the spool, where `preview_of` finds them. Raises OSError if the clip's file is gone."""
         frames = np.stack([self.frames[index] for index in self.indices])
-        flows = np.array(list(self.flows.values()) if self.flows.keys() == set(self.starts) else [])
-        spool().put(("preview", digest(path)), [np.array([self.length, *self.size]), self.first, frames, flows])
+        spool().put(("preview", digest(path)), [np.array([self.length, *self.size]), self.first, frames])
 
     @staticmethod
     def kept(path: Path) -> PreviewFrames | None:
@@ -89,18 +79,17 @@ class PreviewFrames:
         arrays = spool().get(("preview", digest(path)))
         if arrays is None:
             return None
-        shape, first, frames, flows = arrays
+        shape, first, frames = arrays
         length, height, width = shape.tolist()
         collected = PreviewFrames(length)
         collected.size, collected.first = (height, width), first
         collected.frames = dict(zip(collected.indices, frames, strict=True))
-        collected.flows = dict(zip(sorted(set(collected.starts)), flows, strict=False))
         return collected
 
 
 def preview_of(path: Path) -> ClipPreview:
-    """What pages show of a video, or of an image as one frame. A clip that this process has scored is not decoded
-    again. Raises UserError if it cannot be read."""
+    """What pages show of a video, or of an image as one frame. A large clip that this process has scored is not
+    decoded again. Raises UserError if it cannot be read."""
 
     def decode(clip: Clip) -> PreviewFrames:
         collected = PreviewFrames(len(clip))

@@ -11,19 +11,19 @@ import numpy as np
 from pdmd.io.checksums import digest
 from pdmd.media import Clip, Size
 
-from ..features.dis import Dis, Dis1
-from ..features.estimators import MIN_SIDE
-from ..metrics.common.inputs import PairFlow
 from ..samples.manifest import Sample
 from ..samples.preview import PreviewFrames
 from ..samples.sample_folder import SampleFolder
 from ..samples.spool import spool
 from .scorer import Scorer
 
+#: A clip with fewer pixels in all its frames is decoded in milliseconds, and its frames would far outweigh its file.
+MIN_PIXELS = 200_000
+
 
 class KeptFrames:
     """Takes the frames at `indices` from a pass over a clip. After the pass, `keep` puts them into the spool. An image
-    is quick to read again, and is not kept."""
+    or a tiny clip is quick to read again, and is not kept."""
 
     def __init__(self, clip: Clip, scorer: Scorer) -> None:
         self.clip, self.scorer = clip, scorer
@@ -31,7 +31,7 @@ class KeptFrames:
         is_shown_as_scored = len(clip) > 1 and not clip.still and clip.size is None
         self.preview = PreviewFrames(len(clip)) if is_shown_as_scored else None
         self.indices = sorted({len(clip) // 2, *(self.preview.indices if self.preview else ())})
-        self.pairs_seen = 0
+        self.frame_pixels = 0
 
     def watch(self, frames: Iterable[np.ndarray]) -> Iterator[np.ndarray]:
         """Yield all the clip's frames unchanged, and take those that are needed."""
@@ -40,21 +40,15 @@ class KeptFrames:
             yield frame
 
     def add(self, index: int, frame: np.ndarray) -> None:
+        self.frame_pixels = frame.shape[0] * frame.shape[1]
         if index == len(self.clip) // 2 and len(self.clip) > 1 and self.scorer.content_encoder:
             self.middle = frame
         if self.preview:
             self.preview.add(index, frame)
 
-    def add_flow(self, pair: PairFlow) -> None:
-        """Take the next measured flow. Pages draw the flow of small clips with dis-1, which is slow, and which both
-        versions of DIS have just computed."""
-        if pair.stride != 1 or self.preview is None:
-            return
-        if isinstance(self.scorer.flow, Dis | Dis1) and min(self.preview.size) < MIN_SIDE:
-            self.preview.add_flow(self.pairs_seen, pair.flow)
-        self.pairs_seen += 1
-
     def keep(self) -> None:
+        if len(self.clip) * self.frame_pixels < MIN_PIXELS:
+            return
         with suppress(OSError):  # the file is gone, which the later steps report
             if self.middle is not None:
                 spool().put(_key_of_middle(self.clip.path, self.clip.size), [self.middle])

@@ -14,11 +14,12 @@ from torchvision.models.optical_flow import raft_large
 
 from pdmd.benchmark.features import estimators
 from pdmd.benchmark.features import raft as raft_module
-from pdmd.benchmark.features.dis import Dis, Dis1
+from pdmd.benchmark.features.dis import Dis, Dis1, PlainDis
 from pdmd.benchmark.features.raft import Raft, from_raft_names, padding
 from pdmd.benchmark.metrics.dynamic_degree import dynamic, pair_score
 from pdmd.benchmark.metrics.optical_flow import clip_magnitude, mean_magnitude
 from pdmd.media import read_video, write_video
+from pdmd.pans.scenery import panorama
 from pdmd.sprites import world
 from tests.support import moving_photographs, real_motion
 from tests.support.simulation.card import card
@@ -153,7 +154,7 @@ def test_dis_is_within_15_percent_of_the_truth(speed: str, tmp_path) -> None:
     assert agreed >= 8
 
 
-@pytest.mark.parametrize("dis", [Dis(), Dis1()])
+@pytest.mark.parametrize("dis", [Dis(), Dis1(), PlainDis()])
 def test_dis_of_a_still_clip_is_zero_and_of_a_pan_is_the_pan(dis) -> None:
     rng = np.random.default_rng(0)
     image = estimators.upscale(rng.integers(0, 256, (20, 20, 3), dtype=np.uint8), 8)
@@ -163,7 +164,7 @@ def test_dis_of_a_still_clip_is_zero_and_of_a_pan_is_the_pan(dis) -> None:
     np.testing.assert_allclose(pan.flow.mean((0, 1)), (3, 0), atol=0.1)
 
 
-@pytest.mark.parametrize("dis", [Dis(), Dis1()])
+@pytest.mark.parametrize("dis", [Dis(), Dis1(), PlainDis()])
 def test_dis_reads_frames_one_by_one_and_gives_both_strides(dis) -> None:
     rng = np.random.default_rng(0)
     image = estimators.upscale(rng.integers(0, 256, (20, 20, 3), dtype=np.uint8), 8)
@@ -175,6 +176,28 @@ def test_dis_reads_frames_one_by_one_and_gives_both_strides(dis) -> None:
     flows = list(pairs)
     assert [pair.stride for pair in flows] == [1, 2, 1, 1, 2, 1]
     np.testing.assert_allclose(flows[1].flow.mean((0, 1)), (-2, 0), atol=0.1)
+
+
+@pytest.mark.parametrize("speed", [1, 3, 6])
+def test_plain_dis_knows_the_speed_of_a_small_pan(speed: int) -> None:
+    flows = []
+    for scene in range(0, 200, 20):
+        picture = (255 * panorama(scene)).astype(np.uint8).transpose(1, 2, 0)
+        (pair,) = PlainDis().pairs(np.stack([picture, np.roll(picture, speed, axis=1)]))
+        flows.append(mean_magnitude(pair.flow))
+    assert np.mean(flows) == pytest.approx(speed, rel=0.12)
+
+
+@pytest.mark.parametrize("grain", [1, 8, 60])
+def test_plain_dis_sees_no_motion_in_a_grey_clip_with_grain(grain: int) -> None:
+    """OpenCV alone reads over a pixel a frame, so a collapsed student would seem to keep half of its motion."""
+    frames = np.random.default_rng(0).normal(128, grain, (4, 64, 64, 3)).clip(0, 255).astype(np.uint8)
+    assert [pair.flow.any() for pair in PlainDis().pairs(frames)] == [False] * 3
+
+
+def test_plain_dis_refuses_frames_that_opencv_cannot_take() -> None:
+    with pytest.raises(ValueError, match="at least 12 pixels a side; use --flow dis-2"):
+        list(PlainDis().pairs(np.zeros((2, 8, 64, 3), np.uint8)))
 
 
 def test_dis_on_large_frames_is_in_pixels_of_these() -> None:

@@ -13,9 +13,11 @@ import numpy as np
 import pytest
 
 from pdmd.benchmark.features import dino, dis, weights
+from pdmd.benchmark.render.exhibits import render_media
 from pdmd.benchmark.samples import spool as spooling
 from pdmd.benchmark.samples.preview import preview_of
 from pdmd.benchmark.samples.spool import Spool, spool
+from pdmd.benchmark.scoring import kept_frames
 from pdmd.media import reading, write_video
 from tests.benchmark.features.test_optional import StandIn
 from tests.support.film_clips import film
@@ -73,7 +75,7 @@ def pictures_in(page: Path) -> list[str]:
 @pytest.mark.integration
 @pytest.mark.parametrize(
     ("size", "seeds", "options"),
-    [((64, 48), 1, []), ((256, 144), 1, []), ((256, 144), 2, ["--suite=diversity", "--clips"])],
+    [((256, 144), 1, []), ((256, 144), 2, ["--suite=diversity", "--clips"])],
 )
 def test_each_clip_is_decoded_once_for_the_same_answer(
     size, seeds, options, cli, decoded, embedded, tmp_path, monkeypatch
@@ -95,18 +97,31 @@ def test_each_clip_is_decoded_once_for_the_same_answer(
     assert pictures_in(tmp_path / "once" / "compare.html") == pictures_in(tmp_path / "again" / "compare.html")
 
 
-def test_the_page_of_small_clips_computes_no_flow(cli, tmp_path, monkeypatch) -> None:
-    """It took a sixth of a benchmark on `pans`."""
+def test_tiny_clips_are_not_spooled(cli, tmp_path, monkeypatch) -> None:
+    """Their frames took 60 times the space of their files."""
     write_clips(tmp_path / "clips", (32, 32), 0)
-    pairs, between = [], dis.between
-    monkeypatch.setattr(dis, "between", lambda *arguments: pairs.append(1) or between(*arguments))
+    keys = []
+    monkeypatch.setattr(Spool, "put", lambda self, key, arrays: keys.append(key))
     assert cli("bench", "--suite=motion", "--media=clips", "--out=out") == 0
-    assert len(pairs) == 7 * len(PROMPTS)
+    assert keys == []
     assert len(pictures_in(tmp_path / "out" / "clips" / "report.html")) >= 3 * len(PROMPTS)
 
 
+def test_a_page_draws_the_flow_that_was_measured(cli, tmp_path) -> None:
+    """Also if an earlier page has cached the pictures of another version."""
+    write_clips(tmp_path / "clips", (32, 32), 0)
+    preview = preview_of(tmp_path / "clips" / "a bird-0.mp4")
+    drawn = {name: render_media(preview, version()).flow for name, version in dis.VERSIONS.items()}
+    for name, other in ("dis-1", "dis-3"), ("dis-3", "dis-1"):
+        assert cli("bench", "--suite=motion", "--media=clips", f"--flow={name}", f"--out={name}") == 0
+        pictures = pictures_in(tmp_path / name / "clips" / "report.html")
+        assert drawn[name] in pictures
+        assert drawn[other] not in pictures
+
+
 @pytest.mark.integration
-def test_a_downscaled_or_replaced_clip_is_shown_as_its_file_is(cli, tmp_path) -> None:
+def test_a_downscaled_or_replaced_clip_is_shown_as_its_file_is(cli, tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(kept_frames, "MIN_PIXELS", 0)
     write_clips(tmp_path / "base", (64, 48), 0)
     write_clips(tmp_path / "student", (32, 24), 0)
     assert cli("compare", "base", "student", "--downscale", "--out=out") in (0, 1)
@@ -134,7 +149,8 @@ def test_a_full_spool_starts_anew(monkeypatch) -> None:
     assert [spool().get(key) is not None for key in "abc"] == [False, False, True]
 
 
-def test_without_a_writable_cache_clips_are_decoded_again(cli, decoded, tmp_path) -> None:
+def test_without_a_writable_cache_clips_are_decoded_again(cli, decoded, tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(kept_frames, "MIN_PIXELS", 0)
     write_clips(tmp_path / "clips", (32, 32), 0)
     (tmp_path / "cache").write_text("no folder")
     decoded.clear()
