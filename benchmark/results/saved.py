@@ -18,6 +18,8 @@ from pdmd.io.files import parse_json, refuse_pointers
 from pdmd.io.outputs import is_set_aside
 from pdmd.media import path_inside
 
+from ..metrics.common.arithmetic import mean
+from ..metrics.table import PICTURES_ALIKE
 from ..samples.black import skipped_as_black
 from ..samples.manifest import MANIFEST, NotASample, Sample, grouped
 from ..samples.matching.pairing import own_table
@@ -44,7 +46,7 @@ class SavedResult:
     items: Sequence[Mapping[str, str]]
     prompts: Sequence[Mapping[str, str]]
     renamed: Mapping[Key, Key] = field(default_factory=dict)  # keys on disk -> keys here; empty if equal
-    whole: SavedResult | None = None  # the result with all its prompts, if this has only some
+    stored: SavedResult | None = None  # the result as it was stored, if this has other ids or only some prompts
 
     @property
     def name(self) -> str:
@@ -89,21 +91,40 @@ class SavedResult:
                 {**row, "id": keys[key_of(row)][0], "seed": keys[key_of(row)][1], "why": sample.why}
                 for row, sample in zip(self.items, samples, strict=True)
             ],
-            prompts=[{**row, "id": ids.get(row["id"], row["id"])} for row in self.prompts],
+            prompts=self._prompts_of(samples),
             result=replace(self.result, problems={known.get(k, k): v for k, v in self.result.problems.items()}),
             renamed={key: keys[now] for key, now in self.renamed.items()} or keys,
+            stored=self.stored or self,
         )
+
+    def _prompts_of(self, samples: Sequence[Sample]) -> list[Mapping[str, str]]:
+        """The rows of prompts.csv for another table of samples. A stored row holds only for the files that it was
+        measured on. If the table groups these files differently, a prompt gets the means of its samples' own values."""
+        items_by_id: dict[str, list[Mapping[str, str]]] = {}
+        for item, sample in zip(self.items, samples, strict=True):
+            items_by_id.setdefault(sample.id, []).append(item)
+        stored_rows, rows = grouped(self.prompts, itemgetter("id")), list[Mapping[str, str]]()
+        for id, items in items_by_id.items():
+            rows_of_first = stored_rows.get(items[0]["id"], [])
+            if items == self.by_prompt[items[0]["id"]]:
+                rows += [{**row, "id": id} for row in rows_of_first]
+            elif rows_of_first:
+                rows.append({"id": id} | _sample_means(items, rows_of_first[0]))
+        return rows + [row for row in self.prompts if row["id"] not in self.by_prompt]
 
     def with_prompts(self, ids: Collection[str]) -> SavedResult:
         """The rows of some prompts. The means in `result` stay those of the whole."""
         items = [row for row in self.items if row["id"] in ids]
         prompts = [row for row in self.prompts if row["id"] in ids]
         expected = replace(self.result, expected=len(ids))
-        return replace(self, result=expected, items=items, prompts=prompts, whole=self.whole or self)
+        return replace(self, result=expected, items=items, prompts=prompts, stored=self.stored or self)
 
     def rows(self, metric: str) -> Sequence[Mapping[str, str]]:
         """The rows that have a metric: one per prompt if prompts.csv has it, else one per sample."""
-        return self.prompts if self.prompts and metric in self.prompts[0] else self.items
+        stored_prompts = (self.stored or self).prompts
+        if stored_prompts and metric in stored_prompts[0]:
+            return [row for row in self.prompts if metric in row]
+        return self.items
 
     def averaged(self, row: Mapping[str, str]) -> bool:
         """Whether a row's values are part of the result's means."""
@@ -134,6 +155,18 @@ class SavedResult:
     def first(self, key: str) -> dict[str, str]:
         """A column of items.csv by prompt id, from the first sample of each prompt."""
         return {prompt: rows[0][key] for prompt, rows in self.by_prompt.items()}
+
+
+def _sample_means(items: Sequence[Mapping[str, str]], prompt_row: Mapping[str, str]) -> dict[str, str]:
+    """The cells of prompts.csv that follow from these rows of items.csv. A metric of several seeds has none. The cell
+    of `pictures_alike` is only a placeholder, since every comparison computes it from the thumbnails."""
+    cells = {name: text for name, text in prompt_row.items() if name == PICTURES_ALIKE}
+    for name in (prompt_row.keys() & items[0].keys()) - {"id"}:
+        try:
+            cells[name] = str(mean(float(item[name]) for item in items))
+        except ValueError:
+            cells[name] = ""
+    return cells
 
 
 def key_of(row: Mapping[str, str]) -> Key:

@@ -75,8 +75,8 @@ def values(saved: SavedResult, metric: str) -> Values:
     lacking = saved.result.expected - len({row["id"] for row in rows})
     if lacking > 0 and not saved.may_lack_prompts:
         problems[""] = f"{lacking} of {saved.result.expected} are missing"
-    if saved.whole:
-        values(saved.whole, metric)  # only the whole can be checked against its mean
+    if saved.stored:
+        values(saved.stored, metric)  # the stated mean is that of all prompts, with their stored ids
     elif not (problems or missing):
         _check_mean(saved, metric, in_mean)
     samples = {key: value for key, value in samples.items() if key[0] not in problems}

@@ -124,9 +124,11 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
         left_out.append(f"no value on either side for {len(missing_in_both)}: {listed(reasons, '; ')}")
     for which, saved, side in (("base", results.base, base), ("student", results.student, student)):
         problems += [f"{which}: {text}" for text in side.problems.values()]
+        rows = saved.rows(metric)
+        if rows is not saved.items and len(rows) < len(saved.prompts):
+            left_out.append(f"the {which} was stored with other groups of files; measure it again")
         if missing := {key: why for key, why in side.missing.items() if key not in missing_in_both}:
-            rows = saved.rows(metric)
-            what = "prompts" if rows is saved.prompts else "samples"
+            what = "samples" if rows is saved.items else "prompts"
             lost = sum(_lost_samples(results, saved, key) for key in missing)
             text = f"{which}: no value for {len(missing)} of {len(rows)} {what}: "
             if lost > MAX_DAMAGED_SHARE * len(saved.items) * saved.may_lack_prompts:

@@ -9,7 +9,7 @@ of WAYS in which they fit only each other. Pairing takes linear time in the numb
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from dataclasses import dataclass, replace
 
 from ..manifest import MANIFEST, NAME, NO_SEED, PAIRED, Sample, grouped
@@ -31,6 +31,7 @@ WITHOUT_ADDED, CUT, IN_ORDER = (
     "the beginning of a name that was cut",
     "their order, since their numbers only count them",
 )
+TWINS = "the order of names that differ only in case or punctuation"
 WITHOUT_FOLDERS = "name without the folders that only one side has"
 UNCOUNTABLE = "the numbers of the files only count them, so they do not say which ones one side lacks"
 
@@ -99,6 +100,7 @@ def joint_table(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable
     student_units = _units(student, reading.labels[1], reading)
     if not reading.by_order:
         pairs = _pair_by_keys(base_units, student_units) or _pair_without_folders(base_units, student_units)
+        pairs |= _pair_twins(base_units, student_units, pairs)
     elif len(base_units) == len(student_units):
         pairs = dict.fromkeys(zip(_in_order(base_units), _in_order(student_units), strict=True), IN_ORDER)
     else:
@@ -227,6 +229,33 @@ def _pair_by_keys(base: Sequence[Unit], student: Sequence[Unit]) -> dict[Pair, s
                     pairs[pair] = mention
                     paired.update(pair)
     return pairs
+
+
+def _pair_twins(base: Sequence[Unit], student: Sequence[Unit], pairs: dict[Pair, str]) -> dict[Pair, str]:
+    """Pairs for the prompts that differ only in case or punctuation, and are not among the `pairs` because one folder
+    adds words to their names."""
+    paired = {unit for pair in pairs for unit in pair}
+    twin_pairs = {}
+    for way in SHORT_NAMES:
+        base_twins, student_twins = _twins(base, paired, way), _twins(student, paired, way)
+        for key, twins in base_twins.items():
+            for pair in zip(twins, student_twins.get(key, ()), strict=False):
+                twin_pairs[pair] = TWINS
+                paired.update(pair)
+    return twin_pairs
+
+
+def _twins(units: Sequence[Unit], paired: Set[Unit], way: str) -> dict[frozenset[str], list[Unit]]:
+    """The unpaired units by their keys for this way, if all units with these keys spell one name in different ways.
+    Each list is in an order that does not change if the same words are added to all names."""
+    twins = {}
+    named = [unit for unit in units if unit.keys["spelling"] and not unit.samples[0].by_pattern]
+    for key, group in grouped(named, lambda unit: frozenset(unit.keys[way])).items():
+        is_one_name = all(key) and all(unit.keys["path"] == group[0].keys["path"] for unit in group)
+        if is_one_name and len({name_of(unit.samples[0].file).written for unit in group}) == len(group):
+            spellings = {unit: min(unit.keys["spelling"]) for unit in group if unit not in paired}
+            twins[key] = sorted(spellings, key=lambda unit: (len(spellings[unit]), spellings[unit]))
+    return twins
 
 
 def _pair_without_folders(base: Sequence[Unit], student: Sequence[Unit]) -> dict[Pair, str]:

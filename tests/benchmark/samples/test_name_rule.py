@@ -180,6 +180,17 @@ def test_prompts_that_differ_only_in_case_pair_across_separators(separator: str)
     assert all(base.id.replace(" ", separator) == student.id for base, student in table.pairs)
 
 
+@pytest.mark.parametrize("form", ["distilled_{}_seed{}.mp4", "{}_fast_seed{}.mp4", "[fast] {}-{}.png"])
+@pytest.mark.parametrize("twin", ["a quiet pond", "A quiet pond."])
+def test_prompts_that_differ_only_in_spelling_pair_if_one_folder_adds_a_word(form: str, twin: str) -> None:
+    prompts = ["a cat on a roof", "the dog in rain", "one owl at night", "A quiet pond", twin]
+    plain = form.replace("distilled_", "").replace("_fast", "").replace("[fast] ", "")
+    partners = {plain.format(prompt, seed): form.format(prompt, seed) for prompt in prompts for seed in range(2)}
+    table = joint_table(samples([*partners]), samples([*partners.values()][::-1]))
+    student_files = {(sample.id, sample.seed): sample.file for sample in table.sides[1]}
+    assert {sample.file: student_files[sample.id, sample.seed] for sample in table.sides[0]} == partners
+
+
 def test_a_pair_of_equal_keys_does_not_reverse_the_advice() -> None:
     """The number counts as part of the prompt here, so only the pattern with a seed would change anything."""
     files = [f"clip_{number}.png" for number in range(6)] + ["Clip_0.png"]
