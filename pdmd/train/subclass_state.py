@@ -220,13 +220,19 @@ def _restore_at_first_step(trainer: RunTrainer, role: str, changes: list[Group])
                 changed.pop(key, None)
             if not saved_rate or not rate or _is_same_rate(rate, saved_rate):
                 continue
-            if index in factors and _is_same_rate(rate, factors[index] * (initial.get("lr") or 0)):
-                # The subclass has applied its constant decay to the initial rate, where it means the last rate.
-                changed["lr"] = saved_rate * (rate / initial["lr"])
+            if initial.get("lr") and not _is_same_rate(factors.get(index, 1), 1):
+                changed["lr"] = _continued_rate(rate, initial["lr"], saved_rate, factors[index])
         _restore_groups(optimizer, changes)
         changes.clear()
 
     optimizer.register_step_pre_hook(restore_once)
+
+
+def _continued_rate(set_again: Any, initial: Any, saved: Any, last_factor: float) -> Any:
+    """The learning rate of a resumed run's first step. A subclass may have set the right rate, or have multiplied the
+    initial rate where it means the last rate. The right candidate continues the trend of the last update."""
+    expected, multiplied = saved * last_factor, saved * (set_again / initial)
+    return min(set_again, multiplied, key=lambda rate: abs(rate - expected))
 
 
 def _is_same_rate(rate: Any, other: Any) -> bool:

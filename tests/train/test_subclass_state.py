@@ -296,12 +296,25 @@ class DropsOnce(DecaysToAFloor):
         return Trainer.update(self)
 
 
+class DecaysAlongALine(Trainer):
+    """It multiplies the last rate by a factor that changes with each update."""
+
+    scheduler = None
+
+    def update(self):
+        if self.scheduler is None or self.scheduler.optimizer is not self.student.optimizer:
+            optimizer = self.student.optimizer
+            self.scheduler = torch.optim.lr_scheduler.MultiplicativeLR(optimizer, lambda _: 1 - 1 / (20 - self.done))
+        self.scheduler.step()
+        return super().update()
+
+
 @pytest.mark.filterwarnings("ignore:Detected call of")
 @pytest.mark.parametrize(
     "subclass",
     [
         *(Wound, NotWound, WoundWithOtherState, RatesInADict, ByHandWithALog, WithArrays),
-        *(DecaysToAFloor, WarmsUp, DropsOnce),
+        *(DecaysToAFloor, WarmsUp, DropsOnce, DecaysAlongALine),
     ],
 )
 def test_a_schedule_that_is_not_saved_resumes_exactly(subclass):
