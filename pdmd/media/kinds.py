@@ -18,6 +18,8 @@ IMAGES = STILLS | {".png", ".webp"}
 VIDEOS = frozenset(".mp4 .mkv .webm .mov .avi .m4v .mpg .mpeg .ts .gif .apng .h264 .mjpeg .mjpg .y4m".split())
 #: The endings of tensors that torch, numpy, pickle and the like have saved. pdmd reads none of these as a sample.
 TENSORS = frozenset(".pt .pth .ckpt .bin .safetensors .pkl .pickle .joblib .npz .h5 .hdf5".split())
+#: How raw streams begin, which people name .bin too: Y4M, and the start codes of H.264, HEVC and MPEG.
+RAW_STREAMS = (b"YUV4MPEG2", b"\0\0\1", b"\0\0\0\1")
 SNIFFED_BYTES = 4096  # enough to distinguish text from other files
 UTF_16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 CONTROLS = bytes({*range(32)} - {*b"\t\n\f\r\x1b"})  # characters that no text has
@@ -55,7 +57,17 @@ def holds_images(path: Path) -> bool:
 
 def holds_tensors(path: Path) -> bool:
     """Whether a file is named like saved tensors, and is no image or video under such a name."""
-    return path.suffix.lower() in TENSORS and kind_of(path) not in ("image", "video")
+    if path.suffix.lower() not in TENSORS or kind_of(path) in ("image", "video"):
+        return False
+    return not _is_raw_stream(path)
+
+
+def _is_raw_stream(path: Path) -> bool:
+    try:
+        with path.open("rb") as file:
+            return file.read(SNIFFED_BYTES).startswith(RAW_STREAMS)
+    except OSError:
+        return False
 
 
 def _is_text(path: Path) -> bool:

@@ -11,6 +11,7 @@ from fractions import Fraction
 from pathlib import Path
 from types import SimpleNamespace
 
+import av
 import numpy as np
 import pytest
 from PIL import Image
@@ -154,6 +155,17 @@ def test_a_shorter_clip_leaves_no_old_frame_and_keeps_other_files_and_links() ->
     update(CLIP[:4], "link")
     assert np.array_equal(read_video(Path("frames")).frames, CLIP[:4])
     assert Path("link/notes.txt").read_text() == "mine"
+
+
+@pytest.mark.parametrize(("container", "codec"), [("h264", "libx264"), ("yuv4mpegpipe", "rawvideo")])
+def test_a_raw_stream_is_read_under_a_name_of_tensors(container: str, codec: str) -> None:
+    with av.open("clip.bin", "w", format=container) as file:
+        stream = file.add_stream(codec, rate=8)
+        stream.height, stream.width, stream.pix_fmt = 32, 32, "yuv420p"
+        for frame in CLIP:
+            file.mux(stream.encode(av.VideoFrame.from_ndarray(frame, format="rgb24")))
+        file.mux(stream.encode())
+    assert read_video(Path("clip.bin")).frames.shape == (len(CLIP), 32, 32, 3)
 
 
 @pytest.mark.parametrize("name", ["clip.pt", "clip.PTH", "clip.safetensors", "clip.pkl", "clip.npz", "clip.bin"])
