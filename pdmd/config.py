@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Annotated, Any, Literal
 
 from pdmd.errors import UserError, check_choices, check_known, nearest
-from pdmd.habits import OTHER_TRAINERS_NAMES
+from pdmd.habits import FIXED_SETTINGS, OTHER_TRAINERS_NAMES
 from pdmd.io.files import cache_folder, parse_toml
 from pdmd.io.strict import Count, CountOr0, NotNegative, Positive, Range, Share, check, read
 from pdmd.plan import (
@@ -334,6 +334,8 @@ def _checked_settings(settings: Mapping[str, Any], where: str) -> dict[str, Any]
     for key in settings:
         if key in OTHER_TRAINERS_NAMES:
             raise UserError(f"{where}: unknown key {key!r}; set {OTHER_TRAINERS_NAMES[key]}")
+        if key in FIXED_SETTINGS:
+            raise UserError(f"{where}: unknown key {key!r}; {FIXED_SETTINGS[key]}")
         if key not in Config.__dataclass_fields__:
             hint = nearest(key, Config.__dataclass_fields__) or "docs/settings.md lists all settings"
             raise UserError(f"{where}: unknown key {key!r}; {hint}")

@@ -48,3 +48,14 @@ OTHER_TRAINERS_NAMES = {
     "guidance_scale": "guidance",
     "pretrained_model_name_or_path": "teacher",
 }
+#: Other trainers' settings that pdmd's trainer has fixed.
+FIXED_SETTINGS = {
+    **dict.fromkeys(
+        ["weight_decay", "adam_weight_decay", "wd"],
+        "the weight decay is fixed at 0; leave it out, or override make_optimizer (docs/extend.md)",
+    ),
+    **dict.fromkeys(
+        ["max_grad_norm", "grad_clip", "clip_grad", "clip_grad_norm", "gradient_clipping", "gradient_clip_val"],
+        "the gradient's norm is always clipped at 1; leave it out",
+    ),
+}

@@ -90,6 +90,13 @@ def read_manifest(path: Path, torn_tail: bool = False) -> list[Sample]:
             continue
         try:
             row = parse_json(text)
+        except ValueError as error:
+            row = error
+        if not isinstance(row, dict):
+            cause = f" ({row.msg}, column {row.colno})" if isinstance(row, json.JSONDecodeError) else ""
+            advice = "write one JSON object on each line, without commas between them or brackets around them"
+            raise UserError(f"{path}, line {i}: not a manifest line{cause}; {advice}")
+        try:
             checked = {*FIELDS, "check"} == row.keys()  # else another tool wrote it
             row = {name: row.get(name) for name in FIELDS}
             if not checked:

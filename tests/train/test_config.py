@@ -288,3 +288,9 @@ def test_the_papers_names_for_its_baselines_lead_to_pdmds() -> None:
     assert choose("dmd", "mixture", None, []).warning == choose("sgts", "mixture", None, ["steps=2"]).warning == ""
     with pytest.raises(UserError, match="--method sgts"):
         make_config("dmd2", "mixture")
+
+
+@pytest.mark.parametrize(("name", "fact"), [("weight_decay", "fixed at 0"), ("max_grad_norm", "clipped at 1")])
+def test_a_setting_that_the_trainer_has_fixed_is_not_taken_for_a_typo(name: str, fact: str) -> None:
+    with pytest.raises(UserError, match=fact):
+        choose(None, None, None, {name: 0.01})

@@ -446,3 +446,11 @@ def test_the_command_ends_in_a_table_and_names_what_was_left_out(cli, tmp_path, 
     assert any(re.match(r" optical flow \(DIS\) +\d\.\d+ +\d\.\d+ to \d\.\d+ +4 *$", line) for line in lines)
     assert sum(line.startswith("left out: clip ") for line in lines) == 3
     assert "and 1 more, which out/clips/report.md lists" in lines
+
+
+@pytest.mark.parametrize("form", ["{row},\n{row}\n", "[{row}]", "[\n{row}\n]"])
+def test_a_manifest_with_all_its_keys_is_not_said_to_lack_them(form: str, tmp_path: Path) -> None:
+    file = tmp_path / "manifest.jsonl"
+    file.write_text(form.format(row='{"id": "a", "prompt": "a cat", "seed": 0, "file": "a.png"}'))
+    with pytest.raises(UserError, match=r"line 1: .* one JSON object on each line"):
+        read_manifest(file)
