@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import wraps
 from inspect import signature
 from typing import Any
@@ -24,6 +24,16 @@ def passes_levels(pipeline: Any, levels: Mapping[str, Any]) -> bool:
     """Whether stated levels are arguments of the pipeline's call. A flow's levels never are, because its pipeline may
     drop them, or add sigmas of its own."""
     return levels.keys() <= call_parameters(type(pipeline)).keys() and not is_flow(pipeline.scheduler)
+
+
+def stops_at_last_sigma(scheduler: Any, sigmas: Sequence[float]) -> bool:
+    """Whether a scheduler takes the last of these sigmas as the end of its last step, as Euler does. Others add a 0."""
+    scheduler = copy.deepcopy(scheduler)
+    try:
+        scheduler.set_timesteps(sigmas=list(sigmas))
+    except (TypeError, ValueError):  # `with_levels` says what is wrong
+        return False
+    return len(scheduler.timesteps) < len(sigmas)
 
 
 def with_levels(pipeline: Any, levels: Mapping[str, Any]) -> Any:

@@ -23,9 +23,9 @@ from pdmd.io.modes import sampling_modes
 from pdmd.io.progress import Update
 from pdmd.media.pixels import as_pixels
 from pdmd.sample.foreign import modular
-from pdmd.sample.foreign.differences import differences
+from pdmd.sample.foreign.differences import MAX_FINAL_SIGMA, differences
 from pdmd.sample.foreign.fastwan import FastWanScheduler
-from pdmd.sample.foreign.levels import check_steps, moves_levels, passes_levels, with_levels
+from pdmd.sample.foreign.levels import check_steps, moves_levels, passes_levels, stops_at_last_sigma, with_levels
 from pdmd.sample.foreign.loading import (
     convert_for_autoencoder,
     fill_modular_pipeline,
@@ -311,7 +311,8 @@ def load_pipeline_model(source: ModelSource, stated: SamplingRecord, compute: Co
 
     if stated.sampler == FastWanScheduler.__name__:
         settings, pipeline.scheduler = replace(settings, shift=0.0), FastWanScheduler()
-    identity |= _set_scheduler(pipeline, name, stated, settings)
+    stated, of_scheduler = _set_scheduler(pipeline, name, stated, settings)
+    identity |= of_scheduler
     settings = _set_guidance(pipeline, name, stated, settings)
     pipeline.set_progress_bar_config(disable=True)
     move_to(pipeline, torch.device(compute.device), name)
@@ -337,23 +338,38 @@ def _check_arguments(kind: Any, name: str, stated: SamplingRecord) -> None:
         scheduler_class(stated.scheduler)
 
 
-def _set_scheduler(pipeline: Any, name: str, stated: SamplingRecord, settings: Settings) -> dict[str, str]:
-    """Give a pipeline its scheduler, and return what that adds to its identity. Raises UserError if the scheduler
-    cannot follow the settings."""
+def _set_scheduler(
+    pipeline: Any, name: str, stated: SamplingRecord, settings: Settings
+) -> tuple[SamplingRecord, dict[str, str]]:
+    """Give a pipeline its scheduler. Returns the record with the noise levels that it gets, and what the scheduler adds
+    to the pipeline's identity. Raises UserError if the scheduler cannot follow the settings."""
     levels = stated.values(*LEVELS)
     if not _has_scheduler(pipeline):
         if stated.scheduler or settings.shift or levels:
             raise OptionError(f"{name} has no scheduler to change; remove scheduler, shift and timesteps")
-        return {}
+        return stated, {}
     try:
         with explained("its scheduler cannot be made"), without_logged_warnings():  # about options of its own scheduler
             chosen = pipeline.scheduler = chosen_scheduler(pipeline.scheduler, stated.scheduler, settings.shift)
+            stated = _with_final_zero(stated, chosen, name, settings.steps)
+            levels = stated.values(*LEVELS)
             if levels:
                 pipeline.scheduler = with_levels(pipeline, levels)
             check_steps(pipeline, settings.steps, levels)
     except UserError as error:
         raise type(error)(f"{name}: {error}") from error
-    return UNSHIFTED if levels and moves_levels(chosen, pipeline.scheduler, levels) else {}
+    return stated, UNSHIFTED if levels and moves_levels(chosen, pipeline.scheduler, levels) else {}
+
+
+def _with_final_zero(stated: SamplingRecord, scheduler: Any, name: str, steps: int) -> SamplingRecord:
+    """With one sigma for each step, Euler would leave out the last step, and noise would remain."""
+    sigmas = stated.sigmas or ()
+    if not sigmas or len(sigmas) != steps or sigmas[-1] <= MAX_FINAL_SIGMA or is_flow(scheduler):
+        return stated
+    if not stops_at_last_sigma(scheduler, sigmas):
+        return stated
+    warn(f"{name} has {steps} sigmas for {steps} steps, so pdmd adds the 0 at which the last step ends")
+    return replace(stated, sigmas=[*sigmas, 0.0])
 
 
 def _set_guidance(pipeline: Any, name: str, stated: SamplingRecord, settings: Settings) -> Settings:
