@@ -60,8 +60,8 @@ def run_benchmark(request: Request) -> tuple[list[Path], Overview | None]:
 
 def make_results(request: Request, folders: Sequence[SampleFolder], gates: Gates | None = None) -> list[Path]:
     """Generate the samples of the request's models, and score them and other tools' `folders`. Returns the path of each
-    result.json. With --until-decided, a model's rounds end once the `gates` give a verdict."""
-    with started(request, folders) as session:
+    result.json. The `gates` may choose the estimators; with --until-decided, a model's rounds end at their verdict."""
+    with started(request, folders, gates) as session:
         rounds = rounds_until_decided(session, gates) if request.until_decided else [session.all_work]
         for work in rounds:
             with session.progress_bars() as bars:

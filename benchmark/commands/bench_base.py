@@ -8,13 +8,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pdmd.domains import domain_of
 from pdmd.errors import UserError, suggest
-from pdmd.io.terminal import log
 from pdmd.teachers.sources.names import FUNCTION
 
-from ..compare.pair.sides import flow_of
-from ..features.weights import find
 from ..generating.generation import Generation
 from ..judging.align.comparable import check_planned
 from ..judging.gate_files import check_suite, default_gates, needed, read_gates
@@ -39,7 +35,7 @@ def with_base(request: Request, model_names: Mapping[Path, str], is_dry_run: boo
     if request.until_decided:
         _check_has_students(request)
     if request.base_file and request.base not in request.names and (request.stored_base or request.until_decided):
-        request = _fitted_to(read_saved(request.base_file), request, is_dry_run)
+        _fit_to(read_saved(request.base_file), request, is_dry_run)
     if request.gates:
         request = _with_gated_metrics(request, request.gates)
     elif request.until_decided:
@@ -89,9 +85,9 @@ def _check_has_students(request: Request) -> None:
         raise UserError("--until-decided needs the same prompts for all models, but theirs differ; add --prompts FILE")
 
 
-def _fitted_to(stored: SavedResult, request: Request, is_dry_run: bool) -> Request:
-    """The request with the stored base's estimator of flow. Raises UserError if a model's result could not be compared
-    with that base. A function gets the prompts of the base's test world, as it would beside the base's model."""
+def _fit_to(stored: SavedResult, request: Request, is_dry_run: bool) -> None:
+    """Raises UserError if a model's samples could not be compared with the stored base. A function gets the prompts of
+    the base's test world, as it would beside the base's model."""
     domain = stored.result.generation.get("prompts", {}).get("domain")
     for model in request.models:
         if model.identity.get("kind") == FUNCTION and model.domain == "open" and domain:
@@ -103,14 +99,6 @@ def _fitted_to(stored: SavedResult, request: Request, is_dry_run: bool) -> Reque
         check_planned(stored, record, request.out / model.name)
         if not (is_dry_run or request.suite.first_frames):  # else the size may follow the input image
             _check_size(stored, model)
-    flow = flow_of(stored)
-    if flow is None or request.flow or request.dynamic_degree == "vbench":
-        return request
-    if flow == domain_of(domain or "open").flow and not (request.fetch or find("raft", request.weights)):
-        return request
-    if request.shard.rank == 0:
-        log(f"flow is measured by {flow}, as in {stored.path}")
-    return replace(request, flow=flow)
 
 
 def _check_size(stored: SavedResult, model: Model) -> None:

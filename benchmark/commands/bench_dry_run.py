@@ -30,10 +30,13 @@ def print_cost(options: Options, requests: Sequence[Request], models: Sequence[L
 
     from pdmd.io.terminal import print_for_people
 
+    from ..judging.gate_files import read_gates
+    from ..running.like_base import with_chosen_flow
     from .dry_run.cost import dry_run
 
     planned = [model.load() for model in models]
-    requests = [replace(request, models=planned) for request in requests]
+    gates = read_gates(options.gates) if options.gates else None
+    requests = [with_chosen_flow(replace(each, models=planned), each.match_media(), gates) for each in requests]
     any_batch_size = lacks_gpu(options) and options.batch_size is None
     for line in dry_run(requests, options.device, options.dtype or "bfloat16", any_batch_size):
         print_for_people(Text(visible(line)))

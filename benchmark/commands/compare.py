@@ -105,6 +105,12 @@ def compare(
     fetch: Annotated[
         bool, typer.Option("--fetch", help="Download missing weights into the libraries' caches.")
     ] = False,
+    flow: Annotated[
+        str | None,
+        typer.Option(
+            metavar="NAME", help="A version of DIS, such as dis-2.  [the base's; else RAFT if its weights are there]"
+        ),
+    ] = None,
     metric: Annotated[
         list[str] | None,
         typer.Option(
@@ -177,6 +183,8 @@ def compare(
             raise UserError(
                 "--accept and --blind need an ordinary comparison; to replace a reference, copy the new file"
             )
+        if flow and (accept or by_sample or as_ == "sets"):
+            raise UserError("--accept, --as sets and samples from the same seed measure no flow; leave out --flow")
         if without_fidelity:
             print(f"--without-fidelity {UNNEEDED}", file=sys.stderr)
         _check_options(as_, names, accept, reason)
@@ -192,7 +200,7 @@ def compare(
         settings: dict[str, Any] = {"suite": suite, "clips": clips, "prompts": prompts, "out": out, "device": device}
         settings |= {"weights": named_files("--weights", weights or []), "fetch": fetch, "name_patterns": names or ()}
         settings |= {"downscale": downscale, "same_seed": same_seed, "tolerance": tolerance, "allow": allow or ()}
-        settings |= {"quiet": quiet} | ({"metrics": metric} if metric else {})
+        settings |= {"quiet": quiet, "flow": flow} | ({"metrics": metric} if metric else {})
         needs_pairs, as_sets = bool(blind) or as_ == "pairs", as_ == "sets"
         comparison = as_pairs_or_sets(*sides, gates, not other_noise, ballots, needs_pairs, as_sets, **settings)
         if isinstance(comparison, Comparison):

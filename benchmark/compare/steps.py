@@ -55,6 +55,6 @@ def results_of(sides: Sides) -> list[Path]:
     if sides.request:
         from ..run import make_results  # slow to import, and a comparison of results does not need it
 
-        results = make_results(sides.request, list(sides.to_measure.values()))
+        results = make_results(sides.request, list(sides.to_measure.values()), sides.gates)
         measured = dict(zip(sides.to_measure, results, strict=True))
     return [measured.get(path.resolve(), locate(path)) for path in sides.paths]

@@ -21,6 +21,7 @@ from pdmd.io.terminal import log
 
 from ..features.optional import failures_in
 from ..generating.generation import Generation
+from ..judging.gate_files import Gates
 from ..result import earlier_result, make_room_for_result
 from ..results.result import Result
 from ..results.saved import read_saved
@@ -32,6 +33,7 @@ from ..scoring.input_images import with_inputs
 from ..scoring.scorer import Scorer
 from ..suites import load_prompts
 from .first_frames import unused_sources, with_first_frames
+from .like_base import check_weights, with_chosen_flow
 from .networks import (
     announce,
     check_sizes,
@@ -66,14 +68,15 @@ class Work:
 
 
 @contextmanager
-def started(request: Request, matched: Sequence[SampleFolder]) -> Iterator[Session]:
+def started(request: Request, matched: Sequence[SampleFolder], gates: Gates | None) -> Iterator[Session]:
     """Check a request, and lock the folders of its results inside this block. Raises UserError for bad input."""
     if request.until_decided and request.base_file is None:
         raise UserError("until_decided needs a base; give the request a `base` or a `stored_base`")
     folders = [folder.named(name) for folder, name in zip(matched, request.media_names, strict=True)]
     if request.first_frames and request.suite.frames != 1:
         folders = [with_inputs(folder, request.first_frames) for folder in folders]
-    generations, networks = _prepare(request, folders)
+    request = with_chosen_flow(request, folders, gates)
+    generations, networks = _prepare(request, folders, gates)
     # Several comparisons may need the same base at once, so they lock its folder only while they score it.
     own_names = request.names if request.reports else [model.name for model in request.models]
     with _claimed(request, own_names):
@@ -214,7 +217,9 @@ class Session:
         self.has_networks = True
 
 
-def _prepare(request: Request, folders: Sequence[SampleFolder]) -> tuple[list[Generation], dict[str, Any]]:
+def _prepare(
+    request: Request, folders: Sequence[SampleFolder], gates: Gates | None
+) -> tuple[list[Generation], dict[str, Any]]:
     """What each model has to generate, and the metrics' networks on rank 0. If the models need the GPU first, only the
     networks' lasting failures are kept. Raises UserError for bad input."""
     suite, shard = request.suite, request.shard
@@ -225,6 +230,7 @@ def _prepare(request: Request, folders: Sequence[SampleFolder]) -> tuple[list[Ge
         generations.append(Generation(suite, prompts, model, request.batch_size, request.codec))
     if shard.rank == 0:
         check_sizes(request, networks)
+        check_weights(request, folders, networks, gates)
         networks |= try_networks(request, networks) if request.models else {}
         announce(request, networks, folders)
     if shares_gpu(request):

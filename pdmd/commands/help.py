@@ -77,7 +77,8 @@ LAYOUTS = {
         {
             "Common options": "--suite --gates --fail-if-undecided --device --fetch --out",
             "Samples from the same seed": "--same-seed --tolerance --allow",
-            "Pairing and measuring": "--as --names --prompts --clips --other-noise --downscale --metric --weights",
+            "Pairing and measuring": "--as --names --prompts --clips --other-noise --downscale --metric --weights "
+            "--flow",
             "Output": "--html --markdown --junit --json --quiet",
             "Updating the baseline": "--accept --reason",
             "Blind vote": "--blind --question --votes",

@@ -7,12 +7,14 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.domains import domain_of
-from pdmd.errors import UserError
+from pdmd.errors import UserError, warn
 from pdmd.io.terminal import log
 
-from ...features.dis import VERSIONS
-from ...features.weights import find
+from ...features.dis import dis_version
+from ...features.weights import SOURCES
+from ...judge import NO_GATES
+from ...judging.align.estimators import flow_of, networks_behind, networks_to_match, weights_of
+from ...judging.align.values import first_of
 from ...judging.gate_files import Gates, check_suite, needed
 from ...metrics.table import MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS
 from ...results import result
@@ -30,11 +32,12 @@ if TYPE_CHECKING:
 @dataclass(frozen=True)
 class Sides:
     """The `paths` that the user named. `to_measure` has the media of the paths without a usable result, by resolved
-    path, and `request` says how to measure them."""
+    path. `request` says how to measure them, and the `gates` may choose the estimators."""
 
     paths: Sequence[Path]
     to_measure: Mapping[Path, SampleFolder] = field(default_factory=dict)
     request: Request | None = None
+    gates: Gates | None = None
 
 
 def pair(
@@ -47,10 +50,11 @@ def pair(
     name_patterns: Sequence[str] = (),
     most_must_pair: bool = False,
     downscale: bool = False,
+    flow: str | None = None,
     **settings: Any,
 ) -> Sides:
-    """Pair the files of two folders, or of a folder and a result. The clips of a second result are measured again if
-    another version of DIS measured their flow. A single path is only matched to its prompts.
+    """Pair the files of two folders, or of a folder and a result. A result is measured again if its estimators are not
+    the base's, or not `flow`. A single path is only matched to its prompts.
 
     `suite` defaults to the suite of the first result among the paths. Without a result, videos are measured for motion
     and images for diversity. Results will go into out/NAME or bench/SUITE/NAME. `settings` are other fields of Request.
@@ -63,17 +67,31 @@ def pair(
     folders = {path.resolve(): path for path in paths if not is_result(path)}  # a folder may be named twice
     for folder in folders.values():
         check_not_above_results(folder)
-    to_remeasure = {} if folders else _measured_by_other_flow(paths)
-    unmeasured = folders | to_remeasure
+    if flow:
+        dis_version(flow)  # refuses an unknown name
+    saved = {path: read_saved(path) for path in paths if path.resolve() not in folders}
+    chosen_flow = flow or next(map(flow_of, saved.values()), None)
+    to_remeasure = _to_measure_again(paths, saved, gates, chosen_flow)
+    unmeasured = {}
+    for path in paths:
+        if path in to_remeasure or path not in saved:
+            folder = saved[path].home if path in saved else path
+            unmeasured[folder.resolve()] = folder
     if name_patterns and not folders:
         raise UserError("--names is for folders that are not measured yet; give it to pdmd bench --media instead")
     if not (unmeasured or downscale):
+        if flow and any(flow_of(side) != flow for side in saved.values()):
+            warn(f"--flow {flow} has no effect, since these results have no clips to measure again")
         return Sides(paths)
+
+    suite_name = suite or suite_of(paths)
+    if to_remeasure:  # their samples stand for them from here on
+        places = {path: side.home if path in to_remeasure else side.path for path, side in saved.items()}
+        saved = {side.path: side for path, side in saved.items() if path not in to_remeasure}
+        paths = [places.get(path, path) for path in paths]
     if len(name_patterns) == len(paths):  # a result needs none
         pattern_of = dict(zip((path.resolve() for path in paths), name_patterns, strict=True))
         name_patterns = [pattern_of[folder] for folder in unmeasured]
-
-    suite_name = suite or suite_of(paths)
     if suite_name in (UNCONDITIONAL, MIXTURE):
         if downscale:
             raise UserError("--downscale needs pairs, which a result without prompts lacks; leave it out")
@@ -82,10 +100,8 @@ def pair(
     chosen = get_suite(suite_name, clips)
     if not suite and chosen.frames == 1 and any(map(has_numbered_folders, folders)):
         log("numbered images count as single ones; if each folder has the frames of a clip, add --suite motion")
-    saved = {path: read_saved(path) for path in paths if path.resolve() not in unmeasured}
     if gates:
         check_suite(gates, chosen.name)
-    flow = next(filter(None, map(flow_of, saved.values())), None)
     results_folder = Path(out) if out else Path("bench") / chosen.name
 
     from ...running.request import Request  # slow to import, and a comparison of results does not need it
@@ -93,13 +109,15 @@ def pair(
     request = Request(
         suite=chosen,
         models=(),
-        out=results_folder / str(flow) if to_remeasure else results_folder,  # the given result stays as it is
+        out=results_folder / (chosen_flow or "again") if to_remeasure else results_folder,  # a given result stays
         media=list(unmeasured.values()),
         name_patterns=name_patterns,
         reports=False,
         needed=_gated_but_unknown(gates, saved),
         gated=_gated_unless_known(gates, saved),
-        **{"flow": flow} | settings,
+        stored_base=next((side.path for side in saved.values()), None),
+        flow=flow,
+        **settings,
     )
     if downscale and request.dynamic_degree == "vbench":
         raise UserError("VBench's own class reads the files at their full size; leave out dynamic_degree or downscale")
@@ -113,9 +131,10 @@ def pair(
     if to_measure.keys() != unmeasured.keys():  # a result is downscaled, and stays as it is
         media_folders = [side.path for side in media]
         request = replace(request, media=media_folders, name_patterns=(), out=request.out / "downscaled")
-    if flow and (to_remeasure or flow != domain_of(media[0].domain).flow or find("raft", request.weights)):
-        log(f"flow is measured by {flow}, as in {locate(next(iter(saved)))}")
-    return Sides(paths, to_measure, request)
+    for path in to_remeasure:
+        log(f"{path} is measured again, so that both sides have the same estimators")
+    only_student_is_saved = saved and paths[0] not in saved  # optional gates are skipped if the base lacks their metric
+    return Sides(paths, to_measure, request, NO_GATES if only_student_is_saved else gates)
 
 
 def check_not_above_results(folder: Path) -> None:
@@ -148,23 +167,25 @@ def _gated_unless_known(gates: Gates | None, saved: Mapping[Path, SavedResult]) 
     return names
 
 
-def flow_of(saved: SavedResult) -> str | None:
-    """The version of DIS that measured a result's flow; None if DIS did not measure it."""
-    name = saved.result.provenance.get("flow", {}).get("name")
-    return name if name in VERSIONS else None
+def _to_measure_again(
+    paths: Sequence[Path], saved: Mapping[Path, SavedResult], gates: Gates | None, flow: str | None
+) -> list[Path]:
+    """The results whose samples are at hand, and which were measured by another estimator than `flow`, or without the
+    base's weights. A baseline that keeps a first baseline stays as it is."""
+    base, student = saved.get(paths[0]), saved.get(paths[-1])
+    if base and student and base.result.suite != student.result.suite:
+        return []
+    unlike = [path for path, side in saved.items() if flow and flow_of(side) not in (None, flow)]
+    if base and student and not unlike:
+        of_base, of_student = networks_behind(base), networks_behind(student)
+        for name in networks_to_match(base, gates):
+            if SOURCES[name].required and weights_of(of_base[name]) != weights_of(of_student.get(name, {})):
+                unlike = [paths[-1]]
+    return [path for path in unlike if _has_samples(saved[path]) and not first_of(path)]
 
 
-def _measured_by_other_flow(paths: Sequence[Path]) -> dict[Path, Path]:
-    """The folder of the second result's clips, by the result's path, if the two results were measured by different
-    versions of DIS. Empty if the versions agree or the clips are gone."""
-    if len(paths) != 2:
-        return {}
-    base, student = map(read_saved, paths)
-    versions = {flow_of(base), flow_of(student)}
-    if None in versions or len(versions) < 2:
-        return {}
-    clips_exist = bool(student.items) and (student.home / student.items[0]["file"]).is_file()
-    return {paths[1].resolve(): student.home} if clips_exist else {}
+def _has_samples(saved: SavedResult) -> bool:
+    return bool(saved.items) and (saved.home / saved.items[0]["file"]).is_file()
 
 
 def suite_of(paths: Sequence[Path]) -> str:

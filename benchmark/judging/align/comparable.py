@@ -14,7 +14,6 @@ from typing import Any, Literal, NamedTuple
 from pdmd.errors import UserError
 from pdmd.io.files import relative_path
 
-from ...features.dis import VERSIONS
 from ...metrics.table import DIS, FLOW, SHARPNESS
 from ...results.compat import with_corrected_digests
 from ...results.judging import is_custom
@@ -33,6 +32,7 @@ from ...samples.matching.file_names import compact, words
 from ...samples.matching.pairing import joint_table, paired_before
 from ...samples.rounds import PLANNED
 from .aligned_results import AlignedResults
+from .estimators import RAFT, flow_of, weights_of
 from .libraries import VERSION_KEYS, of_estimators
 from .pair_checks import check_pairs, formats_of
 
@@ -50,7 +50,7 @@ SETTINGS = {
     "video codec": ("media", "video"),
     "image format": ("media", "image"),
 }
-#: What may differ in an estimator's provenance: the device, and where its weights are stored. Their sha256 may not.
+#: What may differ in an estimator's provenance: the device, and where its weights are stored. The weights may not.
 INCIDENTAL = ("device", "weights", "trunk_weights", "earlier_sha256")
 
 
@@ -60,7 +60,7 @@ class Agreement(NamedTuple):
     what: str
     in_base: Any
     in_student: Any
-    topic: Literal["", "format", "seeds", "prompts", "flow", "judge"] = ""
+    topic: Literal["", "format", "seeds", "prompts", "flow", "weights", "judge"] = ""
 
 
 Agreements = Iterator[Agreement]
@@ -157,24 +157,25 @@ def _difference(agreement: Agreement, base: SavedResult, student: SavedResult) -
         message += "; use the same --limit for both, or let pdmd bench --until-decided save samples instead"
     if topic == "judge":
         message += "; if pdmd 0.10.0 or older fetched the base's weights, measure once with those, and --accept that"
-    if topic == "flow":
-        flow = base.result.provenance.get("flow", {}).get("name")
-        if flow in VERSIONS:
-            message += f"; {_measure_again(student, flow)}"
+    flow = flow_of(base)
+    if topic == "weights" or (topic == "flow" and flow == flow_of(student) == RAFT):
+        message += "; benchmark the student again, and name the base's file with --weights"
+    elif topic == "flow" and flow:
+        message += f"; {_measure_again(student, base, flow)}"
     return message
 
 
-def _measure_again(saved: SavedResult, flow: str) -> str:
-    """How to measure a result's clips with this version of DIS. The new result goes beside the old one."""
+def _measure_again(saved: SavedResult, base: SavedResult, flow: str) -> str:
+    """How to measure a result's clips with the base's `flow`. The new result goes beside the old one."""
     clips = media_folder(saved.result, saved.path) or saved.path.parent
     out = saved.path.parent / os.pardir / flow
     options = {
         "--suite": saved.result.suite,
         "--media": relative_path(clips),
-        "--flow": flow,
+        **({"--base": relative_path(base.path.parent)} if flow == RAFT else {"--flow": flow}),
         "--out": relative_path(out),
     }
-    command = shlex.join(["pdmd", "bench", *chain(*options.items())])
+    command = shlex.join(["pdmd", "bench", *chain(*options.items()), *["--fetch"] * (flow == RAFT)])
     are_gone = not any((clips / row["file"]).exists() for row in saved.items)
     return f"{'put its clips back, and ' * are_gone}compare the result of: {command}"
 
@@ -220,8 +221,11 @@ def _metrics(base: SavedResult, student: SavedResult) -> Agreements:
         yield Agreement(f"unit of {metric.name}", metric.unit, other.unit)
         yield Agreement(f"direction of {metric.name}", metric.direction, other.direction)
         is_flow, is_judge = metric.name.removesuffix(DIS) == FLOW, metric.name == "prompt_match"
+        topic: Literal["", "weights"] = "weights" if "sha256" in base.result.provenance.get(metric.name, ()) else ""
         estimators = _without_versions(metric, base.result), _without_versions(other, student.result)
-        yield Agreement(f"estimator of {metric.name}", *estimators, "flow" if is_flow else "judge" if is_judge else "")
+        yield Agreement(
+            f"estimator of {metric.name}", *estimators, "flow" if is_flow else "judge" if is_judge else topic
+        )
 
 
 def _estimators(base: SavedResult, student: SavedResult) -> Agreements:
@@ -229,10 +233,14 @@ def _estimators(base: SavedResult, student: SavedResult) -> Agreements:
     for name, record in base.result.provenance.items():
         other = student.result.provenance.get(name)
         if isinstance(record, Mapping) and isinstance(other, Mapping) and "name" in record:
-            for key in sorted((record.keys() | other.keys()) - {*INCIDENTAL, *VERSION_KEYS}):
-                yield Agreement(
-                    f"{key} of the {name} estimator", record.get(key), other.get(key), "flow" if name == "flow" else ""
-                )
+            topic: Literal["", "flow", "weights"] = (
+                "flow" if name == "flow" else "weights" if "sha256" in record else ""
+            )
+            keys = (record.keys() | other.keys()) - {*INCIDENTAL, *VERSION_KEYS}
+            if weights_of(record) == weights_of(other):
+                keys.discard("sha256")
+            for key in sorted(keys, key=lambda key: (key != "name", key)):
+                yield Agreement(f"{key} of the {name} estimator", record.get(key), other.get(key), topic)
 
 
 def _prompt_texts(base: SavedResult, student: SavedResult) -> Agreements:
