@@ -107,7 +107,7 @@ Here each prompt also says where the camera starts.
     return page
 
 
-def _with_interval(values: np.ndarray, style: str) -> str:
+def with_interval(values: np.ndarray, style: str) -> str:
     interval = stats.t_interval(values)
     return f"{values.mean():{style}}" + (f" ({interval.low:{style}} to {interval.high:{style}})" if interval else "")
 
@@ -138,7 +138,7 @@ def verdicts(judged: JudgedStudents, rows: Sequence[PansMethod] = MAIN) -> str:
             verdict = "no verdict: the leader has more blur"
         else:
             verdict = "**more motion**" if lead.mean() > 0 else "**less motion**"
-        lines.append([row.label, verdict, _with_interval(lead, "+.0f"), f"{p:.2g}", f"{blur:.2f}"])
+        lines.append([row.label, verdict, with_interval(lead, "+.0f"), f"{p:.2g}", f"{blur:.2f}"])
     return grid(["Phased DMD against", "test", "difference in points", "p after Holm", "ratio of blur"], lines)
 
 
@@ -155,7 +155,7 @@ def ablations(judged: JudgedStudents, trains: bool) -> str:
     lines = []
     for row in rows:
         result = outcome(options, judged.trials(row, MAIN_SEEDS))
-        cells = [_with_interval(result.motion, ".0f"), _with_interval(result.blur, ".3f")]
+        cells = [with_interval(result.motion, ".0f"), with_interval(result.blur, ".3f")]
         lines.append([row.label, f"`{row.options}`", *cells])
     commits = _commits(options, judged.main(protocol.ABLATIONS))
     return f"""The paper's two ideas are the critic's target within a subinterval, and the nested intervals of t.
@@ -181,7 +181,7 @@ def main_table(judged: JudgedStudents) -> str:
     for label, models in rows.items():
         result, by_dis = outcome(options, models), measured(options, models, DIS)
         flow = 100 * column(by_dis, "optical_flow_dis") / teacher["optical_flow_dis"]
-        cells = [_with_interval(result.motion, ".0f"), _with_interval(result.blur, ".3f"), _with_interval(flow, ".0f")]
+        cells = [with_interval(result.motion, ".0f"), with_interval(result.blur, ".3f"), with_interval(flow, ".0f")]
         accuracy = f"{100 * column(by_dis, 'fidelity').mean():.1f}"
         lines.append([label, *cells, accuracy, *_raft_cells(options, [model for model in models if model in by_raft])])
     columns = ["motion", "blur", "flow (DIS)", "prompt accuracy, %", "flow (RAFT)", "dynamic degree (RAFT), %"]

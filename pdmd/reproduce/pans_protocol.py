@@ -92,10 +92,11 @@ class JudgedStudents:
 
     options: ReproduceOptions
     rates: dict[PansMethod, float]
+    first_seed: int = FIRST_SEED
 
     def trials(self, row: PansMethod, seeds: int = OTHER_SEEDS, world: World = PANS) -> list[Trial]:
         lr, count = self.rates.get(row, self.rates[PHASED]), min(seeds, self.options.seeds or seeds)
-        return [Trial(row, lr, FIRST_SEED + number, world) for number in range(count)]
+        return [Trial(row, lr, self.first_seed + number, world) for number in range(count)]
 
     def main(self, rows: tuple[PansMethod, ...] = MAIN, seeds: int = MAIN_SEEDS) -> list[Trial]:
         trials = []

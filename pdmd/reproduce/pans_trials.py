@@ -1,6 +1,6 @@
-"""The students of the table `fast-motion`, and their measurements, as reports/paper/protocol-fast-motion.md fixes them.
+"""The students of the tables `fast-motion` and `diversity`, and their measurements, as their protocols fix them.
 
-Each measurement is a line in OUT/results/fast-motion.jsonl, so a later run continues with those that are missing, and
+Each measurement is a line in OUT/results/TABLE.jsonl, so a later run continues with those that are missing, and
 several processes can share the work.
 """
 
@@ -16,6 +16,7 @@ from typing import Any
 import numpy as np
 
 from pdmd.api import distill, load_student
+from pdmd.benchmark import features
 from pdmd.benchmark.results import provenance
 from pdmd.benchmark.run import run_suite
 from pdmd.benchmark.running.request import Request
@@ -30,11 +31,13 @@ from pdmd.pans.world import speed_and_blur
 from pdmd.sample import Guided, Sampler, load_model
 from pdmd.teachers.sources.names import CHECKPOINTS
 
+from . import pans_spread
 from .model_results import read_line, write_line
+from .pans_spread import LATENT_CLIPS, STUDENT_CLIPS, TEACHER_CLIPS
 from .pans_worlds import PANS, World, teacher_of
-from .replicates import Values, means_of, training_compute
+from .replicates import Values, find_weights, means_of, training_compute
 from .students import ReproduceOptions
-from .tables import FAST_MOTION
+from .tables import FAST_MOTION, PANS_DIVERSITY
 
 #: The true speed and the blur are means over this many clips.
 CLIPS = 2400
@@ -42,6 +45,8 @@ CLIPS = 2400
 EARLIER = 5 / 6
 #: The ways to measure a model: from its latents, and by the motion suite with each estimator of optical flow.
 LATENTS, DIS, RAFT = "latents", "dis", "raft"
+#: The ways to measure its diversity, named by their networks. The first includes the true spread.
+LPIPS, DINOV2 = "lpips_trunk", "dinov2"
 #: The metrics that are kept of a run of the motion suite.
 METRICS = {DIS: ("optical_flow_dis", "dynamic_degree_dis", "fidelity"), RAFT: ("optical_flow", "dynamic_degree")}
 
@@ -143,18 +148,27 @@ def _sha256(file: Path) -> str:
     return sha256(file)
 
 
+@cache
+def _network(name: str, weights: Path) -> Any:
+    return features.load(name, {name: weights})
+
+
 def _identity(options: ReproduceOptions, subject: Subject, way: str) -> dict[str, Any]:
-    """What a saved line must agree with. Values by other weights of RAFT than the given ones are measured again."""
+    """What a saved line must agree with. Values by other weights than the given ones are measured again."""
     limit = None if way == LATENTS else options.limit
     identity = {"teacher_sha256": _sha256(WEIGHTS), "settings": subject.identity(options), "limit": limit}
-    if way == RAFT and RAFT in options.weights:
-        identity["weights"] = _sha256(options.weights[RAFT])
+    if way in options.weights:
+        identity["weights"] = _sha256(options.weights[way])
     return identity
+
+
+def _table(way: str) -> str:
+    return PANS_DIVERSITY if way in (LPIPS, DINOV2) else FAST_MOTION
 
 
 def saved_line(options: ReproduceOptions, subject: Subject, way: str) -> dict[str, Any] | None:
     """The line of a measurement with this teacher and these settings; None if there is none."""
-    line, identity = read_line(options, FAST_MOTION, f"{subject.name} {way}"), _identity(options, subject, way)
+    line, identity = read_line(options, _table(way), f"{subject.name} {way}"), _identity(options, subject, way)
     return line if line and identity.items() <= line.items() else None
 
 
@@ -183,9 +197,14 @@ def _measure_unless_taken(
         if saved_line(options, subject, way):
             return
         print(f"{subject.name}: {way}", flush=True)
-        values = _from_latents(options, subject) if way == LATENTS else _by_the_suite(options, subject, way)
+        if way == LATENTS:
+            values = _from_latents(options, subject)
+        elif way in METRICS:
+            values = _by_the_suite(options, subject, way)
+        else:
+            values = _diversity(options, subject, way)
         content = _identity(options, subject, way) | {"values": values, "commit": provenance.commit_text()}
-        write_line(options, FAST_MOTION, f"{subject.name} {way}", content)
+        write_line(options, _table(way), f"{subject.name} {way}", content)
 
 
 def true_motion(model: Sampler, prompts: Sequence[str]) -> Values:
@@ -215,6 +234,16 @@ def _by_the_suite(options: ReproduceOptions, subject: Subject, way: str) -> Valu
     request = Request(MOTION, [model], out, limit=limit, weights=weights, flow=flow, quiet=True, reports=False)
     (result,) = run_suite(request)
     return means_of(result.parent, *METRICS[way])
+
+
+def _diversity(options: ReproduceOptions, subject: Subject, way: str) -> Values:
+    """The measures of diversity by one network."""
+    network = _network(way, find_weights(options, [way])[way])
+    model, prompts = subject.load(options), pans_spread.prompts_of(subject.world, options.limit)
+    seed, decoded = (subject.seed, STUDENT_CLIPS) if isinstance(subject, Trial) else (0, TEACHER_CLIPS)
+    if way == DINOV2:
+        return pans_spread.similarity(pans_spread.draw_latents(model, prompts, seed, decoded), network)
+    return pans_spread.spread_and_lpips(pans_spread.draw_latents(model, prompts, seed, LATENT_CLIPS), decoded, network)
 
 
 def column(values: Sequence[Values], key: str) -> np.ndarray:

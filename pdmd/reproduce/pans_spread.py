@@ -1,0 +1,99 @@
+"""How much the clips of one prompt of `pans` differ, by the measures of reports/paper/protocol-diversity.md."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from pdmd.benchmark.metrics.common.arithmetic import pair_mean
+from pdmd.benchmark.metrics.diversity.seeds_alike import seeds_alike
+from pdmd.benchmark.metrics.world.fidelity import fidelity
+from pdmd.benchmark.suites import DIVERSITY, load_prompts
+from pdmd.domains.pans import PansReader
+from pdmd.pans import grammar
+from pdmd.pans.decoder import decode
+from pdmd.pans.world import CELLS, FRAMES, HEADINGS, TOP_SPEED, path_and_blur, spot, velocity_of, wrapped
+from pdmd.sample import Sampler
+
+from .pans_worlds import PANS, World
+from .replicates import Values
+
+#: The clips of each prompt: those whose latents are read, and the first of them that are decoded.
+LATENT_CLIPS, STUDENT_CLIPS, TEACHER_CLIPS = 512, 8, 32
+#: A student's noises begin at its training seed times this number, and the teacher's at 0.
+NOISES = 100_000
+MIDDLE = FRAMES // 2
+#: The width of a mode in velocity, in cells a frame.
+VELOCITY_STEP = 0.5
+
+
+def prompts_of(world: World, limit: int | None) -> list[str]:
+    """The diversity suite's prompts. In a world with headings, they get the four headings in turn."""
+    texts = [prompt.text for prompt in load_prompts(DIVERSITY, PANS.name, limit=limit).prompts]
+    if not world.headings:
+        return texts
+    headings = grammar.FACTORS["heading"]
+    return [grammar.prompt(grammar.parse(text) | {"heading": headings[i % HEADINGS]}) for i, text in enumerate(texts)]
+
+
+def draw_latents(model: Sampler, prompts: Sequence[str], seed: int, count: int) -> dict[str, Tensor]:
+    """The first `count` latents of each prompt, with the noises of a training `seed`."""
+    latents = {}
+    for number, prompt in enumerate(prompts):
+        first = NOISES * seed + LATENT_CLIPS * number
+        latents[prompt] = model.latents([prompt] * count, range(first, first + count))
+    return latents
+
+
+def as_clips(latents: Tensor) -> np.ndarray:
+    """The decoded clips, uint8 (n, FRAMES, H, W, 3)."""
+    return (255 * decode(latents)).round().byte().permute(0, 2, 3, 4, 1).numpy()
+
+
+def without_blur(latents: Tensor) -> Tensor:
+    """Latents whose frames are the nearest perfect ones. The scene's code is scaled up until it mixes no scenes."""
+    return torch.cat([spot(path_and_blur(latents)[0]), 1e4 * latents[:, FRAMES:]], dim=1)
+
+
+def effective_modes(path: Tensor) -> float:
+    """The exponential of the entropy of paths (n, FRAMES) over the quarter of their start and their velocity."""
+    quarter = (path[:, 0] * HEADINGS / CELLS).floor()
+    velocity = (velocity_of(path).clamp(-TOP_SPEED, TOP_SPEED) / VELOCITY_STEP).round()
+    _, counts = torch.stack([quarter, velocity], dim=1).long().unique(dim=0, return_counts=True)
+    return float(torch.special.entr(counts / len(path)).sum().exp())
+
+
+def spread(values: Tensor) -> float:
+    """The mean distance between two of the values (n,), the short way round the ring."""
+    return pair_mean(wrapped(values[:, None] - values).abs().numpy())
+
+
+def spread_and_lpips(latents: dict[str, Tensor], decoded: int, lpips: Any) -> Values:
+    """The means over prompts of the true measures, and of those that look at each prompt's first `decoded` clips."""
+    reader, by_prompt = PansReader(), []
+    for prompt, x in latents.items():
+        path, blur = path_and_blur(x)
+        clips, perfect_clips = as_clips(x[:decoded]), as_clips(without_blur(x[:decoded]))
+        values = {
+            "lpips": pair_mean(lpips.distances(clips[:, MIDDLE])),
+            "lpips_without_blur": pair_mean(lpips.distances(perfect_clips[:, MIDDLE])),
+            "fidelity": float(np.mean([fidelity(reader, prompt, reader.read(clip)) for clip in clips])),
+            "modes": effective_modes(path),
+            "first_spread": spread(path[:, 0]),
+            "middle_spread": spread(path[:, MIDDLE]),
+            "velocity_spread": spread(velocity_of(path)),
+            "speed": float(velocity_of(path).abs().mean()),
+            "blur": float(blur.mean()),
+        }
+        by_prompt.append(values)
+    return {key: float(np.mean([values[key] for values in by_prompt])) for key in by_prompt[0]}
+
+
+def similarity(latents: dict[str, Tensor], dinov2: Any) -> Values:
+    """The mean cosine of DINOv2's embeddings between the middle frames of a prompt."""
+    embeddings = [dict(enumerate(dinov2.embed(as_clips(x)[:, MIDDLE]))) for x in latents.values()]
+    return {"dinov2_similarity": float(seeds_alike(embeddings).mean())}
