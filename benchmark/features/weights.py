@@ -24,7 +24,7 @@ from pdmd.io import hub
 from pdmd.io.checksums import digest, hub_sha256
 from pdmd.io.files import refuse_pointers
 from pdmd.libraries.installed import version_of
-from pdmd.libraries.requirements import LibraryError, problem_of, require
+from pdmd.libraries.requirements import FEATURES, LibraryError, advice_on, problem_of, require, unmet
 
 from ..metrics.table import METRICS
 
@@ -171,13 +171,15 @@ def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str
     library.
     """
     fetched: dict[str, Path | UserError] = {}
+    packages: dict[str, str] = {}
     for name in names:
         try:
             require(name)
         except LibraryError as error:
-            if SOURCES[name].required:
-                raise LibraryError(f"--fetch: {error}") from error
             fetched[name] = error
+            packages |= unmet(name)
+    if any(SOURCES[name].required for name in fetched):
+        raise LibraryError(f"--fetch for {', '.join(FEATURES[name].title for name in fetched)} {advice_on(packages)}")
     missing = [name for name in names if name not in fetched and find(name, paths) is None]
     missing.sort(key=lambda name: not SOURCES[name].required)  # so that a failure comes before gigabytes
     _announce(missing)
@@ -186,7 +188,11 @@ def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str
             fetched[name] = download(name)
         except UserError as error:
             if SOURCES[name].required:
-                raise UserError(f"--fetch: {error}, or leave out --fetch to measure without them") from error
+                others = [other for other in missing if other not in (name, *fetched) and SOURCES[other].required]
+                alone = "".join(
+                    f"; for {FEATURES[each].title} alone, first run: {fetch_command(each)}" for each in others
+                )
+                raise UserError(f"--fetch: {error}, or leave out --fetch to measure without them{alone}") from error
             fetched[name] = error
     return fetched
 

@@ -147,6 +147,8 @@ def test_only_a_command_with_fetch_is_told_to_leave_it_out():
         weights.find("dinov2", {}, fetch=True)
     with pytest.raises(UserError, match="or leave out --fetch"):
         weights.fetch_missing(["dinov3"], {})
+    with pytest.raises(UserError, match=r"for LPIPS alone, first run: pdmd doctor --fetch lpips_trunk$"):
+        weights.fetch_missing(["dinov3", "lpips_trunk"], {})
 
 
 def test_a_blind_vote_on_sets_is_told_to_leave_out_as_sets(cli, refused, tmp_path):

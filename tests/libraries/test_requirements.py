@@ -149,6 +149,12 @@ def test_fetch_downloads_nothing_that_cannot_run(pretend, monkeypatch) -> None:
     assert isinstance(weights.fetch_missing(["qwen_vl"], {})["qwen_vl"], LibraryError)  # it is optional
 
 
+def test_fetch_names_all_missing_packages_at_once(pretend) -> None:
+    pretend(timm=None, lpips=None)
+    with pytest.raises(LibraryError, match=r"needs timm, lpips, .* pip install 'timm>=1\.0\.21' 'lpips>=0\.1\.4'"):
+        weights.fetch_missing(["dinov3", "lpips_trunk"], {})
+
+
 def test_the_doctor_reads_the_same_table(pretend, cli, capsys, monkeypatch) -> None:
     monkeypatch.setattr("pdmd.commands.doctor._video", str)  # it needs the true version of PyAV
     pretend(timm="1.0.12", peft=None)
