@@ -11,7 +11,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from pdmd.errors import UserError
+from pdmd.errors import UserError, warn
 from pdmd.media import Clip, Frames
 from pdmd.media.compression import compression_of
 
@@ -56,7 +56,8 @@ def _saved_as(reference: Frames, new: Frames) -> np.ndarray | None:
         return None
     try:
         return compress(new)
-    except UserError:  # without the encoder, or without room for a temporary file, the first verdict stands
+    except UserError as error:  # the first verdict stands
+        warn(f"the reference's compression may explain the difference, but cannot be repeated: {error}")
         return None
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from fractions import Fraction
@@ -111,7 +112,10 @@ def encode_video(path: Path, frames: Iterable[np.ndarray], fps: float | Fraction
     try:
         write_atomically(path, write)
     except av.FFmpegError as error:
-        raise UserError(f"cannot write {path}: {encoder.name} refuses these frames ({error.strerror})") from error
+        problem = f"cannot write {path}: {encoder.name} refuses these frames ({error.strerror})"
+        if "decord" in sys.modules and encoder.name.startswith("libvpx"):  # PyAV may have got decord's old libvpx
+            problem += "; import av before decord, or use .mp4"
+        raise UserError(problem) from error
 
 
 def write_png(path: Path | str, image: np.ndarray) -> None:
