@@ -34,6 +34,19 @@ OWN_MODULES = ROOT / "tests/support/own_modules.py"
 NAMES = {"RUN": "runs/wan", "DIR": "exported"}
 #: The frames, rows and columns in which README's new.mp4 is damaged.
 BLACK_TILE = np.s_[8:13, :40, -60:]
+#: A repository's code, which pans over tiles.
+ENGINE = """
+import numpy as np
+
+prompts = []
+
+def make(prompt, seed):
+    prompts.append(prompt)
+    speed = {speed}
+    tiles = np.random.default_rng(list(prompt.encode())).integers(50, 205, (8, 10, 3), np.uint8)
+    wall = tiles.repeat(8, 0).repeat(8, 1)
+    return np.stack([wall[:, speed * frame :][:, :64] for frame in range(5)])
+"""
 
 
 @dataclass(frozen=True)
@@ -186,39 +199,40 @@ def test_the_commands_of_a_page(page: str, terminal, stand_in) -> None:
         assert set(screens.suggestions(shown[0])) <= set(lines_of(page))
 
 
-def job_of_the_manual(data: Path) -> dict[str, Any]:
-    """The job of the manual's workflow for GitHub, on a machine that has the folder `data` in place of /data."""
+def job_of_the_manual() -> dict[str, Any]:
+    """The job of the manual's workflow for GitHub."""
     page = (ROOT / "docs/compare.md").read_text(encoding="utf-8")
     (workflow,) = re.findall(r"^    on: .*\n(?:    .*\n)+", page, re.MULTILINE)
-    jobs = yaml.safe_load(textwrap.dedent(workflow).replace("/data/", f"{data}/"))["jobs"]
-    return dict(jobs["motion"])
+    return dict(yaml.safe_load(textwrap.dedent(workflow))["jobs"]["motion"])
 
 
 @pytest.mark.acceptance
-def test_the_workflow_keeps_its_model_and_its_samples_through_a_checkout(terminal, stand_in, tmp_path) -> None:
-    """actions/checkout deletes every file that is not committed, before each job."""
-    data, reader = tmp_path / "data", Reader(terminal, stand_in)
-    job = job_of_the_manual(data)
+def test_the_workflow_tells_a_broken_commit_from_a_sound_one(terminal) -> None:
+    """The commits change only the engine that the function imports, and the broken one spares the first sample."""
+    job = job_of_the_manual()
     assert job["if"] == "github.event.pull_request.head.repo.full_name == github.repository"
     checkout, bench, action = job["steps"]
     assert checkout["uses"].startswith("actions/checkout@")
-    student_folder = data / "runs/wan"
-    student_folder.mkdir(parents=True)
-    (student_folder / "pdmd.json").write_text(json.dumps({"base": WAN, "steps": 1}))  # it spares a training
-    in_ci = [command.line for command in commands_of("docs/compare.md") if command.heading == "Compare in CI"]
-    reader.follow(in_ci[:2])  # they make the baseline
-    assert terminal.type("git init && git add baseline").code == 0
+    base, student = action["with"]["base"], action["with"]["student"]
+    measure = f"{shortened(bench['run'])} --limit 8"
+    commit = "git -c user.name=Jo -c user.email=jo@example.com commit -m change"
 
-    def run_job() -> dict[Path, int]:
-        """Returns when each sample was written."""
-        assert terminal.type("git clean -ffdx").code == 0
-        measured = terminal.type(shortened(bench["run"]))
+    (terminal.folder / "mine.py").write_text("from engine import make\n\nmake.fps = 8\n")
+    (terminal.folder / "engine.py").write_text(ENGINE.format(speed="2"))
+    assert terminal.type(measure.replace(f"--base {base} --until-decided ", "")).code == 0
+    assert terminal.type(f"pdmd compare {base} {student} --accept --reason first").code == 0
+    assert terminal.type(f"git init && git add {base} mine.py engine.py && {commit}").code == 0
+
+    def job_after_commit(speed: str) -> Shown:
+        (terminal.folder / "engine.py").write_text(ENGINE.format(speed=speed))
+        assert terminal.type(f"{commit} --all && git clean -ffdx").code == 0  # actions/checkout cleans like this
+        measured = terminal.type(measure)
         assert measured.code == 0, measured
-        base, student = action["with"]["base"], action["with"]["student"]
-        compared = screens.run(terminal, f"pdmd compare {base} {student}")
-        assert re.search(r"wan against .*: (passed|undecided|FAILED)", compared.prose), compared
-        return {file: file.stat().st_mtime_ns for file in (terminal.folder / student).glob("media/*.mp4")}
+        return screens.run(terminal, f"pdmd compare {base} {student}")
 
-    samples = run_job()
-    assert samples
-    assert run_job() == samples
+    sound = job_after_commit("1 + 1")
+    assert sound.code == 0, sound
+    assert "it is unchanged" in sound.prose, sound
+    broken = job_after_commit("2 if prompt == prompts[0] else 0")
+    assert broken.code == 1, broken
+    assert "FAILED" in broken.prose, broken
