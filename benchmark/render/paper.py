@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from fractions import Fraction
 
 from ..features.weights import can_run, with_size
-from ..metrics.table import DIS, spec, title
+from ..metrics.table import DIS, FLOW, spec, title
 from ..results.causes import causes_of
 from ..results.result import Result
+from ..scoring.raft_time import raft_flops, raft_time
 
 CITATION = "Phased DMD, arXiv 2510.27684"
 SGTS, PHASED = "DMD with SGTS", "Phased DMD"
@@ -100,10 +102,23 @@ def how_to_run(result: Result) -> str:
     networks = _networks(_lacking(result))
     if not networks:
         return ""
-    if "raft" in networks and causes_of(result).chose_flow:
-        return "Leave out --flow, and add --fetch."
     add = "Add" if can_run() else "Install torch, and add"
-    return f"{add} --fetch to download {' and '.join(map(with_size, networks))}."
+    if "raft" in networks and causes_of(result).chose_flow:
+        add = "Leave out the --flow, base or gate that has chosen DIS, and add"
+    time = raft_time(_flops_of_raft(result), "cpu")
+    return f"{add} --fetch to download {' and '.join(map(with_size, networks))}. {time}".rstrip()
+
+
+def _flops_of_raft(result: Result) -> float:
+    """RAFT's operations for the clips that DIS has measured; 0 if the result does not state their format."""
+    flow = result.metric(FLOW + DIS)
+    details = {"samples": flow.n, **flow.details} if flow else {}
+    try:
+        frames, size, fps = (details[key][-1] for key in ("frames", "size", "fps"))
+        width, height = map(int, str(size).split("x"))
+        return details["samples"] * raft_flops(frames, height, width, None if fps == "none" else Fraction(fps))
+    except (LookupError, TypeError, ValueError, ArithmeticError):
+        return 0.0
 
 
 def _lacking(result: Result) -> list[str]:

@@ -10,12 +10,13 @@ from typing import Any
 
 from pdmd.domains import domain_of
 from pdmd.errors import UserError, warn
-from pdmd.io.terminal import log
+from pdmd.io.terminal import log, show
 
-from ..features.weights import SOURCES, absence, fetch_command, find, metrics_of, with_size
+from ..features.weights import SOURCES, absence, fetch_command, find, with_size
 from ..judging.align.estimators import RAFT, flow_of, networks_behind, networks_to_match, weights_of
 from ..judging.gate_files import Gates
-from ..metrics.table import DIS, spec
+from ..metrics.table import DIS, spec, title
+from ..render.paper import STAND_INS
 from ..results.saved import SavedResult, read_saved
 from ..samples.sample_folder import SampleFolder
 from .networks import networks_of_metrics
@@ -49,7 +50,10 @@ def with_chosen_flow(request: Request, folders: Sequence[SampleFolder], gates: G
         flow = usual_dis
     if flow in (None, RAFT, asked):
         return request
-    if request.shard.rank == 0 and (flow != usual_dis or request.fetch or find("raft", request.weights)):
+    is_news = (
+        (request.models and not request.quiet) or flow != usual_dis or request.fetch or find("raft", request.weights)
+    )
+    if request.shard.rank == 0 and is_news:
         log(f"flow is measured by {flow}, " + (f"as in {base.path}" if base and of_base else "which the gates name"))
     return replace(request, flow=flow)
 
@@ -58,7 +62,7 @@ def check_weights(
     request: Request, folders: Sequence[SampleFolder], networks: Mapping[str, Any], gates: Gates | None
 ) -> None:
     """Raises UserError unless the loaded `networks` include those that the stored base and the gates call for, with
-    the base's weights. Logs which of the paper's metrics a model will lack."""
+    the base's weights. Prints which of the paper's metrics a model will lack."""
     wanted = networks_of_metrics(request, folders)
     lacking = [name for name in SOURCES if name in wanted and name not in networks]
     if base := _stored_base(request):
@@ -69,8 +73,8 @@ def check_weights(
             raise UserError(f"there is a gate for {metric!r}, but {absence(name)}; {_how_to_get([name])}")
     of_paper = [name for name in lacking if SOURCES[name].required]
     if of_paper and not request.quiet and not all(domain_of(model.domain).is_world for model in request.models):
-        metrics = "; ".join(f"{metrics_of(name)} by {with_size(name)}" for name in of_paper)
-        log(f"these metrics will not run, unless you add --fetch to download their weights: {metrics}")
+        metrics = " and ".join(title(metric) for metric in STAND_INS if spec(metric).network in of_paper)
+        show(f"the paper's {metrics} will not run; add --fetch to download {' and '.join(map(with_size, of_paper))}")
 
 
 def _check_against(base: SavedResult, networks: Mapping[str, Any], lacking: Sequence[str], gates: Gates | None) -> None:

@@ -30,6 +30,7 @@ from ..samples.rounds import Round, ids_in
 from ..samples.sample_folder import SampleFolder, read_media
 from ..samples.speed import Speed
 from ..scoring.input_images import with_inputs
+from ..scoring.raft_time import flops_of_folder, raft_time
 from ..scoring.scorer import Scorer
 from ..suites import load_prompts
 from .first_frames import unused_sources, with_first_frames
@@ -155,6 +156,9 @@ class Session:
         self._load_networks(may_continue=any(round and round.is_early for round in work.models.values()))
         generated = [_samples_of(self.generations[name], request, self.speeds) for name in work.models]
         folders = sorted([*generated, *work.folders], key=lambda folder: folder.name != self.base)
+        flops = sum(map(flops_of_folder, folders)) if shard.rank == 0 and "raft" in self.networks else 0
+        if time := raft_time(flops, request.device):
+            _log_above_bars(f"{time} Clips that it has measured before take no time.")
         with_bars = list(zip(folders, _scoring_bar(request, folders, bars), strict=True))
         if shard.rank == 0:
             return with_bars

@@ -8,6 +8,7 @@ images.py           reads images, and says which of them count
 prompts.py          which prompts go into the means
 details.py          what a result says beside a mean
 blank_frames.py     finds frames in which RAFT's flow is only a guess
+raft_time.py        estimates how long RAFT takes
 world.py            the reader and the encoder of a test world
 for_comparisons.py  DINOv2's embeddings, and the signatures of input images (input_images.py)
 kept_frames.py      what DINOv2 and the pages take from the pass that scores a clip

@@ -5,15 +5,19 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
+from fractions import Fraction
 from typing import cast
 
 from pdmd.io.files import relative_path
 from pdmd.memory.machine import GB, GPU, GPUS, HOUR, duration, read_gpus, typical_gpu
 from pdmd.memory.sampling import sample_flops
 
+from ...features.weights import find
 from ...generating.generation import Generation
+from ...running.networks import networks_of_metrics
 from ...running.request import Request
 from ...samples.rounds import EARLY_ROUNDS, ids_in, rounds_of
+from ...scoring.raft_time import flops_of_folder, raft_flops, raft_time
 from ...suites import load_prompts
 from .downloads import Download, downloads
 from .existing import existing_samples
@@ -98,11 +102,25 @@ def dry_run(requests: Sequence[Request], device: str, dtype: str, any_batch_size
             lines += [*_table_of_gpus(suites, dtype), ""]
         lines += _unknowns(suites[0].whole)
     if requests[0].media:
-        lines.append("The folders of --media need no sampling. The time to measure them is not estimated.")
+        lines.append("The folders of --media need no sampling. Only RAFT's time to measure them is estimated.")
+    if time := raft_time(sum(map(_flops_of_raft, requests)), device):
+        lines.append(time)
     needed = downloads(requests, models, device)
     lines.append("Downloads:" if needed else "Downloads: none")
     lines += [f"  {download.description}" for download in needed]
     return lines + _disk(needed, works)
+
+
+def _flops_of_raft(request: Request) -> float:
+    """RAFT's operations for all clips whose size is known; 0 if it would not run."""
+    folders = request.match_media()
+    if "raft" not in networks_of_metrics(request, folders) or not (request.fetch or find("raft", request.weights)):
+        return 0.0
+    flops = sum(map(flops_of_folder, folders))
+    for model in cast(Sequence[PlannedModel], request.models):
+        prompts = load_prompts(request.suite, model.domain, request.prompts, request.limit).prompts
+        flops += len(prompts) * len(request.suite.seeds) * raft_flops(model.frames, *model.size, Fraction(model.fps))
+    return flops
 
 
 def _disk(needed: Sequence[Download], works: Sequence[Work]) -> list[str]:

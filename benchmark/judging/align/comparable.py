@@ -14,7 +14,8 @@ from typing import Any, Literal, NamedTuple
 from pdmd.errors import UserError
 from pdmd.io.files import relative_path
 
-from ...metrics.table import DIS, FLOW, SHARPNESS
+from ...features.weights import SOURCES
+from ...metrics.table import DIS, FLOW, SHARPNESS, spec
 from ...results.compat import with_corrected_digests
 from ...results.judging import is_custom
 from ...results.result import HOW_TO_COMPLETE, SCHEMA_VERSION, Metric, Result, media_folder
@@ -220,12 +221,14 @@ def _metrics(base: SavedResult, student: SavedResult) -> Agreements:
             continue
         yield Agreement(f"unit of {metric.name}", metric.unit, other.unit)
         yield Agreement(f"direction of {metric.name}", metric.direction, other.direction)
-        is_flow, is_judge = metric.name.removesuffix(DIS) == FLOW, metric.name == "prompt_match"
-        topic: Literal["", "weights"] = "weights" if "sha256" in base.result.provenance.get(metric.name, ()) else ""
         estimators = _without_versions(metric, base.result), _without_versions(other, student.result)
-        yield Agreement(
-            f"estimator of {metric.name}", *estimators, "flow" if is_flow else "judge" if is_judge else topic
-        )
+        yield Agreement(f"estimator of {metric.name}", *estimators, _topic_of(metric.name))
+
+
+def _topic_of(metric: str) -> Literal["", "flow", "judge", "weights"]:
+    if metric == "flow" or spec(metric).of_flow:
+        return "flow" if metric.removesuffix(DIS) in ("flow", FLOW) else ""
+    return "judge" if metric == "prompt_match" else "weights" if spec(metric).network in SOURCES else ""
 
 
 def _estimators(base: SavedResult, student: SavedResult) -> Agreements:
@@ -233,14 +236,11 @@ def _estimators(base: SavedResult, student: SavedResult) -> Agreements:
     for name, record in base.result.provenance.items():
         other = student.result.provenance.get(name)
         if isinstance(record, Mapping) and isinstance(other, Mapping) and "name" in record:
-            topic: Literal["", "flow", "weights"] = (
-                "flow" if name == "flow" else "weights" if "sha256" in record else ""
-            )
             keys = (record.keys() | other.keys()) - {*INCIDENTAL, *VERSION_KEYS}
             if weights_of(record) == weights_of(other):
                 keys.discard("sha256")
             for key in sorted(keys, key=lambda key: (key != "name", key)):
-                yield Agreement(f"{key} of the {name} estimator", record.get(key), other.get(key), topic)
+                yield Agreement(f"{key} of the {name} estimator", record.get(key), other.get(key), _topic_of(name))
 
 
 def _prompt_texts(base: SavedResult, student: SavedResult) -> Agreements:

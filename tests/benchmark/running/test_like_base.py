@@ -167,5 +167,5 @@ def test_a_model_hears_at_its_start_which_metrics_will_not_run(tmp_path, capfd) 
 
     with pytest.raises(KeyboardInterrupt):
         pdmd.bench("diversity", [stop_at_once], out=tmp_path, limit=1)
-    (line,) = [line for line in capfd.readouterr().err.splitlines() if "will not run" in line]
-    assert all(word in line for word in ("--fetch", "DINOv3", "lpips"))
+    (line,) = [line for line in capfd.readouterr().out.splitlines() if "will not run" in line]
+    assert line.startswith("the paper's DINOv3 similarity and LPIPS will not run; add --fetch to download")

@@ -1,0 +1,50 @@
+"""How long RAFT takes: on a CPU, days for a suite of real clips. reports/speed/README.md has the measurement."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from fractions import Fraction
+
+from pdmd.errors import UserError
+from pdmd.media import Clip
+from pdmd.memory.machine import duration, read_gpus, typical_gpu
+
+from ..features.estimators import upscale_factor
+from ..metrics.dynamic_degree import kept_interval
+from ..samples.sample_folder import SampleFolder
+from .workers import cores
+
+PIXEL_FLOPS = 713e9 / (832 * 480)  # for each pixel of a pair of frames
+CORE_SPEED = 45e9  # operations a second
+LONG = 600  # seconds
+
+
+def raft_flops(frames: int, height: int, width: int, fps: Fraction | None) -> float:
+    """RAFT's operations for one clip."""
+    steps, interval = max(0, frames - 1), kept_interval(fps)
+    pairs = steps + (steps // interval if interval > 1 else 0)
+    return pairs * PIXEL_FLOPS * height * width * upscale_factor(height, width) ** 2 if pairs else 0.0
+
+
+def flops_of_folder(folder: SampleFolder) -> float:
+    """RAFT's operations for a folder, if all its clips are like the first readable one."""
+
+    def of_clip(clip: Clip) -> float:
+        height, width, _ = next(iter(clip)).shape
+        return raft_flops(len(clip), height, width, clip.fps)
+
+    for sample in folder.samples:
+        with suppress(UserError):  # scoring names such files
+            return len(folder.samples) * folder.read_through(sample, of_clip, moving=True)
+    return 0.0
+
+
+def raft_time(flops: float, device: str) -> str:
+    """A sentence on the time of these operations; empty if it is short."""
+    if device.startswith("cuda"):
+        gpus, utilisation = read_gpus()
+        seconds, where = flops / typical_gpu(gpus).speed("float32", utilisation), f"one {typical_gpu(gpus).name}"
+    else:
+        seconds = flops / (CORE_SPEED * cores())
+        where = f"{cores()} CPU core{'s' * (cores() > 1)}; --device cuda is far faster, and --flow dis-2 needs no RAFT"
+    return f"RAFT takes about {duration(seconds)} for these clips on {where}." if seconds > LONG else ""
