@@ -285,7 +285,10 @@ class Run:
             self._tensorboard.add_scalar(name, value, step)
 
     def _open_tensorboard(self, purge_step: int | None = None) -> None:
-        """Without TensorBoard, a run has only metrics.jsonl."""
+        """Without TensorBoard, a run has only metrics.jsonl. The light install leaves it out, so only a version that is
+        too old gets a warning."""
+        if version_of("tensorboard") is None:
+            return
         if problem := problem_of("tensorboard"):
             warn_once(f"this run logs only to {self.metrics.name}, since TensorBoard's log {problem}")
             return

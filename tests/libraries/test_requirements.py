@@ -220,6 +220,7 @@ print(*pdmd.bench("motion", [pan], "out", limit=2, quiet=True))
 @pytest.mark.integration
 def test_the_users_own_module_and_function_need_only_torch(tmp_path: Path) -> None:
     said = run(sys.executable, "-c", OWN_CODE, cwd=tmp_path)
-    assert "this run logs only to metrics.jsonl" in said
+    assert "TensorBoard" not in said
+    assert (tmp_path / "run/metrics.jsonl").is_file()
     assert (tmp_path / "run/student/student.json").is_file()
     assert Path(tmp_path, said.splitlines()[-1]).is_file()
