@@ -184,7 +184,7 @@ def main_table(judged: JudgedStudents) -> str:
         cells = [with_interval(result.motion, ".0f"), with_interval(result.blur, ".3f"), with_interval(flow, ".0f")]
         accuracy = f"{100 * column(by_dis, 'fidelity').mean():.1f}"
         lines.append([label, *cells, accuracy, *_raft_cells(options, [model for model in models if model in by_raft])])
-    columns = ["motion", "blur", "flow (DIS)", "prompt accuracy, %", "flow (RAFT)", "dynamic degree (RAFT), %"]
+    columns = ["motion", "blur", "flow (dis-2)", "prompt accuracy, %", "flow (RAFT)", "dynamic degree (RAFT), %"]
     return grid(["", *columns], lines)
 
 
