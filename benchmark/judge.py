@@ -25,7 +25,7 @@ from .judging.decaying_clips import check_artefacts
 from .judging.distance import distance_to_base
 from .judging.first_baseline import lenient, with_first, without_first
 from .judging.gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates, for_small_frames
-from .judging.gate_fit import check_gates, gates_for, one_sided_gates, with_user_gates
+from .judging.gate_fit import check_gates, gates_for, unjudged_gates, with_user_gates
 from .judging.gates import (
     Outcome,
     decide_speed,
@@ -113,7 +113,7 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
     pairs = judge_pairs(results, gates)
     by_metric = {values.metric: values for values in aligned.values}
     fitted = for_small_frames(gates) if results.has_small_frames else gates
-    outcomes = decide(fitted, by_metric, one_sided_gates(gates, results))
+    outcomes = decide(fitted, by_metric, unjudged_gates(gates, results))
     changes, inflated = without_merit(changes_of(aligned, outcomes, gates.level), results)
     timing = speedup(results.base.result.speed, results.student.result.speed)
     checks = [outcome.as_check() for outcome in (*outcomes, *decide_speed(gates, timing))]
@@ -142,13 +142,13 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
     return comparison.with_caveats(*caveats_of(aligned, gates, outcomes), *pairs.caveats)
 
 
-def decide(gates: Gates, paired: Mapping[str, PairedValues], absent: Mapping[str, str]) -> tuple[Outcome, ...]:
+def decide(gates: Gates, paired: Mapping[str, PairedValues], unjudged: Mapping[str, str]) -> tuple[Outcome, ...]:
     """The outcome of every gate, in the file's order.
 
-    `paired` holds the metrics that both results have, and `absent` says why a metric that only one of them has fails
-    its gate. A gate on any other metric was not measured.
+    `paired` holds the metrics that both results have, and `unjudged` says why a gate without comparable values
+    fails. A gate on any other metric was not measured.
     """
-    problems = {metric: values.problem for metric, values in paired.items() if values.problem} | dict(absent)
+    problems = {metric: values.problem for metric, values in paired.items() if values.problem} | dict(unjudged)
     measured = [gate for gate in gates.gates if gate.metric in paired and gate.metric not in problems]
     row_count = sum(len(losses_of(paired[gate.metric])) for gate in measured if gate.require == NOT_WORSE)
     alpha = 1 - gates.level
@@ -218,6 +218,6 @@ def _against_both_baselines(aligned: Aligned, first: Aligned | str, gates: Gates
     if isinstance(first, str):
         return without_first(comparison, first)
     try:
-        return with_first(comparison, apply_rules(first, lenient(gates)), gates.is_early)
+        return with_first(comparison, apply_rules(first, lenient(gates, first.results)), gates.is_early)
     except UserError as error:
         return without_first(comparison, str(error))

@@ -27,7 +27,7 @@ from .results.causes import causes_record
 from .results.judging import judging_record
 from .results.result import SCHEMA_VERSION, Result, load, save
 from .results.saved import has_own_items
-from .results.user_metrics import USER_METRICS, record_of
+from .results.user_metrics import USER_CODE, USER_METRICS, record_of
 from .samples.sample_folder import SampleFolder
 from .samples.speed import SPEED
 from .scoring import world
@@ -55,6 +55,8 @@ def make_result(folder: SampleFolder, scorer: Scorer, scored: Scored, out: Path,
     origin |= scored.estimators
     origin |= judging_record(scored.metrics, of_user)
     origin |= {USER_METRICS: {name: record_of(row) for name, row in of_user.items()}} if of_user else {}
+    codes = {metric.name: asdict(metric.user.code) for metric in scorer.metrics_for(folder) if metric.user}
+    origin |= {USER_CODE: codes} if codes else {}
     origin |= causes_record(scored.missing, left_out, scorer.chose_flow)
     return Result(
         schema_version=SCHEMA_VERSION,

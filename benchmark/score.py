@@ -19,11 +19,12 @@ read, or a formula's ValueError, becomes a problem of that sample, and the run c
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from functools import partial
 
 import numpy as np
 
-from pdmd.errors import UserError
+from pdmd.errors import UserError, warn
 from pdmd.io.progress import Update, no_progress
 from pdmd.media import Clip
 
@@ -44,7 +45,7 @@ from .scoring.details import estimator_and_details
 from .scoring.for_comparisons import with_features_for_comparisons
 from .scoring.items import Item, PromptScore, Scored, record, unscored
 from .scoring.kept_frames import KeptFrames
-from .scoring.passes import cached_scores, split_progress
+from .scoring.passes import cached_scores, one_pass, split_progress
 from .scoring.prompts import averaged_prompts
 from .scoring.scorer import READING_ERRORS, ActiveMetric, Scorer
 from .scoring.user_metrics import MetricError
@@ -60,6 +61,10 @@ def score(folder: SampleFolder, scorer: Scorer, progress: Update = no_progress) 
     groups = score_groups(folder, scorer.groups(folder), scorer, progress)
     items = [item for group in groups for item in group.items]
     for metric in metrics:
+        if metric.user:
+            metric.user.warn_of_inputs(items)
+            if problem := metric.user.why_no_value(metric.name, groups):
+                raise MetricError(problem)
         if metric.spec.of_folder:
             images.score_among_all(groups, items, metric)
 
@@ -76,6 +81,16 @@ def score_groups(
     """The values of each group, which is one clip or all images of a prompt. Those that are not cached are measured in
     parallel."""
     return cached_scores(folder, groups, scorer, score_clip if scorer.scores_clips else score_images, progress)
+
+
+def try_user_metrics(folder: SampleFolder, scorer: Scorer) -> None:
+    """Score a model's first samples by the user's metrics, so that a MetricError comes before the other samples."""
+    metrics = [metric for metric in scorer.metrics_for(folder) if metric.user]
+    score_group = score_clip if scorer.scores_clips else score_images
+    groups = one_pass(folder, scorer.groups(folder), scorer, metrics, score_group, no_progress) if metrics else []
+    for metric in metrics:
+        if metric.user and (problem := metric.user.why_no_value(metric.name, groups)):
+            warn(f"so far, {problem}")
 
 
 def average(
@@ -172,8 +187,8 @@ def score_flow(clip: Item, video: Clip, frames: Iterable[np.ndarray], flow: Flow
 def score_images(
     folder: SampleFolder, scorer: Scorer, metrics: Metrics, samples: Sequence[Sample], task: TaskProgress
 ) -> PromptScore:
-    """The values of one prompt's images; of a clip, its middle frame counts. If one image is missing, the prompt has no
-    value at all."""
+    """The values of one prompt's images. Of a clip, pdmd's own metrics see the middle frame. If one image is missing,
+    the prompt has no value at all."""
     prompt, pictures = PromptScore([*map(Item.of, samples)]), list[np.ndarray]()
     for item, sample in zip(prompt.items, samples, strict=True):
         task.advance(1 / len(samples))
@@ -187,7 +202,11 @@ def score_images(
             if metric.spec.of_sample:
                 seen, file = key_frames if metric.spec.key_frames else picture[None], folder.file_of(sample)
                 view = SampleView(item.prompt, seen, None, metric.estimator, item.facts, file, scorer.device)
-                record(item, metric.name, partial(value_of_sample, metric, view))
+                if metric.user and item.frames > 1:
+                    formula = partial(folder.read_through, sample, partial(value_of_clip, metric, view))
+                else:
+                    formula = partial(value_of_sample, metric, view)
+                record(item, metric.name, formula)
     if problem := images.incomplete(prompt.items, folder.seeds):
         prompt.problems = dict.fromkeys((metric.name for metric in metrics), problem)
         return prompt
@@ -209,6 +228,11 @@ def value_of_sample(metric: ActiveMetric, sample: SampleView) -> float:
         raise ValueError("its prompt is not known")
     with guarded(metric.spec.network, *READING_ERRORS):  # an optional network never costs the main result
         return metric.spec.of_sample(sample)
+
+
+def value_of_clip(metric: ActiveMetric, sample: SampleView, clip: Clip) -> float:
+    frames = sample.frames if metric.spec.key_frames else clip
+    return value_of_sample(metric, replace(sample, frames=frames, fps=clip.fps))
 
 
 def value_of_seeds(metric: ActiveMetric, seeds: SeedsView, items: Sequence[Item]) -> float:

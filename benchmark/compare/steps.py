@@ -11,6 +11,7 @@ from ..judge import judge
 from ..judging.align.values import align
 from ..judging.comparison import Comparison
 from ..judging.gate_files import Gates
+from ..judging.gate_fit import check_directions
 from ..judging.votes import Ballots
 from ..render.headline import with_summary
 from ..results.saved import is_result, locate, read_saved
@@ -34,6 +35,8 @@ def compare_sides(
         from ..running.user_metrics import check_measured, load_metrics  # slow to import
 
         settings["metrics"] = load_metrics(settings["metrics"])
+        if gates:
+            check_directions(gates, {metric.name: metric.code for metric in settings["metrics"]})
         if is_result(student):  # a base that lacks them gets a caveat
             check_measured(read_saved(student), settings["metrics"])
     sides = pair([base, student], gates, same_noise, **settings)

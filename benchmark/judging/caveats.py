@@ -29,7 +29,7 @@ from ..results.user_metrics import user_metrics_of
 from ..samples.matching.file_names import listed
 from ..suites import SUITES
 from .align.aligned_results import AlignedResults
-from .align.paired_values import CONTRAST, can_compare, lost_embeddings
+from .align.paired_values import CONTRAST, can_compare, lost_embeddings, why_other_code
 from .align.values import Aligned
 from .checks import NOT_MEASURED
 from .gate_files import Gate, Gates
@@ -204,9 +204,10 @@ def _changed_metrics(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat
         before, after = recorded_judging(base, metric), recorded_judging(student, metric)
         recorded = before or after
         if before and after:
-            if before.version != after.version and values.user_spec:
-                yield Caveat(f"the base has other code for {name}", "measure both with the same --metric")
-            elif before.version != after.version:
+            if values.user_spec and why_other_code(aligned.results, metric):
+                if metric not in judged:  # else its gate has failed
+                    yield Caveat(f"the base has other code for {name}", "measure both with the same --metric")
+            elif before.version != after.version and not values.user_spec:
                 yield Caveat(
                     f"{name} has changed from version {before.version} to {after.version}", "measure both again"
                 )

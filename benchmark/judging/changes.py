@@ -92,10 +92,10 @@ def direction_of(loss: Interval | None, margin: float | None) -> str:
 
 def _as_change(row: Loss, values: PairedValues) -> Judged:
     """A row with the sign of student minus base."""
-    direction, scale, interval = values.direction, values.scale.name, row.interval
-    change = as_change(row.loss, direction, scale)
+    direction, interval = values.direction, row.interval
+    change = as_change(row.loss, direction)
     if interval:
-        low, high = sorted(as_change(end, direction, scale) for end in (interval.low, interval.high))
+        low, high = sorted(as_change(end, direction) for end in (interval.low, interval.high))
         interval = replace(interval, low=low, high=high)
     return Judged(row.n, change, interval, values.stopped, row.name, row.status, row.base, row.student)
 

@@ -21,19 +21,15 @@ from .caveats import Caveat
 from .checks import FAILED, UNDECIDED, CheckedResult
 from .coverage import Coverage
 from .gates import MEAN, Outcome
-from .paired_tests import MAX_GAIN, Ratio
 from .votes import Preference
 
 SCHEMA_VERSION = 1
 DECIMALS = 6  # of a change; later digits are rounding errors
 
 
-def as_change(loss: float, direction: str, scale: str) -> float:
-    """A loss or a margin as a change, student minus base. The loss of a ratio is a share of the larger, worse value if
-    lower values are better, but its change is always a share of the base's value."""
-    if direction == "higher":
-        return 0.0 - loss
-    return loss / max(1 - loss, 1 / MAX_GAIN) if scale == Ratio.name else loss
+def as_change(loss: float, direction: str) -> float:
+    """A loss or a margin as a change, student minus base."""
+    return 0.0 - loss if direction == "higher" else loss
 
 
 @dataclass(frozen=True)

@@ -4,16 +4,21 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from .caveats import WITHOUT_FIRST_BASELINE
+from ..metrics.table import title
+from .align.aligned_results import AlignedResults
+from .align.paired_values import why_other_code
+from .caveats import WITHOUT_FIRST_BASELINE, Caveat
 from .checks import FAILED, UNDECIDED, Check
 from .comparison import Comparison
 from .gate_files import NOT_WORSE, Gates
 from .gates import Outcome, may_fail_later
 
 
-def lenient(gates: Gates) -> Gates:
-    """Against the first baseline, a gate fails only if a loss is shown. Its times may be from another machine."""
-    return replace(gates, gates=tuple(replace(gate, require=NOT_WORSE) for gate in gates.gates), min_speedup=None)
+def lenient(gates: Gates, results: AlignedResults) -> Gates:
+    """Against the first baseline, a gate fails only if a loss is shown. Its times may be from another machine, and a
+    user's metric from earlier code."""
+    comparable = [gate for gate in gates.gates if not why_other_code(results, gate.metric)]
+    return replace(gates, gates=tuple(replace(gate, require=NOT_WORSE) for gate in comparable), min_speedup=None)
 
 
 def with_first(comparison: Comparison, since_first: Comparison, is_early: bool) -> Comparison:
@@ -21,7 +26,13 @@ def with_first(comparison: Comparison, since_first: Comparison, is_early: bool) 
     without_prompts = tuple(replace(change, prompts=()) for change in since_first.changes)
     is_unchanged = comparison.same_files  # the baseline has stood against the first one with all prompts
     checks = *comparison.checks, *_checks_since_first(since_first, is_early and not is_unchanged)
-    return replace(comparison, checks=checks, first=replace(since_first, changes=without_prompts))
+    caveats = []
+    for outcome in comparison.outcomes:
+        if outcome.rows and why_other_code(since_first.results, outcome.metric):
+            claim = f"{title(outcome.metric)} was not judged against the first baseline"
+            caveats.append(Caveat(claim, "that was measured with other code"))
+    first = replace(since_first, changes=without_prompts)
+    return replace(comparison, checks=checks, first=first).with_caveats(*caveats)
 
 
 def without_first(comparison: Comparison, reason: str) -> Comparison:

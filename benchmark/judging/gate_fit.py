@@ -1,18 +1,30 @@
-"""Whether gates fit two results: which gates apply by default, which are refused, and which lack a side."""
+"""Whether gates fit two results: which gates apply by default, which are refused, and which cannot be judged.
+
+A gate that somebody asked for is judged on comparable values, or the job is not green: `check_gates` refuses it, or
+`unjudged_gates` fails it. Only an optional gate is skipped, and only if the base lacks its metric, or if the student
+was measured by a pdmd that did not have the metric yet.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from pdmd.errors import UserError, suggest
 
-from ..metrics.table import CONTENT, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, spec
+from ..metrics.table import CONTENT, DIS, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, spec
 from ..results.causes import causes_of, reasons_of
 from ..results.judging import is_custom, judging_of
 from ..results.saved import SavedResult
-from ..results.user_metrics import user_metrics_of
+from ..results.user_metrics import (
+    MetricCode,
+    code_in,
+    measure_again,
+    other_code,
+    user_metrics_of,
+)
 from .align.aligned_results import AlignedResults
-from .align.paired_values import can_compare
+from .align.paired_values import can_compare, why_incomparable
 from .caveats import why_one_sided
 from .gate_files import Gate, Gates, check_margin, check_suite, default_gates
 
@@ -27,20 +39,25 @@ def gates_for(results: AlignedResults) -> Gates:
 
 def with_user_gates(gates: Gates, results: AlignedResults) -> Gates:
     """Add a gate for each metric of --metric that states a margin, unless the gates name it. The student's margin
-    counts. These gates are optional, so a result that lacks the metric gets a caveat."""
-    rows = user_metrics_of(results.base.result) | user_metrics_of(results.student.result)
-    named = {gate.metric for gate in gates.gates}
-    added = [Gate(name, row.margin, optional=True) for name, row in rows.items() if row.margin and name not in named]
+    counts. If the student has the metric, the gate is optional, so that an older baseline only gets a caveat."""
+    student = results.student.result
+    named, added = {gate.metric for gate in gates.gates}, []
+    for name, row in (user_metrics_of(results.base.result) | user_metrics_of(student)).items():
+        if row.margin and name not in named:
+            added.append(Gate(name, row.margin, optional=student.metric(name) is not None))
     return replace(gates, gates=(*gates.gates, *added))
 
 
 def check_gates(gates: Gates, results: AlignedResults) -> None:
-    """Raise UserError for gates of another suite, or on metrics that neither result has."""
+    """Raise UserError for gates of another suite, on metrics that neither result has, or without a direction."""
     check_suite(gates, results.base.result.suite)
+    check_directions(gates, {gate.metric: code_in(results.student, gate.metric) for gate in gates.gates})
     computed = {metric.name for metric in (*results.base.result.metrics, *results.student.result.metrics)}
     computed |= {name for name in MISSING_REASON_FROM if can_compare(results.base, name)}
     others = [gate for gate in gates.gates if gate.metric not in PROMPT_FIDELITY_METRICS]
-    failures = reasons_of(results.student.result, causes_of(results.student.result).failed_network)
+    causes = causes_of(results.student.result)
+    of_user = [name for name in causes.unusable_files if name in user_metrics_of(results.student.result)]
+    failures = reasons_of(results.student.result, [*causes.failed_network, *of_user])
     for gate in gates.gates:
         failure = failures.get(MISSING_REASON_FROM.get(gate.metric, gate.metric))
         if gate.metric not in computed and not gate.optional and (failure or gate in others):
@@ -54,21 +71,57 @@ def check_gates(gates: Gates, results: AlignedResults) -> None:
         raise UserError(f"gates {gates.source}: neither result has any of {names}; there is nothing to compare")
 
 
-def one_sided_gates(gates: Gates, results: AlignedResults) -> dict[str, str]:
-    """The gates that fail because only one of the results has their metric, with the reason.
-
-    An optional gate does not fail if one of them was measured by a pdmd that did not know the metric yet.
-    """
-    absent = {}
+def check_directions(gates: Gates, codes: Mapping[str, MetricCode | None]) -> None:
+    """Raises UserError for a gate on a plain function. `codes` are those of the student's metrics, by name."""
     for gate in gates.gates:
-        in_base, in_student = can_compare(results.base, gate.metric), can_compare(results.student, gate.metric)
-        if in_base == in_student or (gate.optional and (in_student or not _had_metric(results.student, gate.metric))):
-            continue
-        lacking = results.student if in_base else results.base
-        reasons = {m.metric: m.reason for m in lacking.result.missing}
-        reason = reasons.get(MISSING_REASON_FROM.get(gate.metric, gate.metric))
-        absent[gate.metric] = why_one_sided(results, gate.metric) + (f" ({reason})" if reason else "")
-    return absent
+        name, code = gate.metric, codes.get(gate.metric)
+        if code and not code.states_direction:
+            example = f'{name} = MetricSpec(unit="score", direction="lower", of_sample={name})'
+            raise UserError(
+                f'gates {gates.source}: a gate on {name} needs its direction, "higher" or "lower" for better; write '
+                f"{example} below the function (docs/extend.md)"
+            )
+
+
+def unjudged_gates(gates: Gates, results: AlignedResults) -> dict[str, str]:
+    """The gates that fail because they have no comparable values, with the reason."""
+    reasons = {gate.metric: _why_unjudged(gate, results) for gate in gates.gates}
+    return {metric: reason for metric, reason in reasons.items() if reason}
+
+
+def _why_unjudged(gate: Gate, results: AlignedResults) -> str:
+    metric = gate.metric
+    in_base, in_student = can_compare(results.base, metric), can_compare(results.student, metric)
+    if in_base and in_student:
+        return why_incomparable(results, metric)
+
+    is_of_user = is_custom(results.base.result, metric)
+    student_lacks_it = in_base and (is_of_user or _had_metric(results.student, metric))
+    if not (in_base or in_student) or (gate.optional and not student_lacks_it):
+        return ""
+    lacking = results.student if in_base else results.base
+    cause = "".join(reasons_of(lacking.result, [MISSING_REASON_FROM.get(metric, metric)]).values())
+    if not cause and in_base and metric in user_metrics_of(results.base.result):
+        cause = f"add {_option_for(metric)} to its pdmd bench"
+    return why_one_sided(results, metric) + (f" ({cause})" if cause else "")
+
+
+def check_planned_gates(
+    base: SavedResult, gates: Gates | None, codes: Mapping[str, MetricCode], gated: Sequence[str]
+) -> None:
+    """Raises UserError if a gate on a stored base's metric of --metric could not be judged. `codes` are those of the
+    metrics that the student will have, and `gated` names those of them that state a margin."""
+    named = {gate.metric for gate in gates.gates} if gates else set()
+    for metric, row in user_metrics_of(base.result).items():
+        name = metric.removesuffix(DIS)
+        if name not in codes and (row.margin or metric in named):
+            raise UserError(f"{base.path.parent} has a gate on {name}, which would fail; add {_option_for(name)}")
+        if (name in gated or metric in named) and (difference := other_code(base, metric, codes.get(name))):
+            raise UserError(f"{base.path.parent} was measured with {difference} for {name}; {measure_again(base)}")
+
+
+def _option_for(metric: str) -> str:
+    return f"--metric FILE.py:{metric.removesuffix(DIS)}"
 
 
 def _had_metric(saved: SavedResult, metric: str) -> bool:

@@ -12,6 +12,8 @@
 5. Damage against a reference, such as a clip's own beginning, fails if most of four or more samples have it.
 6. A clear rise beyond those of all good models is undecided, since artefacts raise sharpness and flow too.
 
+A gate without comparable values fails, unless it is optional (gate_fit.py).
+
 One row is enough to fail, so the rows share the rate of false alarms, 1 - level, in the lower ends of their intervals
 (Bonferroni). All rows have to pass, so each upper end has the full rate (intersection-union). Neither end falls if a
 prompt gets worse (stats.subset_interval), so more damage never improves a verdict.
@@ -141,7 +143,7 @@ def with_sensitivity(outcome: Outcome, paired: PairedValues, tails: tuple[float,
     row = outcome.rows[0]
     if row.interval is None:
         return outcome
-    sensitivity = Sensitivity(row.loss, row.interval, tails, outcome.margin, paired.scale.name)
+    sensitivity = Sensitivity(row.loss, row.interval, tails, outcome.margin, paired.scale.name, paired.direction)
     if outcome.require == NON_INFERIOR:
         p, unchanged = sensitivity.p_of_exceeding, sensitivity.unchanged
         return replace(outcome, bound=row.interval.high, level=1 - tails[1], adjusted=p, unchanged=unchanged)

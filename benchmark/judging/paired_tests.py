@@ -97,12 +97,30 @@ class Ratio(Difference):
 
 
 class SmallRatio(Ratio):
-    """The scale "ratio" for a metric with values below FLOW_FLOOR. Zero counts as a tenth of the smallest of them."""
+    """The scale "ratio" for a metric with values below FLOW_FLOOR."""
 
     @property
     def floor(self) -> float:
-        values = np.concatenate([self.first, self.second])
-        return float(values[values > 0].min()) / 10
+        return _floor_below(np.concatenate([self.first, self.second]))
+
+
+class RisingRatio(Ratio):
+    """The scale "ratio" if lower values are better, so that `second` is the base. Users state a loss as the share of
+    the base's value by which the student's is higher."""
+
+    @property
+    def floor(self) -> float:
+        return _floor_below(np.concatenate([self.first, self.second]))
+
+    @staticmethod
+    def stated(drop: float) -> float:
+        return math.expm1(min(drop, math.log(MAX_GAIN)))
+
+
+def _floor_below(values: np.ndarray) -> float:
+    """What zero counts as: FLOW_FLOOR, or a tenth of the smallest value if some are below that."""
+    small = values[(values > 0) & (values <= FLOW_FLOOR)]
+    return float(small.min()) / 10 if len(small) else FLOW_FLOOR
 
 
 class RatioOfMeans(Difference):
@@ -154,7 +172,7 @@ def scale_of(metric: str, first: np.ndarray, second: np.ndarray, name: str = "")
     scale, values = SCALES[name or spec(metric).scale], np.concatenate([first, second])
     if scale is Share and not np.isin(values, (0.0, 1.0)).all():
         return MeanShare
-    if scale is Ratio and metric.removesuffix(DIS) != FLOW and ((values > 0) & (values <= FLOW_FLOOR)).any():
+    if scale is Ratio and metric.removesuffix(DIS) != FLOW and _floor_below(values) < FLOW_FLOOR:
         return SmallRatio
     return scale
 
@@ -207,7 +225,8 @@ class PairedValues:
 
     @cached_property
     def scale(self) -> type[Difference]:
-        return scale_of(self.metric, self.base, self.student, self.scale_name)
+        scale = scale_of(self.metric, self.base, self.student, self.scale_name)
+        return RisingRatio if issubclass(scale, Ratio) and self.direction == "lower" else scale
 
     @cached_property
     def losses(self) -> Difference:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from scipy.special import ndtr, ndtri
 
 from ..stats import ROUNDING, Interval
-from .paired_tests import MAX_GAIN, Ratio
+from .paired_tests import MAX_GAIN, Ratio, RisingRatio
 
 POWER = 0.8  # the probability of detection at which a loss counts as detectable
 
@@ -22,6 +22,7 @@ class Sensitivity:
     tails: tuple[float, float]
     margin: float
     scale: str
+    direction: str = "higher"
 
     @property
     def p_of_staying_within(self) -> float:
@@ -38,7 +39,9 @@ class Sensitivity:
     def detectable(self) -> float:
         """The smallest true loss that fails a not-worse gate with the probability POWER."""
         drop = self._inner(self.margin) + self._error_below * float(ndtri(POWER) - ndtri(self.tails[0]))
-        return Ratio.stated(drop) if self.scale == Ratio.name else drop
+        if self.scale != Ratio.name:
+            return drop
+        return Ratio.stated(drop) if self.direction == "higher" else RisingRatio.stated(drop)
 
     @property
     def power(self) -> float:
@@ -74,4 +77,7 @@ class Sensitivity:
         return max(ROUNDING, abs(self._inner(end) - self._inner(self.loss)) / -float(ndtri(tail)))
 
     def _inner(self, loss: float) -> float:
-        return -math.log(max(1 - loss, 1 / MAX_GAIN)) if self.scale == Ratio.name else loss
+        if self.scale != Ratio.name:
+            return loss
+        sign = -1 if self.direction == "higher" else 1
+        return sign * math.log(max(1 + sign * loss, 1 / MAX_GAIN))

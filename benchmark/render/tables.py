@@ -150,7 +150,7 @@ def _table_row(change: Change, row: Judged, outcome: Outcome | None) -> TableRow
     ungated = TableRow(name, means, change.scale, row.change, row.interval, is_geometric=is_geometric)
     if outcome is None:
         return ungated
-    allowed = as_change(outcome.margin, change.direction, change.scale)
+    allowed = as_change(outcome.margin, change.direction)
     status = outcome.status if row.status == UNDECIDED and outcome.require == NON_INFERIOR else row.status
     return replace(ungated, allowed=allowed, status=status, counts=outcome.counts)
 

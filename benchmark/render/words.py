@@ -160,7 +160,7 @@ def answer(change: Change | None, outcome: Outcome | None) -> Check:
     elif outcome.bound is None:
         text = f"{change_words(change)} in {change.judged.n} prompt{'s' * (change.judged.n != 1)}, too few to judge"
     else:
-        margin = abs(as_change(outcome.margin, change.direction, change.scale))
+        margin = abs(as_change(outcome.margin, change.direction))
         text = change_words(change, margin) + limit(change, margin)
     return replace(outcome.as_check(), text=text) if outcome else Check(change.metric, "", text)
 

@@ -3,18 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
 from pdmd.errors import UserError
 from pdmd.io.strict import Positive, read
 
 from ..metrics.common.spec import MetricSpec
-from ..metrics.table import gate_spec, spec
+from ..metrics.table import DIS, gate_spec, spec
+from .judging import is_custom, recorded_judging
 from .result import Result
+from .saved import SavedResult
 
 #: The key in a result's provenance. Only results with such metrics have it.
 USER_METRICS = "user_metrics"
+#: The key of each such metric's MetricCode. Results of version 0.11.0 lack it.
+USER_CODE = "user_metric_code"
+#: Ends the name of the column of items.csv that marks the samples whose unknown prompt a metric has read.
+LACKED_PROMPT = "_lacked_prompt"
+NAME_THE_PROMPTS = "name the prompts with --prompts FILE"
 
 
 @dataclass(frozen=True)
@@ -29,6 +36,64 @@ class UserMetricRecord:
     secondary: bool
     margin: Positive | None
     max_sound_rise: Positive | None
+
+
+@dataclass(frozen=True)
+class MetricCode:
+    """What a custom metric's values depend on (running/metric_code.py).
+
+    version           the checksum of its files' bytes, or the version that its program has stated
+    checksum          the checksum of its syntax trees; empty if only the `version` is known
+    weights           the sha256 of the weights that its code names, by file name
+    states_direction  False for a plain function, of which nobody has said whether higher values are better
+    had_middle_frames version 0.11.0 gave a metric only the middle frames of the diversity suite's clips
+    """
+
+    version: str
+    checksum: str = ""
+    weights: Mapping[str, str] = field(default_factory=dict)
+    states_direction: bool = True
+    had_middle_frames: bool = False
+
+    def difference(self, other: MetricCode) -> str:
+        """What makes the values of the two incomparable, in words that follow "measured with"; empty if nothing."""
+        is_known = self.checksum and other.checksum
+        if self.checksum != other.checksum if is_known else self.version != other.version:
+            return "other code"
+        if self.had_middle_frames != other.had_middle_frames:
+            return "other frames (pdmd 0.11.0 passed only the middle frame of a clip)"
+        changed = [name for name, sha256 in self.weights.items() if other.weights.get(name, sha256) != sha256]
+        return f"other weights in {changed[0]}" if changed else ""
+
+
+def code_in(saved: SavedResult, metric: str) -> MetricCode | None:
+    """None for pdmd's own metrics, and if the result does not record this metric's version."""
+    result = saved.result
+    judging, records = recorded_judging(result, metric), result.provenance.get(USER_CODE, {})
+    if judging is None or not is_custom(result, metric):
+        return None
+    record = records.get(metric) if isinstance(records, Mapping) else records
+    if record is not None:
+        return read(MetricCode, record, f"the result of {result.model}, {USER_CODE}.{metric}")
+    is_of_sample = metric in user_metrics_of(result) and any(metric in row for row in saved.items[:1])
+    has_clips = any(row["frames"] not in ("0", "1") for row in saved.items)
+    return MetricCode(judging.version, had_middle_frames=bool(saved.prompts) and is_of_sample and has_clips)
+
+
+def other_code(saved: SavedResult, metric: str, code: MetricCode | None) -> str:
+    """How the code behind a result's metric differs from this `code`; empty if it does not, or if either is unknown."""
+    recorded = code_in(saved, metric)
+    return recorded.difference(code) if recorded and code else ""
+
+
+def measure_again(base: SavedResult) -> str:
+    """How a base gets the student's metrics."""
+    advice = "repeat the base's pdmd bench with today's --metric, which reuses its samples"
+    return f"{advice}, and --accept that result" if base.result.is_baseline else advice
+
+
+def lacked_prompts(saved: SavedResult, metric: str) -> bool:
+    return any(row.get(metric.removesuffix(DIS) + LACKED_PROMPT) for row in saved.items)
 
 
 def record_of(row: MetricSpec) -> dict[str, Any]:

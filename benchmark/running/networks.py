@@ -204,11 +204,9 @@ def announce(request: Request, networks: Mapping[str, Any], folders: Sequence[Sa
         seeds, clips = len(suite.seeds), suite.frames is None
         to_check.append(SampleFolder(folder, suite.name, model.name, model.domain, (), seeds=seeds, clips=clips))
     for media in to_check:
-        metrics = make_scorer(request, networks, media.domain).metrics_for(media)
-        names, of_user = [metric.name for metric in metrics], [metric.user for metric in metrics]
-        for metric in request.metrics:
-            if metric not in of_user:
-                warn(f"{metric.source} is not measured for {media.name}: {_why_unfit(metric.spec, request)}")
+        scorer = make_scorer(request, networks, media.domain)
+        _check_user_metrics(request, scorer, media)
+        names = [metric.name for metric in scorer.metrics_for(media)]
         lacking = [name for name in request.needed if name not in names]
         if set(request.gated).isdisjoint(names):
             lacking += request.gated
@@ -219,6 +217,20 @@ def announce(request: Request, networks: Mapping[str, Any], folders: Sequence[Sa
     if request.reports and not request.quiet:  # a comparison has logged it already
         for media in folders:
             log(f"{media.name}: {how_matched(media)}")
+
+
+def _check_user_metrics(request: Request, scorer: Scorer, media: SampleFolder) -> None:
+    """Warn of each metric of --metric that a folder cannot get. Raises UserError if the metric has a gate, unless it is
+    meant for another suite of a benchmark."""
+    measured = [metric.user for metric in scorer.metrics_for(media)]
+    for metric in request.metrics:
+        if metric in measured:
+            continue
+        problem = f"{metric.source} is not measured for {media.name}: {_why_unfit(metric.spec, request)}"
+        is_for_other_suite = metric.spec.of_seeds if scorer.scores_clips else metric.spec.of_flow
+        if metric.spec.margin and not (is_for_other_suite and request.reports):
+            raise UserError(f"{problem}; its gate could not be judged, so leave it out")
+        warn(problem)
 
 
 def shares_gpu(request: Request) -> bool:

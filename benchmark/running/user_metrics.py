@@ -7,6 +7,7 @@ import math
 import sys
 import uuid
 from collections.abc import Callable, Sequence
+from contextlib import chdir
 from dataclasses import fields, replace
 from pathlib import Path
 from types import ModuleType
@@ -15,8 +16,9 @@ from typing import Any
 import numpy as np
 
 from pdmd.errors import UserError, suggest, warn
-from pdmd.io.checksums import json_sha256
-from pdmd.io.python_file import run_file, sha256_with_imports, users_imports
+from pdmd.io.checksums import json_sha256, sha256
+from pdmd.io.python_file import run_file
+from pdmd.io.python_imports import sha256_with_imports, users_imports
 from pdmd.teachers.sources.names import FUNCTION_NAME
 
 from ..artefacts.clip_statistics import ClipStatistics
@@ -27,8 +29,10 @@ from ..metrics.common.spec import MetricSpec
 from ..metrics.table import DIS, METRICS
 from ..results.judging import recorded_judging
 from ..results.saved import SavedResult
+from ..results.user_metrics import USER_CODE, other_code, record_of, user_metrics_of
 from ..scoring.items import Item
 from ..scoring.user_metrics import UserMetric
+from .metric_code import code_in_file, code_in_memory, definition_of, plain_values, weights_in
 
 CHECKSUM_LENGTH = 12
 #: Keys of a result's provenance, beside which each metric has its estimator.
@@ -69,20 +73,33 @@ def _from_file(text: str, modules: dict[Path, ModuleType], imported_before: Sequ
     the code that runs may not be the code on disk, so its scores stay out of the cache."""
     file, name = file_and_name(text)
     if file not in modules:
-        modules[file] = run_file(file)
+        with chdir(Path.cwd()):  # if the file changes the directory, the command's paths keep their meaning
+            modules[file] = run_file(file)
     names = vars(modules[file])
     if name not in names:
         known = [key for key, value in names.items() if isinstance(value, MetricSpec) or inspect.isfunction(value)]
         raise UserError(f"--metric {text}: {file} has no {name!r}; {suggest(name, known)}")
     source, checksum = f"--metric {text}", sha256_with_imports(file)
     spec = replace(_checked_spec(names[name], name, source), version=checksum[:CHECKSUM_LENGTH])
-    may_be_stale = any(_is_among(helper, imported_before) for helper in users_imports(file))
-    return UserMetric(name, spec, source, str(file), uuid.uuid4().hex if may_be_stale else checksum)
+    code = replace(code_in_file(file, name, str(spec.version)), states_direction=isinstance(names[name], MetricSpec))
+    helpers = users_imports(file)
+    inputs = [checksum, code.weights, *map(sha256, helpers), *_weights_beside([file, *helpers])]
+    cache_key = uuid.uuid4().hex if _any_among(helpers, imported_before) else json_sha256(inputs)
+    return UserMetric(name, spec, source, str(file), cache_key, code)
 
 
-def _is_among(file: Path, modules: Sequence[ModuleType]) -> bool:
-    paths = [str(getattr(module, "__dict__", {}).get("__file__")) for module in modules]  # lazy modules stay unloaded
-    return any(path.endswith(file.name) and Path(path).resolve() == file for path in paths)
+def _weights_beside(files: Sequence[Path]) -> list[tuple[str, int, int]]:
+    """The name, size and time of all weights in these files' folders. Code may load weights without naming them."""
+    described = []
+    for folder in dict.fromkeys(file.parent for file in files):
+        described += [(path.name, path.stat().st_size, path.stat().st_mtime_ns) for path in weights_in(folder)]
+    return described
+
+
+def _any_among(files: Sequence[Path], modules: Sequence[ModuleType]) -> bool:
+    paths = [Path(str(getattr(module, "__dict__", {}).get("__file__"))) for module in modules]  # loads no lazy module
+    names = {file.name for file in files}
+    return not {path.resolve() for path in paths if path.name in names}.isdisjoint(files)
 
 
 def _from_memory(metric: Any) -> UserMetric:
@@ -90,12 +107,14 @@ def _from_memory(metric: Any) -> UserMetric:
     formula: Any = metric
     if isinstance(metric, MetricSpec):
         formula = metric.of_sample or metric.of_seeds or metric.of_flow
-    name = getattr(formula, "__name__", "")
-    if not name.isidentifier():
+    definition = definition_of(formula)
+    name = definition.__name__
+    if not (callable(formula) and name.isidentifier()):
         raise UserError("metrics: give FILE.py:NAME, a function with a __name__ (no lambda), or a MetricSpec with one")
-    source, file = f"the metric {name}", getattr(getattr(formula, "__code__", None), "co_filename", "")
-    spec = replace(_checked_spec(metric, name, source), version=_checksum_of(formula)[:CHECKSUM_LENGTH])
-    return UserMetric(name, spec, source, file, uuid.uuid4().hex)
+    source, file = f"the metric {name}", getattr(getattr(definition, "__code__", None), "co_filename", "")
+    spec = replace(_checked_spec(metric, name, source), version=_checksum_of(definition)[:CHECKSUM_LENGTH])
+    code = replace(code_in_memory(formula, str(spec.version)), states_direction=isinstance(metric, MetricSpec))
+    return UserMetric(name, spec, source, file, uuid.uuid4().hex, code)
 
 
 def _checksum_of(formula: Callable[..., Any]) -> str:
@@ -104,15 +123,13 @@ def _checksum_of(formula: Callable[..., Any]) -> str:
         code: object = inspect.getsource(formula)
     except (OSError, TypeError):  # it was typed at Python's prompt
         compiled = getattr(formula, "__code__", None)
-        code = [compiled.co_code.hex(), compiled.co_names, _plain(compiled.co_consts)] if compiled else formula.__name__
+        code = formula.__name__
+        if compiled:
+            code = [compiled.co_code.hex(), compiled.co_names, plain_values(compiled.co_consts)]
     if not inspect.isfunction(formula):
         return json_sha256(code)
     bound = [*(formula.__defaults__ or ()), *inspect.getclosurevars(formula).nonlocals.values()]
-    return json_sha256([code, _plain(bound)])
-
-
-def _plain(values: Sequence[object]) -> list[str]:
-    return [repr(value) for value in values if isinstance(value, int | float | str)]
+    return json_sha256([code, plain_values(bound)])
 
 
 def _checked_spec(metric: Any, name: str, source: str) -> MetricSpec:
@@ -148,14 +165,24 @@ def _taken_names() -> set[str]:
     for _ in statistics:
         pass
     columns = {*statistics.values(), *(field.name for field in fields(Item)), "image"}
-    return {*METRICS, *names_of_counts(), *columns, *PROVENANCE_KEYS.split()}
+    return {*METRICS, *names_of_counts(), *columns, *PROVENANCE_KEYS.split(), USER_CODE}
 
 
 def check_measured(saved: SavedResult, metrics: Sequence[UserMetric]) -> None:
-    """Raises UserError unless a stored result has each of these metrics, from the same code."""
+    """Raises UserError unless a stored result has each of these metrics, from the same code and with the same gate."""
     for metric in metrics:
-        judging = recorded_judging(saved.result, metric.name) or recorded_judging(saved.result, metric.name + DIS)
-        if judging is None or judging.version != metric.spec.version:
-            how = "with other code for" if judging else "without"
+        if how := _how_else_measured(saved, metric):
             advice = f"repeat its benchmark with {metric.source}, which reuses the samples"
             raise UserError(f"{saved.path.parent} was measured {how} {metric.name}; {advice}")
+
+
+def _how_else_measured(saved: SavedResult, metric: UserMetric) -> str:
+    """The words between "was measured" and the metric's name; empty if the result has this very metric."""
+    name = metric.name if saved.result.metric(metric.name) else metric.name + DIS
+    judging, stored = recorded_judging(saved.result, name), user_metrics_of(saved.result).get(name)
+    if judging is None or stored is None:
+        return "without"
+    if difference := other_code(saved, name, metric.code):
+        return f"with {difference} for"
+    is_same_gate = record_of(stored) == record_of(metric.spec) and judging.scale == metric.spec.scale
+    return "" if is_same_gate else "with another margin or description of"

@@ -30,10 +30,10 @@ def cached_scores(
     metrics = scorer.metrics_for(folder)
     of_user, built_in = [m for m in metrics if m.user], [m for m in metrics if not m.user]
     if not of_user:
-        return _one_pass(folder, groups, scorer, built_in, score_group, progress)
+        return one_pass(folder, groups, scorer, built_in, score_group, progress)
     first_half, second_half = split_progress(progress, has_second_pass=True)
-    user_scores = _one_pass(folder, groups, scorer, of_user, score_group, first_half)
-    scores = _one_pass(folder, groups, scorer, built_in, score_group, second_half)
+    user_scores = one_pass(folder, groups, scorer, of_user, score_group, first_half)
+    scores = one_pass(folder, groups, scorer, built_in, score_group, second_half)
     for score, user_score in zip(scores, user_scores, strict=True):
         _merge(score, user_score)
     return scores
@@ -52,7 +52,7 @@ def _merge(score: PromptScore, user_score: PromptScore) -> None:
             item.facts.setdefault(name, fact)
 
 
-def _one_pass(
+def one_pass(
     folder: SampleFolder,
     groups: Sequence[Sequence[Sample]],
     scorer: Scorer,
@@ -60,6 +60,8 @@ def _one_pass(
     score_group: ScoreGroup,
     progress: Update,
 ) -> list[PromptScore]:
+    """The score of each group in these metrics."""
+
     def with_room(samples: Sequence[Sample], task: TaskProgress) -> PromptScore:
         """If the memory runs out, try again once the vision-language model has freed its own."""
         try:

@@ -1,28 +1,35 @@
 """Calls the formula of a user's metric (--metric). Unlike pdmd's own formulas, it need not be thread-safe, it gets its
-frames as an array, and any failure ends the run with the names of its file and of the sample."""
+frames as an array, and any error ends the run with the names of its file and of the sample. It returns None or NaN for
+a sample that has no value."""
 
 from __future__ import annotations
 
 import json
 import math
+import os
 import traceback
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
+from importlib.util import find_spec
 from threading import Lock
-from typing import Any
+from typing import Any, TypeVar
 
 import numpy as np
 
-from pdmd.errors import UserError, first_line
+from pdmd.errors import UserError, first_line, warn_once
 from pdmd.media import Frames
 
 from ..metrics.common.inputs import ClipsByPrompt, ClipView, PairFlow, SampleView, SeedsView
 from ..metrics.common.spec import MetricSpec
+from ..results.user_metrics import LACKED_PROMPT, NAME_THE_PROMPTS, MetricCode
+from .items import Item, PromptScore
 
+View = TypeVar("View", SampleView, SeedsView, ClipView)
 #: One call at a time, so that a function can load its network in its first call.
 _LOCK = Lock()
+ABSOLUTE_PATHS = "open files by absolute paths, such as Path(__file__).parent / NAME"
 #: The values that each scale can compare.
 RANGES = {"difference": (-math.inf, math.inf), "ratio": (0, math.inf), "share": (0, 1)}
 
@@ -41,9 +48,11 @@ class UserMetric:
     source: str
     file: str
     cache_key: str
+    code: MetricCode
 
     def guarded_spec(self) -> MetricSpec:
-        """The row, with a formula that returns a finite number or raises MetricError."""
+        """The row, with a formula that returns a finite number, raises ValueError if the sample has no value, or raises
+        MetricError."""
         spec = replace(self.spec, details=self._details) if self.spec.details else self.spec
         if spec.of_sample:
             return replace(spec, of_sample=self._of_sample)
@@ -59,13 +68,45 @@ class UserMetric:
     def _of_sample(self, sample: SampleView) -> float:
         assert self.spec.of_sample
         with _LOCK:
-            sample = replace(sample, frames=_as_array(sample.frames))
+            sample = self.watching_prompt(replace(sample, frames=_as_array(sample.frames)), [sample.facts])
             return self.value(partial(self.spec.of_sample, sample), str(sample.path), sample.facts)
 
     def _of_seeds(self, seeds: SeedsView) -> float:
         assert self.spec.of_seeds
+        watched = self.watching_prompt(seeds, seeds.readings)
         with _LOCK:
-            return self.value(partial(self.spec.of_seeds, seeds), f"the images of {seeds.prompt!r}", {})
+            return self.value(partial(self.spec.of_seeds, watched), f"the images of {seeds.prompt!r}", {})
+
+    def watching_prompt(self, view: View, facts_of_samples: Sequence[Any]) -> View:
+        """If the prompt is not known, a view that notes in each sample's facts when the formula reads the prompt."""
+        if view.prompt:
+            return view
+
+        def read_prompt(_: View) -> str:
+            for facts in facts_of_samples:
+                facts[self.name + LACKED_PROMPT] = 1
+            return ""
+
+        watched = type(type(view).__name__, (type(view),), {"prompt": property(read_prompt, lambda *_: None)})
+        return watched(**vars(view))
+
+    def warn_of_inputs(self, items: Sequence[Item]) -> None:
+        """Warn if the formula got an empty prompt, or the middle frames of clips."""
+        if any(self.name + LACKED_PROMPT in item.facts for item in items):
+            warn_once(f"{self.source} reads the prompt, but got an empty one; {NAME_THE_PROMPTS}")
+        if self.spec.of_seeds and any(item.frames > 1 for item in items):
+            warn_once(f"{self.source} gets the middle frame of each clip; only of_sample gets whole clips")
+
+    def why_no_value(self, name: str, groups: Sequence[PromptScore]) -> str:
+        """A message if no sample has a value under this `name`, although the formula was tried; else empty."""
+        scores: list[Item | PromptScore] = [item for group in groups for item in group.items if item.frames]
+        scores += [group for group in groups if all(item.frames for item in group.items)]
+        tried = [score for score in scores if name in score.problems]
+        if not tried or any(name in score.values for score in scores):
+            return ""
+        first = tried[0] if isinstance(tried[0], Item) else tried[0].items[0]
+        advice = NAME_THE_PROMPTS if self.spec.needs_prompt and not first.prompt else "it must return a number"
+        return f"{self.source} has no value for any sample, such as {first.file} ({tried[0].problems[name]}); {advice}"
 
     def value(self, formula: Callable[[], Any], sample: str, facts: dict[str, Any]) -> float:
         """The formula's number. It may also come as a bool, or in an array or a tensor of one element. What the formula
@@ -74,8 +115,10 @@ class UserMetric:
             value = formula()
             facts |= _as_json(facts)
         number = value.item() if math.prod(getattr(value, "shape", (0,))) == 1 else value
+        if number is None or (isinstance(number, float) and math.isnan(number)):
+            raise ValueError(f"it returned {number}")
         if not isinstance(number, int | float) or not math.isfinite(number):
-            what = repr(number) if number is None or isinstance(number, float) else f"a {type(value).__name__}"
+            what = repr(number) if isinstance(number, float) else f"a {type(value).__name__}"
             raise MetricError(f"{self.source} returned {what} for {sample}; it must return one finite number")
         low, high = RANGES[self.spec.scale]
         if not low <= number <= high:
@@ -85,15 +128,33 @@ class UserMetric:
 
     @contextmanager
     def running_on(self, sample: str) -> Iterator[None]:
+        """Run the user's code without gradients. Raises MetricError if it fails, or changes the working directory."""
+        directory = os.getcwd()
         try:
-            yield
+            with _without_gradients():
+                yield
         except (Exception, SystemExit) as error:
             frames = traceback.extract_tb(error.__traceback__)
             lines = [frame.lineno for frame in frames if frame.filename == self.file]
             where = f" in line {lines[-1]}" if lines else ""
             cause = f"{type(error).__name__}{where}: {first_line(error)}"
             advice = "correct it and repeat the command, which reuses the samples"
+            if isinstance(error, FileNotFoundError) and not os.path.isabs(str(error.filename or os.sep)):
+                advice = f"pdmd runs it in {directory}, so {ABSOLUTE_PATHS}"
             raise MetricError(f"{self.source} failed on {sample} ({cause}); {advice}") from error
+        finally:
+            has_moved = os.getcwd() != directory
+            os.chdir(directory)
+        if has_moved:  # other threads read samples meanwhile
+            raise MetricError(f"{self.source} changes the working directory in its call; instead, {ABSOLUTE_PATHS}")
+
+
+def _without_gradients() -> AbstractContextManager[object]:
+    if find_spec("torch") is None:  # as in the light installation
+        return nullcontext()
+    import torch
+
+    return torch.no_grad()
 
 
 class _GuardedMeter:
@@ -103,7 +164,7 @@ class _GuardedMeter:
         assert metric.spec.of_flow
         self.metric, self.sample, self.facts = metric, str(clip.path), clip.facts
         with _LOCK, metric.running_on(self.sample):
-            self.meter = metric.spec.of_flow(clip)
+            self.meter = metric.spec.of_flow(metric.watching_prompt(clip, [clip.facts]))
 
     def add(self, pair: PairFlow) -> None:
         with _LOCK, self.metric.running_on(self.sample):

@@ -2,22 +2,19 @@
 
 from __future__ import annotations
 
-import ast
 import re
 import sys
-import sysconfig
 import traceback
-import warnings
 import weakref
 from collections.abc import Callable
-from importlib.util import find_spec
 from itertools import islice
 from pathlib import Path
 from types import ModuleType
 from typing import Any
 
 from pdmd.errors import UserError, explained, suggest
-from pdmd.io.checksums import json_sha256, sha256
+from pdmd.io.module_clash import UserFile, check_no_clash, user_file
+from pdmd.io.python_imports import imports_of, package_root
 
 
 class _WeakModule(ModuleType):
@@ -55,22 +52,55 @@ def _module_name(file: Path) -> str:
 
 
 def run_file(file: Path) -> ModuleType:
-    """Run a Python file, and return its module. Raises UserError if it fails."""
+    """Run a Python file, and return its module. Raises UserError if it fails, or if it and an earlier file import
+    different modules of one name."""
     if not file.is_file():
         raise UserError(f"there is no file {file}")
+    path, earlier = file.resolve(), _earlier_files()
     module = ModuleType(_module_name(file))
-    module.__file__ = str(file.resolve())
-    if str(file.resolve().parent) not in sys.path:  # as for a script, so that it can import its neighbours
-        sys.path.insert(0, str(file.resolve().parent))
+    module.__file__ = str(path)
+    sys_path_before, own_folders = list(sys.path), [path.parent]
+    if str(path.parent) not in sys.path:  # as for a script, so that it can import its neighbours
+        sys.path.insert(0, str(path.parent))
+    if any(level for _, level in imports_of(path)) and package_root(path) != path.parent:
+        own_folders.append(_join_package(module, path))
     sys.modules[module.__name__] = module  # dataclasses look for it there
+    try:
+        _execute(file, module)
+    finally:  # also after an error, which a wrong module may have caused
+        stand_in = sys.modules[module.__name__] = _WeakModule(module)
+        added = [Path(entry).resolve() for entry in sys.path if entry not in sys_path_before]
+        described = user_file(path, [*added, *own_folders], added, earlier)
+        check_no_clash(described, earlier)
+        vars(stand_in)["_pdmd_file"] = described
+    return module
+
+
+def _earlier_files() -> list[UserFile]:
+    stand_ins = [vars(module) for module in list(sys.modules.values()) if type(module) is _WeakModule]
+    return [names["_pdmd_file"] for names in stand_ins if "_pdmd_file" in names]
+
+
+def _join_package(module: ModuleType, file: Path) -> Path:
+    """Make a file's module a part of the package around it, for its relative imports. Returns the package's root."""
+    root = package_root(file)
+    module.__package__ = ".".join(file.parent.relative_to(root).parts)
+    if str(root) not in sys.path:
+        sys.path.append(str(root))
+    return root
+
+
+def _execute(file: Path, module: ModuleType) -> None:
+    has_relative_imports = any(level for _, level in imports_of(file.resolve()))
     try:
         with explained(f"cannot run {file}"):
             exec(compile(file.read_bytes(), str(file), "exec"), vars(module))
     except SystemExit as stop:
         raise UserError(f"{file} exits when it is run; put its main program under if __name__ == '__main__'") from stop
-    finally:
-        sys.modules[module.__name__] = _WeakModule(module)
-    return module
+    except UserError as error:
+        if isinstance(error.__cause__, ImportError) and has_relative_imports and not module.__package__:
+            raise UserError(f"{error}; for relative imports, put an __init__.py into each of its folders") from error
+        raise
 
 
 def function_in(file: Path, name: str, kind: str = "function") -> Callable[..., Any]:
@@ -82,78 +112,3 @@ def function_in(file: Path, name: str, kind: str = "function") -> Callable[..., 
         raise UserError(f"{file} has no {kind} {name!r}; {suggest(name, functions)}")
     function: Callable[..., Any] = getattr(module, name)
     return function
-
-
-def sha256_with_imports(file: Path) -> str:
-    """The checksum of a Python file and of the modules below its folder that it imports, also indirectly or inside a
-    function. Without such modules, it is the file's sha256. pdmd and installed libraries do not count.
-
-    Call it after the file has run, because the file may extend `sys.path`. It reads import statements, and runs none.
-    """
-    file = file.resolve()
-    files = [file, *users_imports(file)]
-    if len(files) == 1:
-        return sha256(file)
-    return json_sha256({path.relative_to(file.parent).as_posix(): sha256(path) for path in files}, sort_keys=True)
-
-
-def users_imports(file: Path) -> list[Path]:
-    """The files that `sha256_with_imports` hashes besides this one."""
-    file = file.resolve()
-    files = [file]
-    for importer in files:  # the list grows
-        for module in _imported_files(importer):
-            if module not in files and _is_users_module(module, file.parent):
-                files.append(module)
-    return files[1:]
-
-
-def _is_users_module(module: Path, folder: Path) -> bool:
-    """Whether a module lies below a folder, but not in a Python environment that the folder holds."""
-    if not module.is_relative_to(folder) or module.is_relative_to(Path(sysconfig.get_path("stdlib")).resolve()):
-        return False
-    return not {"site-packages", "dist-packages"} & set(module.relative_to(folder).parts)
-
-
-def _imported_files(file: Path) -> list[Path]:
-    """The Python files that a file's import statements name."""
-    try:
-        with warnings.catch_warnings(action="ignore"):  # Python warns of its syntax when it is imported
-            tree = ast.parse(file.read_bytes())
-    except (SyntaxError, ValueError):  # it cannot be imported, so it imports nothing
-        return []
-    files: list[Path] = []
-    for node in ast.walk(tree):
-        if not isinstance(node, ast.Import | ast.ImportFrom):
-            continue
-        package, level = (node.module or "", node.level) if isinstance(node, ast.ImportFrom) else ("", 0)
-        for alias in node.names:
-            parts = f"{package}.{alias.name}".strip(".").split(".")
-            if level:  # a relative name starts at a package that contains the file
-                for folder in file.parents[level - 1 : level]:
-                    files += _files_along(folder.parent, [folder.name, *parts])
-            else:
-                for folder in _folders_with(parts[0]):
-                    files += _files_along(folder, parts)
-    return files
-
-
-def _folders_with(name: str) -> list[Path]:
-    """The folders in which Python finds a top-level module or package; none for pdmd itself."""
-    try:
-        spec = None if name == "pdmd" else find_spec(name)
-    except (ImportError, ValueError):  # such as __main__, which has no spec
-        return []
-    if spec is None:
-        return []
-    places = spec.submodule_search_locations or ([spec.origin] if spec.origin and spec.has_location else [])
-    return [Path(place).parent.resolve() for place in places]
-
-
-def _files_along(root: Path, parts: list[str]) -> list[Path]:
-    """The files below `root` that run when a dotted name is imported: those of its packages, and its module."""
-    candidates: list[Path] = []
-    for part in parts:
-        candidates += [root / f"{part}.py", root / part / "__init__.py"]
-        root /= part
-    return [path for path in candidates if path.is_file()]

@@ -9,8 +9,10 @@ import weakref
 import cloudpickle
 import pytest
 
+from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
-from pdmd.io.python_file import function_in, sha256_with_imports
+from pdmd.io.python_file import function_in
+from pdmd.io.python_imports import sha256_with_imports
 
 SOURCE = """
 import torch
@@ -79,3 +81,48 @@ def test_the_checksum_covers_the_users_modules_that_a_file_imports(tmp_path, mon
         (folder / name).write_text(counted.get(name, "") + "\n# edited")
         assert (sha256_with_imports(folder / "mine.py") != before) == (name in counted), name
     assert sha256_with_imports(folder / "src/in_src.py") == sha256(folder / "src/in_src.py")
+
+
+def repository(folder, run: str, speed: int, name: str):
+    """A fork of one repository. The forks differ deep inside their package, whose name is unique to the test."""
+    (folder / name).mkdir(parents=True)
+    (folder / name / "__init__.py").write_text("from .core import SPEED")
+    (folder / name / "core.py").write_text(f"SPEED = {speed}")
+    (folder / "run.py").write_text(run.format(name=name))
+    return folder / "run.py"
+
+
+IMPORTS = {
+    "at_the_top": "import {name}\ndef make(): return {name}.SPEED",
+    "in_the_call": "def make():\n    from {name}.core import SPEED\n    return SPEED",
+    "by_sys_path": "import sys\nsys.path.append(__file__[:-7])\nfrom {name} import SPEED\ndef make(): return SPEED",
+}
+
+
+@pytest.mark.parametrize("how", IMPORTS)
+def test_two_files_with_different_modules_of_one_name_are_refused(how, tmp_path, monkeypatch):
+    """Both would run one of the two engines, and a frozen student would pass."""
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    name = f"engine_{how}"
+    assert function_in(repository(tmp_path / "base", IMPORTS[how], 3, name), "make")
+    assert function_in(repository(tmp_path / "copy", IMPORTS[how], 3, name), "make")
+    with pytest.raises(UserError, match=f"two modules are called {name}: .* into the same --out") as refusal:
+        function_in(repository(tmp_path / "fast", IMPORTS[how], 0, name), "make")
+    assert f"fast/{name}" in str(refusal.value)
+    assert f"base/{name}" in str(refusal.value) or f"copy/{name}" in str(refusal.value)
+
+
+def test_an_installed_package_clashes_with_its_fork(tmp_path, monkeypatch):
+    monkeypatch.setattr(sys, "path", [*sys.path, str(tmp_path / "site-packages")])
+    installed = repository(tmp_path / "site-packages", IMPORTS["at_the_top"], 3, "installed_engine")
+    (tmp_path / "base").mkdir()
+    assert function_in(installed.rename(tmp_path / "base" / "run.py"), "make")() == 3
+    with pytest.raises(UserError, match="two modules are called installed_engine"):
+        function_in(repository(tmp_path / "fast", IMPORTS["at_the_top"], 0, "installed_engine"), "make")
+
+
+def test_a_module_that_only_one_file_has_is_no_clash(tmp_path, monkeypatch):
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    first = function_in(repository(tmp_path / "base", IMPORTS["at_the_top"], 3, "lone_engine"), "make")
+    second = function_in(repository(tmp_path / "fast", "def make(): return 0", 0, "lone_engine"), "make")
+    assert (first(), second()) == (3, 0)

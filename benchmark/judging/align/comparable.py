@@ -20,6 +20,7 @@ from ...results.compat import with_corrected_digests
 from ...results.judging import is_custom
 from ...results.result import HOW_TO_COMPLETE, SCHEMA_VERSION, Metric, Result, media_folder
 from ...results.saved import SavedResult, check_has_samples
+from ...results.user_metrics import measure_again, user_metrics_of
 from ...samples.frame_format import (
     FrameFormat,
     format_of,
@@ -61,7 +62,7 @@ class Agreement(NamedTuple):
     what: str
     in_base: Any
     in_student: Any
-    topic: Literal["", "format", "seeds", "prompts", "flow", "weights", "judge"] = ""
+    topic: Literal["", "format", "seeds", "prompts", "metric", "flow", "weights", "judge"] = ""
 
 
 Agreements = Iterator[Agreement]
@@ -154,6 +155,8 @@ def _difference(agreement: Agreement, base: SavedResult, student: SavedResult) -
         message += f"; {how_to_match(*(min(_averaged_formats(side), key=str) for side in (base, student)))}"
     if topic == "seeds":
         message += "; benchmark both models with the same --seeds"
+    if topic == "metric":
+        message += f"; {measure_again(base)}"
     if topic == "prompts":
         message += "; use the same --limit for both, or let pdmd bench --until-decided save samples instead"
     if topic == "judge":
@@ -219,8 +222,9 @@ def _metrics(base: SavedResult, student: SavedResult) -> Agreements:
         other = student.result.metric(metric.name)
         if other is None:
             continue
-        yield Agreement(f"unit of {metric.name}", metric.unit, other.unit)
-        yield Agreement(f"direction of {metric.name}", metric.direction, other.direction)
+        topic: Literal["metric", ""] = "metric" if metric.name in user_metrics_of(student.result) else ""
+        yield Agreement(f"unit of {metric.name}", metric.unit, other.unit, topic)
+        yield Agreement(f"direction of {metric.name}", metric.direction, other.direction, topic)
         estimators = _without_versions(metric, base.result), _without_versions(other, student.result)
         yield Agreement(f"estimator of {metric.name}", *estimators, _topic_of(metric.name))
 

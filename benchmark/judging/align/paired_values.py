@@ -42,7 +42,15 @@ from ...results import embeddings
 from ...results.embeddings import Embeddings
 from ...results.judging import is_custom, judging_of
 from ...results.saved import Key, SavedResult, key_of
-from ...results.user_metrics import spec_in, user_metrics_of
+from ...results.user_metrics import (
+    NAME_THE_PROMPTS,
+    code_in,
+    lacked_prompts,
+    measure_again,
+    other_code,
+    spec_in,
+    user_metrics_of,
+)
 from ...results.values import prompt_means, without_blank
 from ...samples.manifest import MAX_DAMAGED_SHARE
 from ...samples.matching.file_names import listed
@@ -113,11 +121,9 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
     shared = [key for key in before if key in after]
     ids = tuple(key for key in shared if key not in results.other_format)
     by_other_tools = results.base.may_lack_prompts and results.student.may_lack_prompts
-    missing_in_both = (
-        base.missing.keys() & student.missing.keys()
-        if by_other_tools or spec_in(results.student.result, metric).needs_prompt
-        else set()
-    )
+    user_spec = user_metrics_of(results.student.result).get(metric)
+    may_skip_samples = by_other_tools or user_spec or spec_in(results.student.result, metric).needs_prompt
+    missing_in_both = base.missing.keys() & student.missing.keys() if may_skip_samples else set()
     problems, left_out = list[str](), list[str]()
     if missing_in_both:
         reasons = [why for key, why in base.missing.items() if key in missing_in_both]
@@ -138,6 +144,9 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
     if not (results.base.may_lack_prompts or results.student.may_lack_prompts):
         problems += [results.other_format[key] for key in shared if key in results.other_format]
     problem = listed(problems, "; ") if problems else None if ids else "no prompt has it on both sides"
+    problem = why_incomparable(results, metric) or problem
+    if why_other_code(results, metric):
+        ids = ()
     without_black = tuple(key for key in ids if key not in results.averaged_with_black)
     if 1 < len(without_black) < len(ids) and not is_custom(results.base.result, metric):
         ids = without_black
@@ -163,8 +172,21 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
         problem=problem,
         scale_name=judging_of(metric, results.base.result, results.student.result).scale,
         left_out=tuple(left_out),
-        user_spec=user_metrics_of(results.student.result).get(metric),
+        user_spec=user_spec,
     )
+
+
+def why_incomparable(results: AlignedResults, metric: str) -> str:
+    """Why the values that both results have of a custom metric must not be judged, with the remedy; else empty."""
+    if lacked_prompts(results.base, metric) or lacked_prompts(results.student, metric):
+        return f"it reads the prompt, but got an empty one; {NAME_THE_PROMPTS}"
+    return why_other_code(results, metric)
+
+
+def why_other_code(results: AlignedResults, metric: str) -> str:
+    """Why the values of a custom metric are not paired, with the remedy; empty if both come from the same code."""
+    difference = other_code(results.base, metric, code_in(results.student, metric))
+    return difference and f"the base was measured with {difference}; {measure_again(results.base)}"
 
 
 def _means_without(skipped: Set[Key], values: Mapping[Key, float]) -> dict[str, float]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import inspect
 from collections.abc import Callable, Sequence
-from contextlib import nullcontext
+from contextlib import chdir, nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +15,8 @@ import torch
 from pdmd.errors import UserError, explained, warn
 from pdmd.io.arguments import as_request
 from pdmd.io.checksums import sha256
-from pdmd.io.python_file import function_in, sha256_with_imports
+from pdmd.io.python_file import function_in
+from pdmd.io.python_imports import sha256_with_imports
 from pdmd.media.pixels import as_pixels
 from pdmd.sample.stopwatch import WHOLE_SAMPLE, Stopwatch
 from pdmd.teachers import Compute, References
@@ -133,8 +134,10 @@ def of_function(make: Callable[..., Any], compute: Compute) -> FunctionModel:
 
 def of_file(file: Path, function: str, compute: Compute) -> FunctionModel:
     """Run a Python file, and return the model of one of its functions. Raises UserError if the file fails, or has no
-    such function."""
-    return FunctionModel(function_in(file, function), f"{file.stem}-{function}", compute, file)
+    such function. If the file is named relatively and changes the working directory, that change is undone."""
+    with nullcontext() if file.is_absolute() else chdir(Path.cwd()):
+        make = function_in(file, function)
+    return FunctionModel(make, f"{file.stem}-{function}", compute, file)
 
 
 def _parameters(make: Callable[..., Any], name: str) -> set[str]:

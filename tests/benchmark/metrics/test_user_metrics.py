@@ -8,6 +8,7 @@ import pickle
 import re
 import shutil
 import sys
+from functools import partial
 from pathlib import Path
 
 import numpy as np
@@ -85,9 +86,10 @@ def test_results_are_judged_and_worded_without_the_file() -> None:
 
 
 def test_a_file_of_gates_replaces_the_margin() -> None:
-    Path("gates.toml").write_text("gate.exposure.margin = 0.9\ngate.redness.margin = 0.01")
-    statuses = compared(REDNESS, EXPOSURE, gates="gates.toml").statuses
-    assert (statuses["exposure"], statuses["redness"]) == ("passed", "failed")
+    Path("gates.toml").write_text("gate.exposure.margin = 0.9\ngate.red.margin = 0.01")
+    add("red = MetricSpec('share of white', 'higher', of_sample=redness)")
+    statuses = compared(f"{FILE}:red", EXPOSURE, gates="gates.toml").statuses
+    assert (statuses["exposure"], statuses["red"]) == ("passed", "failed")
 
 
 def test_an_edit_measures_again_but_not_the_flow(monkeypatch) -> None:
@@ -154,12 +156,12 @@ def test_a_value_that_its_scale_cannot_compare_is_refused(scale, value) -> None:
 def test_a_baseline_without_the_metric_or_with_other_code_is_named() -> None:
     compared(out="without")
     compared(REDNESS, EXPOSURE, out="earlier")
-    add("# edited")
+    FILE.write_text(FILE.read_text().replace("/ 255", "/ 2.55"))
     compared(REDNESS, EXPOSURE)
     caveats = pdmd.compare("without/base", "results/student").caveats
     assert "exposure was not judged (the base was measured without it)" in caveats
     assert "redness was not compared (the base was measured without it)" in caveats
-    assert "the base has other code for exposure" in " ".join(pdmd.compare("earlier/base", "results/student").caveats)
+    assert "the base has other code for redness" in " ".join(pdmd.compare("earlier/base", "results/student").caveats)
     for student, problem in ("without/student", "without redness"), ("earlier/student", "with other code for redness"):
         with pytest.raises(UserError, match=f"{student} was measured {problem}; repeat its benchmark with --metric"):
             pdmd.compare("results/base", student, metrics=[REDNESS])
@@ -171,8 +173,8 @@ def test_a_baseline_without_the_metric_or_with_other_code_is_named() -> None:
         ("raise ValueError('no face')", r"failed on \S+ \(ValueError in line \d+: no face\)"),
         ("import pdmd; pdmd.lpips([])", r"failed on \S+ \(UserError in line"),
         ("raise SystemExit(0)", "failed on"),
-        ("pass", "returned None for"),
-        ("return float('nan')", "returned nan for"),
+        ("return float('inf')", "returned inf for"),
+        ("import os; os.chdir('..'); open('weights.txt')", "failed on .* open files by absolute paths"),
         ("return '0.5'", "returned a str for"),
         ("return sample.frames.mean(axis=(1, 2, 3))", "returned a ndarray for"),
     ],
@@ -180,8 +182,8 @@ def test_a_baseline_without_the_metric_or_with_other_code_is_named() -> None:
 def test_a_failure_names_the_file_and_the_sample_and_keeps_the_samples(body, problem, renderer) -> None:
     add(f"def broken(sample):\n    {body}")
     with pytest.raises(UserError, match=f"--metric my_metrics.py:broken {problem}") as refusal:
-        run_suite(Request(MOTION, [renderer], Path("out"), limit=1, quiet=True, metrics=[f"{FILE}:broken"]))
-    (sample,) = Path("out").glob("*/media/*")
+        run_suite(Request(MOTION, [renderer], Path("out"), limit=5, batch_size=1, metrics=[f"{FILE}:broken"]))
+    (sample,) = Path("out").glob("*/media/*")  # the other four were not made
     assert str(sample) in str(refusal.value)
 
 
@@ -209,6 +211,67 @@ def test_a_metric_that_cannot_work_is_refused_before_anything_is_measured(metric
     with pytest.raises(UserError, match=problem):
         compared(metric)
     assert not Path("results").exists()
+
+
+@pytest.mark.parametrize("nothing", ["None", "float('nan')"])
+def test_a_sample_without_a_value_is_left_out_unless_all_are(nothing: str) -> None:
+    add(f"def faces(sample):\n    return {nothing} if sample.path.stem == '2' else 1")
+    add(f"def never(sample): return {nothing}")
+    comparison = compared(f"{FILE}:faces")
+    assert next(change.n for change in comparison.changes if change.metric == "faces") == 5
+    assert "no value on either side for 1: 2.mp4-0 is missing (it returned" in " ".join(comparison.notes)
+    with pytest.raises(UserError, match="never has no value for any sample"):
+        compared(f"{FILE}:never")
+
+
+def test_objects_and_partials_are_metrics_and_run_without_gradients() -> None:
+    class Aesthetic(torch.nn.Linear):
+        def forward(self, sample):
+            return super().forward(torch.from_numpy(sample.frames).float().mean((0, 1, 2))).numpy()
+
+    def channel(sample, index):
+        return sample.frames[..., index].mean()
+
+    comparison = compared(Aesthetic(3, 1), partial(channel, index=0), out="red")
+    assert {"Aesthetic", "channel"} <= {change.metric for change in comparison.changes}
+    compared(partial(channel, index=2), out="blue")
+    assert "the base has other code for channel" in " ".join(pdmd.compare("red/base", "blue/student").caveats)
+
+
+def test_a_file_may_change_the_directory_and_import_from_its_package() -> None:
+    Path("scorers/colour").mkdir(parents=True)
+    for name, code in ("__init__", ""), ("colour/__init__", ""), ("units", "WHITE = 255"):
+        Path(f"scorers/{name}.py").write_text(code)
+    lines = "import os", "os.chdir('scorers')", "from ..units import WHITE", "def white(sample): return WHITE"
+    Path("scorers/colour/run.py").write_text("\n".join(lines))
+    assert student_value(compared("scorers/colour/run.py:white"), "white") == 255
+    Path("loose.py").write_text("from .units import WHITE")
+    with pytest.raises(UserError, match=r"for relative imports, put an __init__\.py"):
+        compared("loose.py:WHITE")
+
+
+def test_new_weights_are_not_hidden_by_the_cache() -> None:
+    """The code does not name the file."""
+    add("import numpy\ndef head(sample):\n    return numpy.load('head.' + 'npy')")
+    for weight in 1.0, 2.0:
+        np.save("head.npy", weight)
+        assert student_value(compared(f"{FILE}:head"), "head") == weight
+
+
+def test_a_metric_gets_the_whole_clip_in_the_diversity_of_clips(capsys) -> None:
+    def seconds(sample):
+        return float(len(sample.frames) / sample.fps)
+
+    def spread(seeds):
+        return seeds.images.std()
+
+    Path("clips").mkdir()
+    for number in range(4):
+        shutil.copy(f"base/{number}.mp4", f"clips/{'cat' if number < 2 else 'dog'}_seed{number % 2}.mp4")
+    metrics = [seconds, MetricSpec("levels", "higher", of_seeds=spread)]
+    table = pdmd.results("clips", suite="diversity", clips=True, metrics=metrics, quiet=True)
+    assert set(table["seconds"]) == {3 / 8}
+    assert "the metric spread gets the middle frame of each clip" in capsys.readouterr().err
 
 
 def test_comparisons_without_prompts_refuse_a_metric() -> None:
@@ -284,7 +347,7 @@ def test_the_example_loads_its_network_once_on_the_device(monkeypatch) -> None:
     pytest.importorskip("vbench", reason="VBench is not installed")
     loaded = []
 
-    def from_hub(*name: str) -> torch.nn.Module:
+    def from_hub(*name: str, skip_validation: bool) -> torch.nn.Module:
         loaded.append(name)
         return torch.nn.Sequential(torch.nn.AdaptiveAvgPool2d(1), torch.nn.Flatten())
 

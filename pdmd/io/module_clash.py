@@ -1,0 +1,112 @@
+"""Refuses a user's file that would get another file's module. All files of a process share `sys.modules` and
+`sys.path`, so two forks of one repository would otherwise run the same package."""
+
+from __future__ import annotations
+
+import filecmp
+import sys
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from pdmd.errors import UserError
+from pdmd.io.files import relative_path
+from pdmd.io.python_imports import (
+    Import,
+    folders_among,
+    imports_in,
+    imports_of,
+    is_installed,
+    syntax_tree,
+    users_imports,
+)
+
+
+@dataclass(frozen=True)
+class UserFile:
+    """A file that has run. `added` are the folders that it has put on `sys.path`. `modules` has the path of each module
+    or package that it would import in a process of its own, and `deferred` names the modules not imported yet."""
+
+    path: Path
+    added: Sequence[Path]
+    modules: Mapping[str, Path]
+    deferred: Sequence[str]
+
+
+def user_file(file: Path, folders: Sequence[Path], added: Sequence[Path], earlier: Sequence[UserFile]) -> UserFile:
+    """Describe a file that has just run, and that looks for its modules in these `folders` first."""
+    of_others = {folder for other in earlier for folder in other.added}
+    search_path = [*folders, *(folder for folder in _sys_path() if folder not in of_others)]
+    imports: list[Import] = []
+    for importer in file, *users_imports(file, find=partial(folders_among, folders)):
+        imports += imports_of(importer)
+
+    modules = {}
+    for parts in dict.fromkeys(parts for parts, level in imports if not level):
+        if parts[0] != "pdmd" and parts[0] not in sys.stdlib_module_names and parts[0] not in modules:
+            modules |= _locate(parts, search_path)
+    for folder in folders:  # the package around the file, from which it imports relatively
+        if folder in file.parents[1:] and any(level for _, level in imports_of(file)):
+            modules |= _locate(file.relative_to(folder).parts[:1], [folder])
+
+    at_top = [statement for statement in syntax_tree(file).body if not hasattr(statement, "body")]
+    imported = {parts[0] for parts, _ in imports_in(at_top)}
+    deferred = [name for name in modules if name not in sys.modules and name.partition(".")[0] not in imported]
+    return UserFile(file, added, modules, deferred)
+
+
+def check_no_clash(new: UserFile, earlier: Sequence[UserFile]) -> None:
+    """Raises UserError if the `new` file gets a module that differs from its own, or if an `earlier` file will."""
+    imported_by_others = {name for other in earlier for name in other.modules}
+    for file in new, *(other for other in earlier if other.path != new.path and other.path.exists()):
+        for name in file.modules if file is new else file.deferred:
+            needed, in_use = file.modules[name], _in_use(name)
+            if in_use is None or in_use == needed or (is_installed(needed) and is_installed(in_use)):
+                continue
+            if (name in imported_by_others or not is_installed(in_use)) and not _are_equal(needed, in_use):
+                raise UserError(
+                    f"two modules are called {name}: {relative_path(file.path)} needs {relative_path(needed)}, but "
+                    f"would get {relative_path(in_use)}; run one pdmd bench for each model, into the same --out, or "
+                    "rename one of the modules"
+                )
+
+
+def _sys_path() -> list[Path]:
+    return [Path(entry).resolve() for entry in sys.path]
+
+
+def _locate(parts: Sequence[str], folders: Sequence[Path]) -> dict[str, Path]:
+    """The first module or regular package along a dotted name, by its name; empty if the folders have none. Namespace
+    packages are passed through, since Python merges them."""
+    for depth, part in enumerate(parts, 1):
+        for folder in folders:
+            if (folder / part / "__init__.py").is_file():
+                return {".".join(parts[:depth]): folder / part}
+            if (folder / f"{part}.py").is_file():
+                return {".".join(parts[:depth]): folder / f"{part}.py"}
+        folders = [folder / part for folder in folders if (folder / part).is_dir()]
+    return {}
+
+
+def _in_use(name: str) -> Path | None:
+    """The module or package that an import of this name gets now."""
+    if name not in sys.modules:
+        return next(iter(_locate(name.split("."), _sys_path()).values()), None)
+    file = getattr(sys.modules[name], "__dict__", {}).get("__file__")  # lazy modules stay unloaded
+    if not isinstance(file, str):
+        return None
+    return Path(file).parent.resolve() if Path(file).name == "__init__.py" else Path(file).resolve()
+
+
+def _are_equal(module: Path, other: Path) -> bool:
+    """Whether two modules have the same bytes. For packages all files count, since code may read those beside it."""
+    if not (module.is_dir() and other.is_dir()):
+        return module.is_file() and other.is_file() and filecmp.cmp(module, other, shallow=False)
+    files = _files_in(module)
+    return files == _files_in(other) and all(filecmp.cmp(module / file, other / file, shallow=False) for file in files)
+
+
+def _files_in(package: Path) -> set[Path]:
+    files = (path.relative_to(package) for path in package.rglob("*") if path.is_file())
+    return {file for file in files if not any(part.startswith((".", "__pycache__")) for part in file.parts)}

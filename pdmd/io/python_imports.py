@@ -1,0 +1,153 @@
+"""Follows the import statements of a user's Python file to the user's other modules. Nothing here runs any of them."""
+
+from __future__ import annotations
+
+import ast
+import json
+import os
+import sys
+import sysconfig
+import warnings
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from functools import cache, lru_cache
+from importlib.util import find_spec
+from pathlib import Path
+from typing import NamedTuple
+
+from pdmd.errors import UserError
+from pdmd.io.checksums import json_sha256, sha256, state
+from pdmd.io.files import cache_folder, read_cached, write_cached
+
+#: Maps the name of a top-level module or package to the folders that hold it.
+Finder = Callable[[str], Sequence[Path]]
+STANDARD_LIBRARY = Path(sysconfig.get_path("stdlib")).resolve()
+LARGE_FILE = 10_000  # bytes
+
+
+class Import(NamedTuple):
+    """A dotted name that a statement imports. `level` is the number of dots before a relative name."""
+
+    parts: tuple[str, ...]
+    level: int = 0
+
+
+def sha256_with_imports(file: Path) -> str:
+    """The checksum of a Python file and of the modules below its folder that it imports, also indirectly or inside a
+    function. Without such modules, it is the file's sha256. pdmd and installed libraries do not count.
+
+    Call it after the file has run, because the file may extend `sys.path`.
+    """
+    file = file.resolve()
+    files = [file, *users_imports(file, below=file.parent)]
+    if len(files) == 1:
+        return sha256(file)
+    return json_sha256({path.relative_to(file.parent).as_posix(): sha256(path) for path in files}, sort_keys=True)
+
+
+def users_imports(
+    file: Path, below: Path | None = None, find: Finder | None = None, imports: Iterable[Import] | None = None
+) -> list[Path]:
+    """The modules that a file imports, also indirectly, if they are not installed and lie `below` a folder. By default,
+    modules are found as Python finds them now, and all of the file's `imports` count."""
+    file, find = file.resolve(), cache(find or folders_with)
+    files, followed = [file], set[str]()
+    for importer in files:  # the list grows
+        for parts, level in imports if importer is file and imports is not None else imports_of(importer):
+            if level:  # a relative name starts at a package that contains the file
+                starts = [(folder.parent, (folder.name, *parts)) for folder in importer.parents[level - 1 : level]]
+            else:
+                starts = [(folder, parts) for folder in find(parts[0])]
+            for root, name in starts:
+                stem = str(root)
+                for part in name:  # importing a dotted name runs its packages too
+                    stem = os.path.join(stem, part)
+                    if stem not in followed:
+                        followed.add(stem)
+                        files += [module for module in _files_of(stem) if _is_users_module(module, below)]
+    return [module for module in files if module != file]
+
+
+def is_installed(module: Path) -> bool:
+    return module.is_relative_to(STANDARD_LIBRARY) or bool({"site-packages", "dist-packages"} & set(module.parts))
+
+
+def _is_users_module(module: Path, folder: Path | None) -> bool:
+    """Whether a module lies below a folder, but not in a Python environment that the folder holds."""
+    if folder is None:
+        return not is_installed(module)
+    if not module.is_relative_to(folder) or module.is_relative_to(STANDARD_LIBRARY):
+        return False
+    return not is_installed(module.relative_to(folder))
+
+
+def syntax_tree(file: Path) -> ast.Module:
+    """A file's syntax tree. It is empty if the file has a syntax error, and so cannot be imported."""
+    try:
+        with warnings.catch_warnings(action="ignore"):  # Python warns of its syntax when it is imported
+            return ast.parse(file.read_bytes())
+    except (SyntaxError, ValueError):
+        return ast.Module([], [])
+
+
+def imports_of(file: Path) -> list[Import]:
+    """What a file imports, also inside its functions."""
+    return _imports_of(file, state(file))
+
+
+@lru_cache(maxsize=2**14)
+def _imports_of(file: Path, state: tuple[int, ...]) -> list[Import]:
+    """Parsing the checkout of a library takes seconds, so the imports of large files are cached on disk."""
+    if file.stat().st_size < LARGE_FILE:
+        return imports_in(syntax_tree(file).body)
+    key = json_sha256([sha256(file), sys.version])
+    entry = cache_folder("imports") / key[:2] / f"{key}.json"
+    with suppress(OSError, ValueError, TypeError):
+        return [Import(tuple(parts), level) for parts, level in json.loads(read_cached(entry))]
+    imports = imports_in(syntax_tree(file).body)
+    with suppress(OSError, UserError):
+        write_cached(entry, json.dumps(imports))
+    return imports
+
+
+def imports_in(statements: Sequence[ast.AST]) -> list[Import]:
+    """What these statements, and the statements inside them, import."""
+    imports, nodes = [], list(statements)
+    for node in nodes:  # the list grows; expressions are skipped, since they are most of a file
+        for field in "body", "orelse", "finalbody", "handlers", "cases":
+            nodes += getattr(node, field, ())
+        if isinstance(node, ast.Import | ast.ImportFrom):
+            package, level = (node.module or "", node.level) if isinstance(node, ast.ImportFrom) else ("", 0)
+            for alias in node.names:
+                imports.append(Import(tuple(f"{package}.{alias.name}".strip(".").split(".")), level))
+    return imports
+
+
+def package_root(file: Path) -> Path:
+    """The folder above a file's outermost package; the file's own folder if that is not a package."""
+    folder = file.resolve().parent
+    while (folder / "__init__.py").is_file() and folder.name.isidentifier():
+        folder = folder.parent
+    return folder
+
+
+def folders_with(name: str) -> list[Path]:
+    """The folders in which Python finds a top-level module or package; none for pdmd itself."""
+    try:
+        spec = None if name == "pdmd" else find_spec(name)
+    except (ImportError, ValueError):  # such as __main__, which has no spec
+        return []
+    if spec is None:
+        return []
+    places = spec.submodule_search_locations or ([spec.origin] if spec.origin and spec.has_location else [])
+    return [Path(place).parent.resolve() for place in places]
+
+
+def folders_among(folders: Sequence[Path], name: str) -> list[Path]:
+    """The `folders` that have a top-level module or package of this name; none for pdmd itself."""
+    return [path for path in folders if name != "pdmd" and ((path / name).is_dir() or (path / f"{name}.py").is_file())]
+
+
+def _files_of(stem: str) -> list[Path]:
+    """The file of the module, and that of the package, at a path without a suffix."""
+    return [Path(file) for file in (f"{stem}.py", os.path.join(stem, "__init__.py")) if os.path.isfile(file)]

@@ -1,0 +1,78 @@
+"""Which edits of a metric's file make it other code. Too few would judge values of two scales against each other, and
+too many would have people measure their base again for a comment."""
+
+from pathlib import Path
+
+import pytest
+
+from pdmd.benchmark.running.metric_code import code_in_file
+
+SOURCE = """
+import numpy as np
+from units import WHITE
+from pdmd.benchmark.metrics.common.spec import MetricSpec
+
+MARGIN, UNUSED = 0.03, 1
+POWER = 2
+net = Net()
+net.load("head.npy")
+tune(net, 0.5)
+
+def red(sample):
+    return net(np.mean(sample.frames[..., 0]) / WHITE) ** POWER
+
+warmth = MetricSpec("share", "higher", of_sample=red, margin=MARGIN)
+"""
+
+
+@pytest.fixture
+def difference(tmp_path: Path):
+    def code():
+        return code_in_file(tmp_path / "mine.py", "warmth", version=(tmp_path / "mine.py").read_text())
+
+    def after_edit(file: str, old: str, new: str) -> str:
+        for name, text in ("mine.py", SOURCE), ("units.py", "WHITE = 255"), ("head.npy", "1"), ("other.npy", "1"):
+            (tmp_path / name).write_text(text)
+        before, text = code(), (tmp_path / file).read_text()
+        assert old in text
+        (tmp_path / file).write_text(text.replace(old, new))
+        return before.difference(code())
+
+    return after_edit
+
+
+@pytest.mark.parametrize(
+    ("file", "old", "new"),
+    [
+        ("mine.py", "0.03", "0.02"),
+        ("mine.py", "margin=MARGIN", "margin=0.1, diagnosis='too cold'"),
+        ("mine.py", "(sample):\n", '(\n    sample,\n):\n    """The red channel."""\n    # a comment\n'),
+        ("mine.py", '"head.npy"', "'head.npy'"),
+        ("mine.py", "import numpy as np\nfrom units import WHITE", "from units import WHITE\nimport os, numpy as np"),
+        ("mine.py", "warmth =", "cold = MetricSpec('', 'lower', of_sample=lambda sample: net.run(sample))\nwarmth ="),
+        ("mine.py", "MARGIN)\n", "MARGIN)\nif __name__ == '__main__':\n    print(warmth.of_sample(None))\n"),
+        ("mine.py", "POWER = 2", "POWER = 2\ndef make(prompt, seed): return np.load('other.npy')\nmake.fps = 8"),
+        ("units.py", "255", "255  # levels"),
+        ("other.npy", "1", "2"),
+    ],
+)
+def test_an_edit_that_changes_no_value_is_the_same_code(file: str, old: str, new: str, difference) -> None:
+    assert difference(file, old, new) == ""
+
+
+@pytest.mark.parametrize(
+    ("file", "old", "new", "words"),
+    [
+        ("mine.py", "..., 0", "..., 2", "other code"),
+        ("mine.py", "POWER = 2", "POWER = 3", "other code"),
+        ("mine.py", "POWER = 2", "POWER = 2\nif True:\n    POWER += 1", "other code"),
+        ("mine.py", "0.5)", "0.6)", "other code"),
+        ("mine.py", "head.npy", "other.npy", "other code"),
+        ("mine.py", "net = Net()", "net = Net()\nnet.scale = 100", "other code"),
+        ("mine.py", "import numpy as np", "import cupy as np", "other code"),
+        ("units.py", "255", "2.55", "other code"),
+        ("head.npy", "1", "2", "other weights in head.npy"),
+    ],
+)
+def test_an_edit_that_may_change_values_is_noticed(file: str, old: str, new: str, words: str, difference) -> None:
+    assert difference(file, old, new) == words
