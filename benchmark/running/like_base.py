@@ -44,7 +44,7 @@ def with_chosen_flow(request: Request, folders: Sequence[SampleFolder], gates: G
             source = f", as in {base.path}" if base and not asked else ""
             raise UserError(f"there is a gate for {gate.metric!r}, but flow is by {flow}{source}; call it {fitting!r}")
 
-    domains = [side.domain for side in (*request.models, *folders)]
+    domains = [model.domain for model in request.models] + [folder.domain for folder in folders]
     usual_dis = domain_of(domains[0] if domains else "open").flow
     if not flow and of_flow and all(gate.metric.endswith(DIS) for gate in required or of_flow):
         flow = usual_dis
