@@ -90,7 +90,7 @@ def weights_in(folder: Path) -> list[Path]:
 def _named_weights(statements: Sequence[ast.stmt], folders: Sequence[Path]) -> dict[str, str]:
     """The sha256 of each file of weights that a string in these statements names, or that is in a folder that a string
     names. The first of the `folders` that has such a path counts."""
-    weights = {}
+    weights: dict[str, str] = {}
     for node in ast.walk(ast.Module(list(statements), [])):
         if not (isinstance(node, ast.Constant) and isinstance(node.value, str) and node.value.strip("./")):
             continue

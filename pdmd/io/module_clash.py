@@ -42,7 +42,7 @@ def user_file(file: Path, folders: Sequence[Path], added: Sequence[Path], earlie
     for importer in file, *users_imports(file, find=partial(folders_among, folders)):
         imports += imports_of(importer)
 
-    modules = {}
+    modules: dict[str, Path] = {}
     for parts in dict.fromkeys(parts for parts, level in imports if not level):
         if parts[0] != "pdmd" and parts[0] not in sys.stdlib_module_names and parts[0] not in modules:
             modules |= _locate(parts, search_path)
