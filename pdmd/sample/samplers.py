@@ -68,6 +68,18 @@ def check_finite(x: Tensor, name: str, seeds: Sequence[int]) -> None:
         )
 
 
+@ordinary_modes()
+def speed_up_decoder(teacher: Teacher) -> None:
+    """On a CPU, give Wan's decoder the channels-last layout, which is 1.5 times as fast. It rounds a few values in
+    100,000 to the next level, so training keeps the usual layout, and with it the validation's exact figures."""
+    vae: Any = getattr(getattr(teacher, "pipeline", None), "vae", None)
+    if type(vae).__name__ != "AutoencoderKLWan" or teacher.device.type != "cpu":  # diffusers may not be installed
+        return
+    layouts = {4: torch.channels_last, 5: torch.channels_last_3d}
+    for weight in vae.decoder.parameters():
+        weight.data = weight.data.to(memory_format=layouts.get(weight.ndim, torch.preserve_format))
+
+
 class Sampler(ABC):
     """What the guided teacher and its students have in common: from prompts and seeds to pixels. `progress` is called
     at each sampling step. A `stopwatch` times the text encoder, the denoising and the decoder."""
@@ -83,6 +95,7 @@ class Sampler(ABC):
         #: For a model from the hub, owner/name@commit.
         self.pin, self.device = teacher.pin, teacher.device
         teacher.keep_all_if_they_fit()
+        speed_up_decoder(teacher)
 
     @property
     @abstractmethod

@@ -6,9 +6,10 @@ import pytest
 import torch
 
 from pdmd.io.checksums import SUMS, check_sums
-from pdmd.sample import load_model
+from pdmd.sample import Guided, load_model
 from pdmd.sprites import grammar, reader, world
 from pdmd.teachers.families.mixture import Mixture, fit
+from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.names import SHIPPED
 
 
@@ -45,3 +46,18 @@ def test_the_shipped_network_of_the_mixture_is_what_fitting_gives() -> None:
     given = Mixture().network().state_dict()
     for name, weight in fit(Mixture()).state_dict().items():
         torch.testing.assert_close(given[name], weight, rtol=0, atol=1e-2)  # another processor rounds differently
+
+
+def test_sampling_has_a_quicker_decoder_that_only_rounds_differently():
+    """Training keeps the stock layout, so that its validation stays the same bit for bit."""
+    teacher = load_teacher("sprites")
+    latents = torch.randn(2, *teacher.shape(5), generator=torch.Generator().manual_seed(0))
+    weight = teacher.pipeline.vae.decoder.conv_in.weight
+    as_in_training = teacher.decode(latents)
+    assert weight.is_contiguous()
+
+    Guided(teacher)
+    assert weight.is_contiguous(memory_format=torch.channels_last_3d)
+    difference = np.abs(teacher.decode(latents).astype(int) - as_in_training)
+    assert difference.max() <= 1
+    assert difference.mean() < 1e-3
