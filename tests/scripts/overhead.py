@@ -1,8 +1,8 @@
-"""What pdmd's own work costs on clips of 832 x 480 x 81, side by side with another installation: reports/speed.
+"""What pdmd's own work costs on clips of 832 x 480 x 81: reports/speed.
 
-python -m tests.scripts.overhead OTHER_PYTHON [ROUNDS]
+python -m tests.scripts.overhead [ROUNDS]
 
-Each round measures both installations in turn, with one thread and empty caches:
+Each round measures, with one thread and empty caches:
 - the CPU time after imports and the peak memory of `pdmd compare` on twelve clips, with DINOv2;
 - how long `pdmd bench` takes between two calls of a function that sleeps for 3 s.
 
@@ -106,41 +106,34 @@ def last_line(command: Sequence[str], inputs: Path, out: str) -> str:
     return done.stdout.splitlines()[-1]
 
 
-def cost_of_compare(python: str, inputs: Path) -> tuple[float, float]:
+def cost_of_compare(inputs: Path) -> tuple[float, float]:
     """The CPU seconds after imports, and the peak memory in MB."""
     with tempfile.TemporaryDirectory() as out:
-        seconds, megabytes = last_line([python, "-c", MEASURED_PDMD, "compare", "base", "student"], inputs, out).split()
+        seconds, megabytes = last_line(
+            [sys.executable, "-c", MEASURED_PDMD, "compare", "base", "student"], inputs, out
+        ).split()
         assert "dinov2" in Path(out, "student", "result.json").read_text(), "DINOv2 did not run"
     return float(seconds), float(megabytes)
 
 
-def gap_between_calls(python: str, inputs: Path) -> float:
+def gap_between_calls(inputs: Path) -> float:
     """The mean time from the end of one call to the start of the next, as a share of a call. The first call only warms
     the model up."""
     with tempfile.TemporaryDirectory() as out:
-        command = [python, "-m", "pdmd", "bench", "--suite", "motion", "--model", "sleeping.py:make"]
+        command = [sys.executable, "-m", "pdmd", "bench", "--suite", "motion", "--model", "sleeping.py:make"]
         _, *starts = json.loads(last_line(command, inputs, out))
     return statistics.mean(after - before for before, after in pairwise(starts)) / CALL_SECONDS - 1
 
 
-def main(other: str, rounds: int) -> None:
-    time_ratios, memory_ratios = [], []
+def main(rounds: int) -> None:
     with tempfile.TemporaryDirectory() as folder:
         inputs = Path(folder)
         write_inputs(inputs)
         for _ in range(rounds):
-            costs = []
-            for name, python in ("this", sys.executable), ("other", other):
-                seconds, megabytes = cost_of_compare(python, inputs)
-                gap = gap_between_calls(python, inputs)
-                print(f"{name:<5}  compare: {seconds:.1f} s, {megabytes:.0f} MB; gap: {gap:.1%} of a call", flush=True)
-                costs.append((seconds, megabytes))
-            time_ratio, memory_ratio = np.divide(*costs).tolist()
-            time_ratios.append(time_ratio)
-            memory_ratios.append(memory_ratio)
-    for what, ratios in ("CPU time", time_ratios), ("memory", memory_ratios):
-        print(f"compare takes {statistics.median(ratios):.2f} of the {what} ({min(ratios):.2f} to {max(ratios):.2f})")
+            seconds, megabytes = cost_of_compare(inputs)
+            print(f"compare: {seconds:.1f} s, {megabytes:.0f} MB", flush=True)
+            print(f"gap: {gap_between_calls(inputs):.1%} of a call", flush=True)
 
 
 if __name__ == "__main__":
-    main(os.path.abspath(sys.argv[1]), int(sys.argv[2]) if sys.argv[2:] else 3)
+    main(int(sys.argv[1]) if sys.argv[1:] else 3)
