@@ -16,9 +16,10 @@ from ...judge import NO_GATES
 from ...judging.align.estimators import flow_of, networks_behind, networks_to_match, weights_of
 from ...judging.align.values import first_of
 from ...judging.gate_files import Gates, check_suite, needed
-from ...metrics.table import MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS
+from ...metrics.table import DIS, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS
 from ...results import result
 from ...results.saved import SavedResult, is_result, locate, read_saved, saved_in
+from ...results.user_metrics import user_metrics_of
 from ...samples.folder_files import has_numbered_folders, has_videos
 from ...samples.matching.file_names import listed
 from ...samples.sample_folder import SampleFolder, read_record
@@ -72,6 +73,8 @@ def pair(
     saved = {path: read_saved(path) for path in paths if path.resolve() not in folders}
     chosen_flow = flow or next(map(flow_of, saved.values()), None)
     to_remeasure = _to_measure_again(paths, saved, gates, chosen_flow)
+    for path in to_remeasure:
+        _check_keeps_metrics(saved[path], [metric.name for metric in settings.get("metrics", ())])
     unmeasured = {}
     for path in paths:
         if path in to_remeasure or path not in saved:
@@ -182,6 +185,16 @@ def _to_measure_again(
             if SOURCES[name].required and weights_of(of_base[name]) != weights_of(of_student.get(name, {})):
                 unlike = [paths[-1]]
     return [path for path in unlike if _has_samples(saved[path]) and not first_of(path)]
+
+
+def _check_keeps_metrics(saved: SavedResult, given: Sequence[str]) -> None:
+    """Raises UserError if measuring a result again would drop a metric of --metric, and with it perhaps a gate."""
+    for metric in user_metrics_of(saved.result):
+        if (name := metric.removesuffix(DIS)) not in given:
+            raise UserError(
+                f"{saved.path.parent} has to be measured again with other estimators, which needs the code of "
+                f"its metric {name}; add --metric FILE.py:{name}, or give its pdmd bench the --base"
+            )
 
 
 def _has_samples(saved: SavedResult) -> bool:

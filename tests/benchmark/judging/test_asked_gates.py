@@ -142,3 +142,8 @@ def test_a_margin_on_a_rising_ratio_is_a_share_of_the_base(results: Path, factor
     comparison = pdmd.compare(results / "clips", student, metrics=[metric], out=tmp_path / "out", quiet=True)
     (outcome,) = (outcome for outcome in comparison.outcomes if outcome.metric == "error")
     assert (outcome.status, outcome.margin, outcome.rows[0].loss) == (status, 0.5, pytest.approx(factor - 1))
+
+
+def test_measuring_the_flow_again_drops_no_gate(results: Path, tmp_path: Path) -> None:
+    with pytest.raises(UserError, match=r"add --metric FILE\.py:glow"):
+        pdmd.compare(results / "same" / "clips", results / "reworded" / "clips", flow="dis-1", out=tmp_path)
