@@ -112,12 +112,16 @@ def check_planned_gates(
     """Raises UserError if a gate on a stored base's metric of --metric could not be judged. `codes` are those of the
     metrics that the student will have, and `gated` names those of them that state a margin."""
     named = {gate.metric for gate in gates.gates} if gates else set()
+    lacking = []
     for metric, row in user_metrics_of(base.result).items():
         name = metric.removesuffix(DIS)
         if name not in codes and (row.margin or metric in named):
-            raise UserError(f"{base.path.parent} has a gate on {name}, which would fail; add {_option_for(name)}")
+            lacking.append(name)
         if (name in gated or metric in named) and (difference := other_code(base, metric, codes.get(name))):
             raise UserError(f"{base.path.parent} was measured with {difference} for {name}; {measure_again(base)}")
+    if lacking:
+        options = " ".join(map(_option_for, lacking))
+        raise UserError(f"{base.path.parent} has a gate on {' and '.join(lacking)}, which would fail; add {options}")
 
 
 def _option_for(metric: str) -> str:
