@@ -94,6 +94,8 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
                 _mostly_blank(row, paired.metric) or _mostly_blank(partner, paired.metric)
             ):
                 cleaner_clips.append(CleanerClip(side, partner, row, float(np.sqrt(noise**2 - partner_noise**2))))
+    counted_as_still = {(side, key_of(row)) for side, row in pure_noise}
+    cleaner_clips = [clip for clip in cleaner_clips if (clip.side, key_of(clip.row)) not in counted_as_still]
     if not (cleaner_clips or pure_noise) or paired.same:
         return paired, []
     estimator = VERSIONS.get(results.base.result.provenance.get("flow", {}).get("name", ""))
@@ -111,8 +113,7 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
     for side, row in pure_noise:
         stated = without_blank_frames(row, paired.metric)
         flow = float(row[paired.metric]) if stated is None else stated
-        position = positions[row["id"]]
-        flows[side][position] = max(0.0, flows[side][position] - flow / seeds[side, row["id"]])
+        flows[side][positions[row["id"]]] -= flow / seeds[side, row["id"]]
     measurable = np.ones(len(positions), bool)
     for clip, noisy_flow in zip(cleaner_clips, in_parallel(cleaner_clips, flow_with_noise), strict=True):
         position = positions[clip.row["id"]]
@@ -128,7 +129,8 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
     note = f"noise counts as motion: for {remeasured} of the pairs, noise was made equal before the flow was compared"
     note += f", and {len(measurable) - len(ids)} were left out" if len(ids) < len(measurable) else ""
     notes = [note] if cleaner_clips else []
-    return replace(paired, ids=ids, base=flows[0][measurable], student=flows[1][measurable]), notes
+    base, student = np.maximum(flows, 0.0)[:, measurable]  # a prompt's value may lack the flow of blank frames
+    return replace(paired, ids=ids, base=base, student=student), notes
 
 
 def _mostly_blank(row: ItemRow, metric: str) -> bool:
