@@ -17,7 +17,7 @@ from ..stats import ROUNDING, sign_test
 from .align.aligned_results import AlignedResults
 from .checks import PASSED, Check
 from .gate_files import Gates
-from .gates import ALLOWED_RISE, decide_artefacts, decide_with_groups
+from .gates import ALLOWED_GROWTH, ALLOWED_RISE, decide_artefacts, decide_with_groups
 from .paired_tests import PairedCounts
 
 #: Sound pairs differ in a paired artefact by chance. It is listed if the sign test's p is at most the first value (four
@@ -88,12 +88,14 @@ def count_artefacts(
     If it is known which of the student's clips `decays` (n,), no other clip drifts unless its partner does."""
     base, student = results.samples
     detected = _detect(base, student, decays)
+    for name in results.base.inapplicable_artefacts:
+        detected.pop(name, None)
     statuses, joint_names = decide_with_groups(gates, detected)
     joint = _joint_count(joint_names, detected, statuses, results) if len(joint_names) > 1 else None
     counts = []
     for name, status in (statuses | _statuses_if_forbidden(gates, detected)).items():
         paired, detector = detected[name], detectors()[name]
-        is_ruin = detector.unambiguous and paired.rise > 0
+        is_ruin = detector.unambiguous and paired.rise > ALLOWED_GROWTH * paired.base.mean()
         notable = status != PASSED or is_ruin or _is_frequent_and_new(paired, detector.rare)
         listed_p = LISTED_P_IF_FREQUENT if paired.rise > LISTED_RISE - ROUNDING else LISTED_P
         if detector.paired and paired.p > listed_p and not notable:

@@ -159,6 +159,8 @@ def _unpaired_counts(saved: SavedResult) -> dict[str, ModelCount]:
         detector = detectors()[name]
         if detector.paired or detector.in_base or (detector.needs and not samples.has(detector.needs)):
             continue
+        if name in saved.inapplicable_artefacts:
+            continue
         affected = list(compress(rows, has_artefact))
         prompts, files = [row["id"] for row in affected], [row["file"] for row in affected]
         counts[FAULTS[name].says] = ModelCount(name, len(affected), len(saved.items), prompts, files)

@@ -11,6 +11,7 @@ from itertools import compress
 from operator import itemgetter
 from pathlib import Path
 
+from pdmd.domains import domain_of
 from pdmd.errors import UserError
 from pdmd.io.checksums import digest
 from pdmd.io.csv_file import read_csv
@@ -64,6 +65,11 @@ class SavedResult:
         if row.get("sha256") and path.exists() and digest(path) != row["sha256"]:
             raise UserError(f"{row['file']} was changed since it was measured")
         return path
+
+    @property
+    def inapplicable_artefacts(self) -> tuple[str, ...]:
+        """The names of the artefacts that mean nothing in the world of these samples."""
+        return domain_of(str(self.result.generation.get("model", {}).get("domain"))).inapplicable_artefacts
 
     @property
     def may_lack_prompts(self) -> bool:

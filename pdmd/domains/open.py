@@ -66,6 +66,7 @@ class Domain:
 
     `reader` and `renderer` are None outside a test world. `encoder` names the world's own network in the benchmark, and
     `flow` the version of DIS that suits its clips. `validation_seeds` replaces the usual four seeds of validation.
+    The benchmark does not count the `inapplicable_artefacts`, which this world's sound samples have by design.
     """
 
     name = "open"
@@ -74,6 +75,7 @@ class Domain:
     encoder: str | None = None
     flow = "dis-2"
     validation_seeds: int | None = None
+    inapplicable_artefacts: tuple[str, ...] = ()
 
     @property
     def is_world(self) -> bool:

@@ -38,6 +38,7 @@ class Pans(Domain):
     name = "pans"
     reader = PansReader()
     validation_seeds = 128  # the noise alone decides the motion, and clips are cheap
+    inapplicable_artefacts = ("dead",)  # only the camera can move
 
     def module(self) -> FlowModel:
         from pdmd.pans import teacher  # loads torch
