@@ -22,12 +22,13 @@ from .judge import Verdict
 from .judging.checks import word
 from .judging.comparison import Comparison
 from .render import words
-from .render.answer import beside_the_shares, gained_and_kept, shares_kept
+from .render.answer import beside_the_shares, gained_and_kept, share_columns, shares_kept
 from .render.artefact_table import artefact_table
 from .render.base_ids import ids_in_base, with_ids_of_base
 from .render.comparison_page import evidence_of_failure
 from .render.headline import failed_gates, headline_of
 from .render.markdown import joint, markdown
+from .render.more_seeds import pace_of
 from .render.overview import ABSENT, BASE, Answer, ModelRow, Overview
 from .render.overview_notes import advice_for, against_undistilled, differences, warn_of_fast_base
 from .render.pictures import write_picture
@@ -88,18 +89,22 @@ def overview_of(
     command: str = "",
     same_seed: Rule | None = None,
     guessed_base: bool = False,
+    started: float | None = None,
 ) -> Overview:
     """The table of several results, whose first is the base, with the sentences around it.
 
-    `command` is the benchmark that has just made the results. With the rule `same_seed`, the table also compares each
-    sample with the base's. If the base was guessed and looks like the faster model, there is a warning.
+    `command` is the benchmark that has just made the results, and `started` is when it began. With the rule
+    `same_seed`, the table also compares each sample with the base's. If the base was guessed and looks like the faster
+    model, there is a warning.
     """
     base_label, base = next(iter(results.items()))
     base_row, rows, side_by_side = ModelRow(base_label, base, BASE), [], {base_label: base}
     comparisons = {label: verdict.comparison for label, verdict in verdicts.items()}
+    students = [label for label in verdicts if len(verdicts) == 1 or not is_undistilled(results[label].result)]
+    columns = share_columns(comparisons[label] for label in students or verdicts)
     for label, verdict in verdicts.items():
-        has_answer = len(verdicts) == 1 or not is_undistilled(results[label].result)
-        row = _row(label, base, results[label], verdict, has_answer)
+        row = _row(label, base, results[label], verdict, has_answer=label in students)
+        row = replace(row, kept=shares_kept(verdict.comparison, columns))
         rows.append(_with_pairs(row, base_row, same_seed) if same_seed else row)
         side_by_side[label] = with_ids_of_base(results[label], base, verdict.comparison)
 
@@ -107,23 +112,27 @@ def overview_of(
     answers, script_lines = [], []
     for row in subjects:
         comparison = comparisons[row.label]
-        in_detail = f"{row.label} against {base_label}: {gained_and_kept(comparison)}"
-        answers.append(_answer(row.label, comparison) if row.status else Answer(in_detail))
+        both = f"{row.label} against {base_label}"
+        answers.append(
+            _answer(row.label, comparison) if row.status else Answer(f"{both}: {gained_and_kept(comparison)}")
+        )
         if gates := failed_gates(comparison):
             script_lines.append(f"{row.label}: {row.verdict}: {', '.join(map(words.with_gate, gates))}")
         if row.status and len(subjects) == 1:
-            script_lines.append(in_detail)
+            calls = comparison.speedup.nfe_in_words("calls") if comparison.speedup else ""
+            script_lines.append(f"{both}: {calls or row.verdict}")
 
     notes = against_undistilled(rows)
     if any(saved.result.stopped_early for saved in results.values()):
         notes.append(f"{EARLY_STOP[0].upper()}{EARLY_STOP[1:]}.")
+    judged = {row.label: comparisons[row.label] for row in subjects or rows if row.status}
     overview = Overview(
         rows=[base_row, *rows],
         answers=answers,
         artefacts=artefact_table(side_by_side, comparisons),
         side_by_side=side_by_side,
         notes=notes,
-        advice=advice_for({row.label: comparisons[row.label] for row in subjects or rows if row.status}, command),
+        advice=advice_for(judged, command, pace_of(results.values(), started) if started else 0.0),
         gates=next((verdict.own_gates for verdict in verdicts.values()), ""),
         script_lines=script_lines,
     )
@@ -161,7 +170,6 @@ def _row(label: str, base: SavedResult, student: SavedResult, verdict: Verdict, 
         student,
         word(verdict.status) or ABSENT,
         speedup=comparison.speedup,
-        kept=shares_kept(comparison),
         details=details,
         changes=differences(comparison),
         distance=comparison.distance,

@@ -14,6 +14,7 @@ which also loads the metrics' networks, such as RAFT.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -38,7 +39,7 @@ from .score import score
 
 def run_benchmark(request: Request) -> tuple[list[Path], Overview | None]:
     """Returns the path of each result.json, and the table of all results if several can be compared."""
-    same_seed = same_seed_rule(request)
+    same_seed, start = same_seed_rule(request), time.time()
     gates = read_gates(request.gates) if request.gates else None
     files = make_results(request, request.match_media(), gates)
     rows = request.table_rows(files)
@@ -50,7 +51,7 @@ def run_benchmark(request: Request) -> tuple[list[Path], Overview | None]:
         with ordinary_modes():
             results = with_base_first(rows, request.base_file)
             verdicts = judge_all(results, gates)
-            overview = overview_of(results, verdicts, request.command, same_seed, guessed_base=not request.base_file)
+            overview = overview_of(results, verdicts, request.command, same_seed, not request.base_file, start)
             write_joint_report(results, overview, request.out)
     except UserError as error:
         log(f"no joint report: {error}")

@@ -18,7 +18,7 @@ FRAMES_APART, MAX_TIMES = 8, 13  # a clip is looked at about every 8 frames, but
 TONE_WEIGHTS = np.array([[0.4], [1], [1]])  # of Y, Cr and Cb, which makes a distance similar to CIELAB's
 ENERGY_FLOOR = 0.1  # squared grey levels of detail that nobody sees
 #: The columns of items.csv with a clip's tones at its start and its end: the means of the lowest, the second, the third
-#: and the highest quarter of the cells' Y, Cr and Cb. They are there for users; no check reads them.
+#: and the highest quarter of the cells' Y, Cr and Cb. They only decide the words for a change of colour.
 START_TONES, END_TONES, QUARTERS = "start_tones", "end_tones", 4
 
 
@@ -28,7 +28,7 @@ class Decay:
     exceed the partner's by `limit`."""
 
     column: str
-    loses: str
+    says: str
     unit: str
     start: float
     limit: float
@@ -58,9 +58,17 @@ class Decay:
 
 TIMES = np.linspace(0, 1, MAX_TIMES)
 #: In the median clip, the sound models of reports/real reach about half of each limit, and decaying ones 1.5 times it.
-COLOUR = Decay("colour_decay", "colours", "distance from the first frame's colours", start=0.8, limit=8.0)
-FADING = Decay("detail_decay", "detail", "how often the first frame's detail has halved", start=0.3, limit=0.5)
+COLOUR = Decay("colour_decay", "change colour", "distance from the first frame's colours", start=0.8, limit=8.0)
+FADING = Decay(
+    "detail_decay", "lose their detail", "how often the first frame's detail has halved", start=0.3, limit=0.5
+)
 DECAYS = COLOUR, FADING
+#: The words for a fall and for a rise of each of the `_aspects` of tone.
+TONE_WORDS = (
+    ("darken", "brighten"),
+    ("lose contrast", "gain contrast"),
+    ("grow greyer", "grow more saturated"),
+)
 
 
 def decay_frame_indices(length: int) -> list[int]:
@@ -82,6 +90,26 @@ def decay_curves(cells: Sequence[np.ndarray]) -> dict[str, str]:
         COLOUR.column: " ".join(f"{value:.1f}" for value in colour),
         FADING.column: " ".join(f"{value:z.2f}" for value in halvings),
     }
+
+
+def colour_changes(rows: Sequence[Mapping[str, str]]) -> list[str]:
+    """The ways in which the colours of all these clips change, such as "darken", the largest first. Empty if the clips
+    share none, or if their result is too old to have their tones."""
+    try:
+        changes = np.array([_aspects(row[END_TONES]) - _aspects(row[START_TONES]) for row in rows])
+    except (KeyError, ValueError):
+        return []
+    medians, ways = np.median(changes, axis=0), []
+    for i in np.argsort(-np.abs(medians)):
+        if abs(medians[i]) > COLOUR.limit / 2 and (changes[:, i] * medians[i] > 0).all():
+            ways.append(TONE_WORDS[i][int(medians[i] > 0)])
+    return ways
+
+
+def _aspects(column: str) -> np.ndarray:
+    """Brightness, contrast and saturation (3,) in the unit of COLOUR's limit, from a column of tones."""
+    luma, red, blue = TONE_WEIGHTS * (np.array(column.split(), float).reshape(3, QUARTERS) - 128)
+    return np.array([luma.mean(), luma.std(), np.hypot(red, blue).mean()])
 
 
 def _quarters(tones: np.ndarray) -> str:

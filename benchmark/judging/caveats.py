@@ -38,10 +38,12 @@ from .gates import Outcome
 
 @dataclass(frozen=True)
 class Caveat:
-    """A `claim` that can follow "passed, but", and its `cause`."""
+    """A `claim` that can follow "passed, but", and its `cause`. If it is about frames or prompts that are missing, they
+    are this `share` of all."""
 
     claim: str
     cause: str
+    share: float = 0.0
 
     def __str__(self) -> str:
         return f"{self.claim} ({self.cause})"
@@ -68,6 +70,11 @@ def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> t
     )
 
 
+def missing_parts(results: AlignedResults) -> list[Caveat]:
+    """The caveats on prompts and frames that no figure includes."""
+    return [*_skipped_prompts(results), *_missing_frames(results)]
+
+
 def why_one_sided(results: AlignedResults, metric: str) -> str:
     """Why a metric that was measured on at least one side cannot be compared; empty otherwise."""
     sides = {"base": results.base, "student": results.student}
@@ -90,7 +97,8 @@ def _missing_frames(results: AlignedResults) -> Iterator[Caveat]:
     is_short = lengths < expected
     if is_short.any():
         example = f"{lengths[is_short][0]:.0f} instead of {expected[is_short][0]:.0f}"
-        yield Caveat(f"{is_short.sum()} of {len(lengths)} clips lack frames", example)
+        share = float((expected - lengths)[is_short].sum() / expected.sum())
+        yield Caveat(f"{is_short.sum()} of {len(lengths)} clips lack frames", example, share)
 
 
 def _unmeasured_decay(results: AlignedResults) -> Iterator[Caveat]:
@@ -174,7 +182,8 @@ def _skipped_prompts(results: AlignedResults) -> Iterator[Caveat]:
     }
     for cause, prompts in prompts_by_cause.items():
         if prompts:
-            yield Caveat(f"{len(prompts)} of {len(student)} {results.base.result.units} were not judged", cause)
+            claim = f"{len(prompts)} of {len(student)} {results.base.result.units} were not judged"
+            yield Caveat(claim, cause, len(prompts) / len(student))
 
 
 def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:

@@ -21,6 +21,7 @@ BETTER, SAME, WORSE = "better", "same within margin", "worse"
 TONE_COLUMNS = {"contrast": CONTRAST, "colour": "colour", "brightness": "grey_mean"}
 #: Less than this many grey levels can hardly be seen, such as the colour of a grey picture.
 LEAST_VISIBLE = 4.0
+NEGLIGIBLE = 5e-7  # a change by a smaller share of the values is a rounding error
 
 
 def change_of(values: PairedValues, level: float, outcome: Outcome | None = None) -> Change:
@@ -91,11 +92,15 @@ def direction_of(loss: Interval | None, margin: float | None) -> str:
 
 
 def _as_change(row: Loss, values: PairedValues) -> Judged:
-    """A row with the sign of student minus base."""
-    direction, interval = values.direction, row.interval
-    change = as_change(row.loss, direction)
+    """A row with the sign of student minus base. Rounding errors become 0."""
+    unit = 1.0 if values.scale.name == Ratio.name else max(abs(row.base), abs(row.student))
+
+    def as_stated(loss: float) -> float:
+        return as_change(loss, values.direction) if abs(loss) > NEGLIGIBLE * unit else 0.0
+
+    change, interval = as_stated(row.loss), row.interval
     if interval:
-        low, high = sorted(as_change(end, direction) for end in (interval.low, interval.high))
+        low, high = sorted(map(as_stated, (interval.low, interval.high)))
         interval = replace(interval, low=low, high=high)
     return Judged(row.n, change, interval, values.stopped, row.name, row.status, row.base, row.student)
 

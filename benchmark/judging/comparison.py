@@ -24,7 +24,6 @@ from .gates import MEAN, Outcome
 from .votes import Preference
 
 SCHEMA_VERSION = 1
-DECIMALS = 6  # of a change; later digits are rounding errors
 
 
 def as_change(loss: float, direction: str) -> float:
@@ -128,8 +127,7 @@ class Change:
         interval = self.judged.interval
         if interval is None:
             return 0.0, 0.0
-        ends = round(interval.low, DECIMALS), round(interval.high, DECIMALS)
-        return ends if self.direction == "lower" else (-ends[1], -ends[0])
+        return (interval.low, interval.high) if self.direction == "lower" else (-interval.high, -interval.low)
 
 
 @dataclass(frozen=True)

@@ -136,7 +136,8 @@ class _Pairs:
         is_mostly_damaged = 2 * sum(map(bool, in_same_scene)) > same_scenes
         counted = damage if is_mostly_damaged else in_same_scene
         note = f"unlike the other {self.results.what}, these do not show the base's scene: {listed(other_scenes)}"
-        return PairEvidence(self._count(DAMAGED, counted), _main_cause(counted), notes=(note,) if other_scenes else ())
+        checks = self._count(DAMAGED, counted, telling=in_same_scene)
+        return PairEvidence(checks, _main_cause(in_same_scene), notes=(note,) if other_scenes else ())
 
     def _damage_of(self, base: Signature, student: Signature) -> list[Damage]:
         """A pair's damage; none if nothing remains once a sound student's changes are undone. Its input may fix the
@@ -172,19 +173,22 @@ class _Pairs:
             damage.append([] if is_excused else _wrong_start(image or base, student, is_input=bool(image)))
         if not has_reference:
             return self._lacking(WRONG_START, "the first frames were not checked")
-        return PairEvidence(self._count(WRONG_START, damage))
+        return PairEvidence(self._count(WRONG_START, damage, telling=damage))
 
     def _signatures(self, rows: tuple[ItemRow, ItemRow]) -> tuple[Signature, Signature] | None:
         """Both signatures of a pair. None if either is missing, or if the base's sample is black."""
         base, student = self.read_base(rows[0].get("sha256", "")), self.read_student(rows[1].get("sha256", ""))
         return (base, student) if base and student and _fit(base, student) and not is_black(rows[0]) else None
 
-    def _count(self, name: str, damage: Sequence[Sequence[Damage]]) -> tuple[Check, ...]:
-        """The count of the samples with any damage, which names the most frequent cause."""
+    def _count(
+        self, name: str, damage: Sequence[Sequence[Damage]], telling: Sequence[Sequence[Damage]]
+    ) -> tuple[Check, ...]:
+        """The count of the samples with any `damage`, which names the most frequent cause in its `telling` part. Heavy
+        damage makes a pair look like two scenes, which tells nothing of its cause."""
         if not any(damage):
             return ()
         excess = np.array(list(map(_largest_excess, damage)))
-        ((cause, times),) = Counter(failed[0].words for failed in damage if failed).most_common(1)
+        ((cause, times),) = Counter(failed[0].words for failed in telling if failed).most_common(1)
         cause = cause if 2 * times > np.count_nonzero(excess) else f"{cause}, among other faults"
         is_gross = excess > GROSS_TOLERANCE
         status = decide_majority(is_gross, self.gates)

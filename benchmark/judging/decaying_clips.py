@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
+from itertools import compress
 
 import numpy as np
 
-from ..artefacts.decay import COLOUR, DECAYS, FADING, TIMES, Decay
+from ..artefacts.decay import COLOUR, DECAYS, FADING, TIMES, Decay, colour_changes
 from ..artefacts.detectors import ItemRow, Samples, blank, static, still
 from ..artefacts.faults import DRIFTING, SOFT
 from ..metrics.table import FLOW
@@ -26,11 +27,11 @@ MIN_LEAD = 3  # times as many of the student's clips as of the base's must decay
 
 @dataclass(frozen=True)
 class Decaying:
-    """The `kind` of decay that most of the student's decaying clips have, the `excess` of each clip (n,), which is 0
-    within the limits, and the share of a clip after which it typically sets in."""
+    """The `kind` of decay that most of the student's decaying clips have, what a count `says` of them, the `excess`
+    of each clip (n,), which is 0 within the limits, and the share of a clip after which it typically sets in."""
 
     kind: Decay
-    loses: str
+    says: str
     excess: np.ndarray
     onset: float
 
@@ -51,9 +52,20 @@ def decaying(student: Samples) -> Decaying | None:
         return None
     counts = {kind: int((ends[kind] > 1).sum()) for kind in DECAYS}
     kind = max(DECAYS, key=counts.__getitem__)
-    loses = kind.loses if counts[kind] == (excess > 1).sum() else " or ".join(kind.loses for kind in DECAYS)
     onset = np.median(TIMES[(curves[kind][ends[kind] > 1] > 1).argmax(axis=1)])
-    return Decaying(kind, loses, np.where(excess > 1, excess, 0), float(onset))
+    return Decaying(
+        kind, _in_words(student, ends[COLOUR] > 1, ends[FADING] > 1), np.where(excess > 1, excess, 0), float(onset)
+    )
+
+
+def _in_words(student: Samples, discolours: np.ndarray, fades: np.ndarray) -> str:
+    """What is true of every decaying clip, from which clips have each kind of decay, bool (n,)."""
+    if (fades & ~discolours).any():
+        return f"{COLOUR.says} or {FADING.says}" if (discolours & ~fades).any() else FADING.says
+    ways = colour_changes(list(compress(student.rows, discolours)))
+    if (fades == discolours).all():
+        return " and ".join([*ways[:1], FADING.says])
+    return " and ".join(ways[:2]) or COLOUR.says
 
 
 def check_artefacts(results: AlignedResults, gates: Gates) -> tuple[Check, ...]:
@@ -89,7 +101,7 @@ def _check_decay(decay: Decaying, results: AlignedResults, gates: Gates) -> Chec
         return None
     length, unit = duration_of(student.rows[int(decay.excess.argmax())])
     time = round(decay.onset * length) or round(decay.onset * length, 1) or 0.1
-    says = f"lose their {decay.loses} after about {time} {unit}{'s' * (time != 1)}"
+    says = f"{decay.says} after about {time} {unit}{'s' * (time != 1)}"
     count = replace(count_of(DRIFTING, says, decay.excess, results, status, notable=True), base=base_count)
     is_allowed_blur = decay.kind == FADING and gates.allows(SOFT)
     return count.as_check().allowed() if is_allowed_blur else count.as_check()

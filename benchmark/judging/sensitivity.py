@@ -11,6 +11,8 @@ from ..stats import ROUNDING, Interval
 from .paired_tests import MAX_GAIN, Ratio, RisingRatio
 
 POWER = 0.8  # the probability of detection at which a loss counts as detectable
+#: The power that advice plans for. It is higher, because the estimate is rough and every row has to be decided.
+ADVISED_POWER = 0.95
 
 
 @dataclass(frozen=True)
@@ -54,11 +56,11 @@ class Sensitivity:
         return float(ndtr(self._inner(self.margin) / self._error_above + ndtri(self.tails[1])))
 
     def prompts_needed(self, prompts: int) -> int:
-        """About how many prompts decide the row with the probability POWER: at least twice the present `prompts`. A
+        """About how many prompts decide the row with ADVISED_POWER: at least twice the present `prompts`. A
         loss that is closer to the margin than half the margin counts as half a margin away."""
         error, tail = (self._error_below, self.tails[0]) if self._excess > 0 else (self._error_above, self.tails[1])
         distance = max(abs(self._excess), self._inner(self.margin) / 2)
-        growth = (error * (ndtri(POWER) - ndtri(tail)) / distance) ** 2
+        growth = (error * (ndtri(ADVISED_POWER) - ndtri(tail)) / distance) ** 2
         return math.ceil(prompts * max(2.0, growth))
 
     @property

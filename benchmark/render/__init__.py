@@ -16,6 +16,7 @@ A comparison:
 reporter.py             the five formats of any comparison; findings.py and junit.py write them
 comparison_reporter.py  what these formats say of a comparison of prompts
 headline.py             its verdict in at most 25 words; figures.py words the figure that decides it
+causes.py               which failure the headline and the advice are about
 words.py                a sentence for each metric, and the notes
 answer.py               what a student keeps, as shares of its base
 tables.py               the rows that decide; artefact_table.py has the counts of artefacts

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from ..judging.comparison import Change, Comparison, ShareOfBase
-from ..judging.gates import MEAN, exceeds_sound_rises
+from ..judging.gates import AT_EQUAL_CONTRAST, TYPICAL, exceeds_sound_rises
 from ..judging.paired_tests import Ratio
 from ..metrics.table import TABLE_NOUNS, TOPIC_NOUNS, TOPICS, gate_spec, title
 from . import words
 from .overview import RAISED_BY_ARTEFACTS
 from .words import ARTEFACT_CAVEAT
+
+ROW_ADJECTIVES = {TYPICAL: "typical ", AT_EQUAL_CONTRAST: "equal-contrast "}
 
 
 @dataclass(frozen=True)
@@ -30,8 +32,8 @@ def share_words(noun: str, change: Change, kept: ShareOfBase) -> str:
 
 
 def gained_and_kept(comparison: Comparison) -> str:
-    """Such as "20 times fewer calls, 17 times as fast; keeps 93 % of the motion (88 to 98)", in the words that scripts
-    look for. The sentence ends with any caveats, such as clips that stand still."""
+    """Such as "20 times fewer calls, 17 times as fast; keeps 93 % of the motion (88 to 98)", for the JSON.
+    The sentence ends with any caveats, such as clips that stand still."""
     shares, other_changes, caveats = [], [], words.artefacts_in_brief(comparison)
     for noun, change in by_noun(comparison, TOPIC_NOUNS).items():
         kept = share_kept(change)
@@ -49,11 +51,25 @@ def gained_and_kept(comparison: Comparison) -> str:
     return f"{sentence}, but {' and '.join(caveats)}" if caveats else sentence
 
 
-def shares_kept(comparison: Comparison) -> dict[str, ShareOfBase]:
-    """What the student keeps of each topic, by its noun, for the table of several models. Motion is the mean flow."""
-    changes = by_noun(comparison, TABLE_NOUNS)
-    shares = {noun: share_kept(change.by_row(MEAN)) for noun, change in changes.items()}
-    return {noun: kept for noun, kept in shares.items() if kept}
+def share_columns(comparisons: Iterable[Comparison]) -> dict[str, set[str]]:
+    """The names of the leading rows by their topic's noun. The table of several models shows these rows, so that it has
+    the figures of the headlines."""
+    columns: dict[str, set[str]] = {}
+    for comparison in comparisons:
+        for noun, change in by_noun(comparison, TABLE_NOUNS).items():
+            columns.setdefault(noun, set()).add(change.judged.name)
+    return columns
+
+
+def shares_kept(comparison: Comparison, columns: Mapping[str, set[str]]) -> dict[str, ShareOfBase]:
+    """What the student keeps in each of the `share_columns`, by a topic such as "motion" or "typical motion"."""
+    shares = {}
+    for noun, change in by_noun(comparison, TABLE_NOUNS).items():
+        for row in sorted(columns.get(noun, {change.judged.name})):
+            is_there = any(judged.name == row for judged in change.rows)
+            if is_there and (kept := share_kept(change.by_row(row))):
+                shares[ROW_ADJECTIVES.get(row, "") + noun] = kept
+    return shares
 
 
 def beside_the_shares(comparison: Comparison) -> list[str]:

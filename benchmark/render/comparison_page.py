@@ -20,6 +20,7 @@ from ..artefacts.faults import MISSING
 from ..judging.artefact_counts import ArtefactCount
 from ..judging.checks import FAILED, word
 from ..judging.comparison import Change, Comparison
+from ..judging.paired_tests import Ratio
 from ..metrics.table import title
 from ..results.user_metrics import gate_spec_in, spec_in
 from . import tables, words
@@ -28,7 +29,7 @@ from .decay_plot import decay_plot
 from .exhibits import PageMedia, estimator_for_pictures
 from .flow_plot import flow_plot
 from .opening import choose_opening
-from .results_page import PromptGroup, each_once, first_samples, gallery, leading_scores
+from .results_page import PromptGroup, each_once, first_samples, gallery, ordinary_prompts
 
 PICTURE = Markup(
     '<figure style="margin:.3em 0"><figcaption>{}</figcaption>'
@@ -48,7 +49,7 @@ def exhibits(comparison: Comparison, folder: Path | None) -> dict[str, Any]:
         means[student][change.metric] = {prompt.id: prompt.student for prompt in change.prompts}
     sides = {base: comparison.results.base, student: comparison.results.student}
     artefacts = artefact_table(sides, {student: comparison})
-    opening = choose_opening(sides, leading_scores(means, artefacts), evidence_of_failure(comparison), student)
+    opening = choose_opening(sides, ordinary_prompts(sides, means, artefacts), evidence_of_failure(comparison), student)
     return {
         "word": word,
         "words": words,
@@ -123,12 +124,14 @@ def _rises(change: Change, comparison: Comparison) -> str:
 
 def forest(row: tables.TableRow) -> dict[str, float] | None:
     """Where a change, the ends of its interval, and the range that its gate allows stand on an axis with 0 in the
-    middle, in percent of its width. A far end on the good side is cut off. None without an interval."""
+    middle, in percent of its width. A far end on the good side is cut off. Without a gate, the axis has room for a
+    large change, so that a small one looks small. None without an interval."""
     if row.interval is None:
         return None
     ends, allowed = (row.interval.low, row.interval.high), row.allowed or 0.0
     on_the_bad_side = [end for end in ends if end * allowed >= 0]
-    reach = 1.1 * max(map(abs, (*on_the_bad_side, allowed, row.change))) or 1.0
+    least = allowed or (words.LARGE_CHANGE - 1) * (1.0 if row.scale == Ratio.name else row.means[0])
+    reach = 1.1 * max(map(abs, (*on_the_bad_side, least, row.change))) or 1.0
 
     def place(change: float) -> float:
         return round(min(100.0, max(0.0, 50 + 50 * change / reach)), 2)

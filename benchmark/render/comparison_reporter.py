@@ -139,10 +139,7 @@ def _line_of_count(check: Check, count: ArtefactCount, headline: Headline, is_br
     row_says_all = check.holds_up and not (count.joint or (check.fault and check.fault.is_suspicion))
     if count.brief in headline.reason or row_says_all:
         return f"{count.title}: {examples}"
-    is_unambiguous = check.fault and check.fault.detector and check.fault.detector.unambiguous
-    return (
-        f"{count.brief}: {examples}" if count.notable or is_unambiguous or (count.stands_out and not is_brief) else ""
-    )
+    return f"{count.brief}: {examples}" if count.notable or (count.stands_out and not is_brief) else ""
 
 
 def _folded(comparison: Comparison) -> list[tuple[str, str]]:

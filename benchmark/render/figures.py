@@ -5,8 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import IntEnum
 
+from ..judging.checks import PASSED
 from ..judging.comparison import Change, Comparison
-from ..judging.gates import TYPICAL, Outcome
+from ..judging.gates import AT_EQUAL_CONTRAST, TYPICAL, Outcome
 from ..judging.paired_tests import Ratio
 from ..metrics.table import DIS, PICTURES_ALIKE, SHARPNESS, SIMILARITY, TABLE_NOUNS, TOPICS, title
 from . import words
@@ -25,13 +26,15 @@ class Concern(IntEnum):
 
 @dataclass(frozen=True)
 class Estimate:
-    """What an undecided gate has seen in `n` prompts. The `neutral_words` do not call it fine."""
+    """What an undecided gate has seen in `n` prompts. The `neutral_words` do not call it fine. Both
+    name the contrast if the loss `is_from_contrast`."""
 
     metric: str
     n: int
     concern: Concern
     words: str
     neutral_words: str
+    is_from_contrast: bool
 
 
 def plain_title(metric: str) -> str:
@@ -48,33 +51,53 @@ def kept_words(comparison: Comparison) -> str:
     return ""
 
 
-def failure_words(change: Change) -> str:
+def is_from_contrast(change: Change, outcome: Outcome) -> bool:
+    """Whether less contrast explains a loss of sharpness: at equal contrast, most of the loss is gone, and the rest is
+    within the margin."""
+    plain, at_equal_contrast = change.by_row("").judged, change.by_row(AT_EQUAL_CONTRAST).judged
+    if at_equal_contrast.name != AT_EQUAL_CONTRAST or plain.status == PASSED or -plain.change <= outcome.margin / 2:
+        return False
+    rest = max(0.0, -at_equal_contrast.change)
+    return rest <= outcome.margin and 1 + plain.change < (1 - rest) ** 2
+
+
+def _less_contrast(change: Change, outcome: Outcome, comparison: Comparison) -> str:
+    """Such as "it has 25 % less contrast", if that explains the change; otherwise empty."""
+    contrast = next((tone for tone in comparison.tone if tone.name == "contrast"), None)
+    if contrast is None or contrast.change >= 0 or not is_from_contrast(change, outcome):
+        return ""
+    return f"it has {words.tone_words(contrast)}"
+
+
+def failure_words(change: Change, outcome: Outcome, comparison: Comparison) -> str:
     """Such as "it keeps only 48 % of the motion (39 to 62)", or "its steadiness fell by 0.07 (0.06 to 0.09)"."""
     change = words.leading(change)
     noun, kept = _topic_noun(change), share_kept(change)
     if noun and kept:
-        return f"it keeps only {share_words(noun, change, kept)}"
+        cause = _less_contrast(change, outcome, comparison)
+        return f"{f'{cause}, so ' if cause else ''}it keeps only {share_words(noun, change, kept)}"
     fell = "fell" if change.direction == "higher" else "rose"
     figure = f"{plain_title(change.metric)} {fell} by {_size(change)} {_where(change)}({words.loss_range(change)})"
     return f"it lost diversity: {figure}" if _is_similarity(change) else f"its {figure}"
 
 
-def estimate_of(change: Change, outcome: Outcome, since: str = "") -> Estimate:
-    """The estimate of an undecided gate's most worrying row. `since` follows the figure."""
-    rows = [row for row in outcome.rows if row.status == outcome.rows[0].status]
-    concerns = {row.name: _concern(row.loss, outcome.margin, change.by_row(row.name)) for row in rows}
-    worst = max(concerns, key=lambda name: (concerns[name], name not in ROW_WORDS))
-    change, concern = change.by_row(worst), concerns[worst]
+def estimate_of(change: Change, outcome: Outcome, comparison: Comparison, since: str = "") -> Estimate:
+    """The estimate of an undecided gate's leading row. `since` follows the figure."""
+    change = words.leading(change)
+    loss = next(row.loss for row in outcome.rows if row.name == change.judged.name)
+    concern, cause = _concern(loss, outcome.margin, change), _less_contrast(change, outcome, comparison)
     noun, share = _topic_noun(change), _share(change)
     where = f" {_where(change)}".rstrip() + since
-    if noun and share is not None and worst == TYPICAL:  # shorter than "in the typical prompt"
+    if cause:
+        texts = (f"{cause}, which lowers its {noun}{since}",) * 2
+    elif noun and share is not None and change.judged.name == TYPICAL:  # shorter than "in the typical prompt"
         texts = _about_share(f"typical {noun}", share, since, concern)
     elif noun and share is not None:
         texts = _about_share(noun, share, where, concern)
     else:
         texts = _about_difference(change, where, concern)
     n = change.n if 2 * change.judged.n > change.n else change.judged.n  # a row may skip prompts that stand still
-    return Estimate(change.metric, n, concern, *texts)
+    return Estimate(change.metric, n, concern, *texts, is_from_contrast=bool(cause))
 
 
 def _concern(loss: float, margin: float, change: Change) -> Concern:

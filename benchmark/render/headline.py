@@ -1,7 +1,7 @@
 """The headline of a comparison: the verdict, and the one figure that decides it. All formats take it from here.
 
-A headline is chosen from a few wordings, the fullest first, so that it has at most MAX_WORDS words. What it has no room
-for follows it as a short list.
+A headline is chosen from a few wordings, the fullest first, so that it has at most MAX_WORDS words. The cause has the
+first claim to the room, and the number of prompts that would decide has the last. The rest follows as a short list.
 """
 
 from __future__ import annotations
@@ -9,24 +9,24 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from ..artefacts.faults import TOTAL_FAILURES
 from ..judging.artefact_counts import ArtefactCount
+from ..judging.caveats import missing_parts
 from ..judging.checks import FAILED, PASSED, UNDECIDED, Check, word
 from ..judging.comparison import Change, Comparison
 from ..judging.gates import Outcome
 from ..judging.paired_tests import MIN_PROMPTS
-from ..metrics.table import DIS, FLOW, SIMILARITY, TOPICS, compares_seeds
 from ..samples.speed import SPEED
-from ..suites import DIVERSITY, FIRST_FRAMES, MOTION
 from . import words
+from .causes import is_in_most_samples, is_the_question, ranked_failures
 from .figures import Concern, Estimate, estimate_of, failure_words, kept_words, plain_title
-from .more_seeds import next_seeds
+from .more_seeds import is_out_of_reach
+from .next_step import advised_seeds
 from .words import with_and
 
 MAX_WORDS = 25
 OPENING = "motion: student against base: FAILED"  # what precedes a reason in the longest form of a headline
 NAMED_COUNTS = 3  # further counts of artefacts are listed by their titles alone
-MAX_EXTRAPOLATION = 50  # times the prompts; beyond that, the number that is needed is a guess
+LARGE_GAP = 0.1  # share of the student's frames or prompts
 SINCE_FIRST = " since the first baseline"
 VERDICT_VERBS = {PASSED: "passed", UNDECIDED: "is undecided", FAILED: "FAILED"}
 
@@ -73,7 +73,11 @@ def with_summary(comparison: Comparison) -> Comparison:
     first = None if comparison.first is None else with_summary(comparison.first)
     headline = headline_of(comparison)
     caveats = [remark.text for remark in headline.remarks if remark.is_tone or not remark.is_shown_below]
-    answers = [words.line_of(answer) for answer in words.answers(comparison) if not answer.is_repeat]
+    answers = []
+    for answer in words.answers(comparison):
+        is_slight = isinstance(answer.evidence, ArtefactCount) and not (answer.holds_up or answer.evidence.stands_out)
+        if not (answer.is_repeat or is_slight):
+            answers.append(words.line_of(answer))
     first_line = headline.in_full(comparison)
     if gates := failed_gates(comparison):  # scripts look for these names in this line
         first_line += f"; failed gate{'s' * (len(gates) > 1)} {', '.join(gates)}"
@@ -103,51 +107,49 @@ def _after_round(comparison: Comparison) -> str:
     return f" after {comparison.round}" if comparison.round else ""
 
 
-def _change_of(check: Check, comparison: Comparison) -> Change | None:
-    """The change that a gate has judged; None for a count, for the speed, and if the gate could not be judged."""
+def _judged(check: Check, comparison: Comparison) -> tuple[Change, Outcome, Comparison] | None:
+    """The change that a gate has judged, its outcome, and the comparison that has both. None for a count, for the
+    speed, and if the gate could not be judged."""
     judged = comparison.first if check.since_first else comparison
-    if judged is None or not isinstance(check.evidence, Outcome):
+    if judged is None or not isinstance(check.evidence, Outcome) or not check.evidence.rows:
         return None
-    return next((c for c in judged.changes if c.metric == check.name and c.n and not c.problem), None)
+    change = next((c for c in judged.changes if c.metric == check.name and c.n and not c.problem), None)
+    return change and (change, check.evidence, judged)
 
 
-def _is_the_question(metric: str, suite: str) -> bool:
-    """Whether a metric measures what the suite asks about."""
-    if suite == DIVERSITY.name:
-        return metric in (*TOPICS[suite], SIMILARITY, "seeds_alike") or compares_seeds(metric)
-    if suite in (MOTION.name, FIRST_FRAMES):
-        return metric.removesuffix(DIS) in (FLOW, "dynamic_degree")
-    return metric in TOPICS.get(suite, ())
+def _gap(comparison: Comparison, conjunction: str) -> str:
+    """A clause on the frames or prompts that the figures lack, if they are enough to explain them; otherwise empty."""
+    gaps = [caveat.claim for caveat in missing_parts(comparison.results) if caveat.share > LARGE_GAP]
+    return f", {conjunction} {gaps[0]}" if gaps else ""
 
 
 def _failed(comparison: Comparison) -> Headline:
-    failures = words.each_count_once([check for check in comparison.failed_checks if not check.is_repeat])
-    cause, *others = sorted(failures, key=lambda check: _rank_of_failure(check, comparison.suite))
+    cause, *others = ranked_failures(comparison)
     after, since = _after_round(comparison), SINCE_FIRST * cause.since_first
-    full = _failure(cause, comparison)
-    reason = _fullest(f"{after}: {full}{since}", f": {full}{since}", f"{after} on {words.check_title(cause)}{since}")
+    full = f": {_failure(cause, comparison)}{since}"
+    if isinstance(cause.evidence, Outcome):
+        clause = _gap(comparison, "and")
+    else:
+        clause = _second_artefact(others[0]) if others else ""
+    reason = _fullest(after + full + clause, after + full, full, f"{after} on {words.check_title(cause)}{since}")
     return Headline(FAILED, reason, [*_further_failures(others, cause), *_remarks(comparison)])
 
 
-def _rank_of_failure(check: Check, suite: str) -> tuple[bool, int, int]:
-    """Samples that are missing or show nothing lead. The suite's own question follows, then the most frequent
-    artefacts, and then the other gates."""
-    count = check.evidence if isinstance(check.evidence, ArtefactCount) else None
-    if count is None or check.fault is None:
-        return check.since_first, 1 if _is_the_question(check.name, suite) else 4, 0
-    if check.fault.is_root_cause or check.name in TOTAL_FAILURES:
-        return check.since_first, 0, -count.student
-    return check.since_first, 3 if check.fault.is_catch_all else 2, -count.student
+def _second_artefact(check: Check) -> str:
+    """A clause on a further artefact that most samples have, since a viewer may well see that one first."""
+    if not isinstance(check.evidence, ArtefactCount) or check.since_first or not is_in_most_samples(check):
+        return ""
+    return f", and {check.evidence.student} show {check.evidence.title}"
 
 
 def _failure(check: Check, comparison: Comparison) -> str:
     if isinstance(check.evidence, ArtefactCount):
         return check.evidence.brief
-    change = _change_of(check, comparison)
-    if change and change.judged.status == FAILED:
-        return failure_words(change)
-    if change and isinstance(check.evidence, Outcome):  # a non-inferior gate fails without a proven loss
-        estimate = estimate_of(change, check.evidence)
+    judged = _judged(check, comparison)
+    if judged and judged[0].judged.status == FAILED:
+        return failure_words(*judged)
+    if judged:  # a non-inferior gate fails without a proven loss
+        estimate = estimate_of(*judged)
         return f"{estimate.neutral_words}; {_counted(estimate.n, comparison)} cannot prove it non-inferior"
     if check.name == SPEED and comparison.speedup and comparison.speedup.denoising is not None:
         return "it is not as fast as the gates require"
@@ -202,13 +204,14 @@ def _undecided(comparison: Comparison) -> Headline:
         return Headline(UNDECIDED, _without_estimate(open_checks, comparison), _remarks(comparison))
 
     worst, others = estimates[0], _still_open(estimates[1:])
-    endings = _too_few(worst.n, comparison)
-    if tone := words.tone_changes(comparison):  # a viewer sees it at once, so nothing "looks fine"
-        reason = f": {worst.neutral_words}, with {tone[0]}{endings[1]}"
+    endings, gap = _too_few(worst.n, comparison), _gap(comparison, "but")
+    tone = [] if worst.is_from_contrast else words.tone_changes(comparison)
+    if tone:  # a viewer sees it at once, so nothing "looks fine"
+        reason = _fullest(*(f": {worst.neutral_words}, with {tone[0]}{gap}{ending}" for ending in endings[1:]))
         if _fits(reason):
-            return Headline(UNDECIDED, reason, [*others, *_remarks(comparison, tone[1:])])
-    reason = _fullest(*(f": {worst.words}{ending}" for ending in endings))
-    return Headline(UNDECIDED, reason, [*others, *_remarks(comparison)])
+            return Headline(UNDECIDED, reason, [*_remarks(comparison, tone[1:]), *others])
+    reason = _fullest(*(f": {worst.words}{gap}{ending}" for ending in endings[bool(gap) :]))
+    return Headline(UNDECIDED, reason, [*_remarks(comparison), *others])
 
 
 def _undecided_with_count(
@@ -217,19 +220,20 @@ def _undecided_with_count(
     """A count with its own advice needs a look, and no further prompts. A count that has passed shares the headline
     with a loss that seems to exceed its margin."""
     seen = count.brief + SINCE_FIRST * check.since_first
+    seen += _gap(comparison, "and")
     remarks = [remark for remark in _remarks(comparison) if remark.text != count.brief]
     if not check.holds_up and estimates and estimates[0].concern >= Concern.POSSIBLE:
         loss = f"{estimates[0].words}; too few {comparison.units}"
         reason = _fullest(f": {seen}, and {loss}", f": {seen}; {loss}")
         if _fits(reason):
-            return Headline(UNDECIDED, reason, [*_still_open(estimates[1:]), *remarks])
+            return Headline(UNDECIDED, reason, [*remarks, *_still_open(estimates[1:])])
     if check.holds_up and check.fault and check.fault.advice:
         endings = [f"; look at the {comparison.results.what}"]
     else:
         _, *endings = _too_few(max((change.n for change in comparison.changes), default=0), comparison)
         endings.insert(0, f", so look at them{endings[0]}")
     reason = _fullest(*(f": {seen}{ending}" for ending in (*endings, "")))
-    return Headline(UNDECIDED, reason, [*_still_open(estimates), *remarks])
+    return Headline(UNDECIDED, reason, [*remarks, *_still_open(estimates)])
 
 
 def _without_estimate(open_checks: Sequence[Check], comparison: Comparison) -> str:
@@ -245,10 +249,9 @@ def _estimates(open_checks: Sequence[Check], comparison: Comparison) -> list[Est
     """The estimates of the undecided gates. The most worrying leads, and among equals the suite's own question."""
     estimates = []
     for check in open_checks:
-        change = _change_of(check, comparison)
-        if change and isinstance(check.evidence, Outcome):
-            estimates.append(estimate_of(change, check.evidence, SINCE_FIRST * check.since_first))
-    return sorted(estimates, key=lambda e: (-e.concern, not _is_the_question(e.metric, comparison.suite)))
+        if judged := _judged(check, comparison):
+            estimates.append(estimate_of(*judged, SINCE_FIRST * check.since_first))
+    return sorted(estimates, key=lambda e: (-e.concern, not is_the_question(e.metric, comparison.suite)))
 
 
 def _still_open(estimates: Sequence[Estimate]) -> list[Remark]:
@@ -258,18 +261,17 @@ def _still_open(estimates: Sequence[Estimate]) -> list[Remark]:
 def _too_few(count: int, comparison: Comparison) -> list[str]:
     """Endings that say that `count` prompts are too few, and what would decide the verdict; the fullest first."""
     too_few = f"{_counted(count, comparison)} {'is too little' if count == 1 else 'are too few'}"
-    seeds, needed = next_seeds(comparison), words.needed(comparison)
-    if count < MIN_PROMPTS:
-        enough = f" (at least {MIN_PROMPTS} needed)"
-    elif seeds:
+    seeds, needed = advised_seeds(comparison), words.needed(comparison)
+    if seeds:
         enough = f" (try {seeds} seeds)"
-    elif needed >= MAX_EXTRAPOLATION * count:
+    elif is_out_of_reach(comparison):
         enough = " (many more needed)"
-    elif needed and comparison.has_prompts:
-        enough = f" (about {needed} needed)"
+    elif needed:
+        enough = f" (about {needed}{'' if comparison.has_prompts else ' samples'} needed)"
     else:
-        enough = f" (about {needed} samples needed)" if needed else ""
-    return [f", but {too_few} to be sure{enough}", f"; {too_few}{enough}", f"; {too_few}"]
+        enough = f" (at least {MIN_PROMPTS} needed)" if count < MIN_PROMPTS else ""
+    in_brief = f"; too few {comparison.units}"
+    return [f", but {too_few} to be sure{enough}", f"; {too_few}{enough}", f"; {too_few}", in_brief, ""]
 
 
 def _remarks(comparison: Comparison, tone: Sequence[str] | None = None) -> list[Remark]:

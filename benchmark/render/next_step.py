@@ -2,67 +2,77 @@
 
 from __future__ import annotations
 
-import math
 import shlex
-from collections.abc import Iterator, Sequence
 
 from ..artefacts.faults import SAME_SCENES, SAME_SCENES_ADVICE
-from ..judging.checks import FAILED, UNDECIDED
+from ..judging.checks import FAILED, UNDECIDED, Check
 from ..judging.comparison import Comparison
 from ..judging.gates import Outcome
-from ..metrics.sets.pairs import MAX_IMAGES
 from ..results.result import is_undistilled
 from ..samples.frame_format import format_of, how_to_match
+from ..samples.matching.file_names import listed
 from ..samples.speed import SPEED
-from ..suites import FIRST_FRAMES, SUITES, UNCONDITIONAL, load_prompts
-from .more_seeds import MAX_ADVISED_SEEDS, command_for_both, how_to_add_seeds, next_seeds, seeds_needed
+from ..suites import FIRST_FRAMES, SUITES, load_prompts
+from .causes import ranked_failures
+from .more_seeds import command_for_both, how_to_add_seeds, is_out_of_reach, next_seeds, time_for
 from .remedies import remedy
 from .sampling import has_other_noise
-from .words import more_prompts, needed
-
-#: The advice never asks for a wider margin than this.
-MAX_MARGIN = 0.5
+from .words import check_title, more_prompts, needed
 
 
-def next_step(comparison: Comparison, command: str = "", seeds_as_for: str = "") -> str:
-    """One line that says what to do about the first failure, or about an undecided verdict. Empty if it passed.
-    `command` is the benchmark that has just made the student's result. `seeds_as_for` is another model, whose advice
-    on more seeds covers this student too."""
+def next_step(comparison: Comparison, command: str = "", pace: float = 0.0, ways: int | None = None) -> str:
+    """One line that says what to do about the headline's failure, or about an undecided verdict. Empty if it passed.
+    `command` is the benchmark that has just made the student's result, at this `pace`. `ways` limits the number of
+    a failure's remedies."""
     if comparison.is_unfinished:
         return "continue its benchmark with --until-decided, against this base and with these gates"
     if comparison.verdict == UNDECIDED:
-        advice = _advice_on_counts(comparison) or _how_to_convert(comparison)
-        return advice or "; or ".join(_ways_to_decide(comparison, command, seeds_as_for))
+        return _before_more_samples(comparison) or _more_samples(comparison, command, pace)
     if comparison.verdict != FAILED:
         return ""
-    faults = [check.fault for check in comparison.failed_checks if check.fault and not check.since_first]
-    unjudged = {outcome.metric for outcome in comparison.outcomes if outcome.bound is None}
     if comparison.failed == [SPEED]:
         return "time both in one benchmark on an idle device (--with-teacher); or lower min_speedup"
     if {"content", "stranger"} & set(comparison.failed) and comparison.results.pairing_advice:
         return comparison.results.pairing_advice
-    for fault in faults:
-        if fault.is_root_cause:
-            return fault.advice
-    fault_of = {check.name: check.fault for check in comparison.failed_checks}
-    counts = [fault.name for fault in faults]
-    judged = [name for name in comparison.failed if name not in unjudged]
-    for name in counts + judged:
-        counted = fault_of[name]
-        if counted and counted.advice:
-            return counted.advice
-        if _is_accelerated_base(comparison) and not (counted and counted.is_from_training):
-            return SAME_SCENES_ADVICE
-        if what_to_try := remedy(name, comparison.results.student.result):
-            return what_to_try
-    return "see the line that says FAILED; docs/compare.md explains each gate"
+    failures = ranked_failures(comparison)
+    for check in failures:
+        if check.fault and check.fault.is_root_cause and not check.since_first:
+            return check.fault.advice
+    cause = next(check for check in failures if check.name != SPEED)
+    if isinstance(cause.evidence, Outcome) and cause.evidence.bound is None:
+        unjudged = f"measure {check_title(cause)} in the same way for both models, or take out its gate"
+        return more_prompts(comparison) if cause.evidence.rows else unjudged
+    if cause.fault and cause.fault.advice:
+        return cause.fault.advice
+    if _is_accelerated_base(comparison) and not (cause.fault and cause.fault.is_from_training):
+        return SAME_SCENES_ADVICE
+    return remedy(cause.name, comparison.results.student.result, ways) or _where_to_look(cause, comparison)
 
 
 def advised_seeds(comparison: Comparison) -> int:
     """The number of seeds that `next_step` advises; 0 if it advises something else."""
-    if comparison.verdict != UNDECIDED or comparison.is_unfinished or comparison.results.has_other_seed_count:
+    if comparison.verdict != UNDECIDED or comparison.is_unfinished or _before_more_samples(comparison):
         return 0
-    return 0 if _advice_on_counts(comparison) or _how_to_convert(comparison) else next_seeds(comparison)
+    return next_seeds(comparison)
+
+
+def _where_to_look(gate: Check, comparison: Comparison) -> str:
+    """The advice for a failed gate without a diagnosis."""
+    judged = comparison.first if gate.since_first and comparison.first else comparison
+    change = next(change for change in judged.changes if change.metric == gate.name)
+    worst = [prompt.id for prompt in change.prompts if prompt.loss > 0]
+    return f"look at the samples whose {check_title(gate)} changed most for the worse: {listed(worst)}"
+
+
+def _before_more_samples(comparison: Comparison) -> str:
+    """The advice for an undecided verdict that does not need more samples, or not yet; empty if there is none."""
+    if advice := _advice_on_counts(comparison) or _how_to_convert(comparison):
+        return advice
+    if comparison.has_prompts and comparison.results.has_other_seed_count:
+        return f"give both models the same --seeds{_then_accept(comparison)}"
+    if comparison.has_prompts and _is_accelerated_base(comparison):
+        return f"{SAME_SCENES}, so add --same-seed, which judges each pair by itself"
+    return ""
 
 
 def _advice_on_counts(comparison: Comparison) -> str:
@@ -90,32 +100,20 @@ def _how_to_convert(comparison: Comparison) -> str:
     return ""
 
 
-def _ways_to_decide(comparison: Comparison, command: str, seeds_as_for: str) -> Iterator[str]:
-    """What would turn "undecided" into a verdict, by what the files show. The cheapest way comes first."""
-    undecided = [outcome for outcome in comparison.undecided if outcome.needed]
+def _more_samples(comparison: Comparison, command: str, pace: float) -> str:
+    """The one way to more samples that will probably turn "undecided" into a verdict."""
+    base, student = comparison.results.base.result, comparison.results.student.result
+    if seeds := next_seeds(comparison):
+        command = command_for_both(comparison, command)
+        cost = time_for(comparison, seeds, pace if command else 0.0)
+        return how_to_add_seeds(seeds, command, cost) + _then_accept(comparison)
+    if is_out_of_reach(comparison):
+        return "no affordable number of samples is likely to decide it, so judge the samples by eye"
     if not comparison.has_prompts:
-        if comparison.suite == UNCONDITIONAL and needed(comparison) <= MAX_IMAGES:
-            yield f"{more_prompts(comparison)} (a larger --limit in the benchmark of both models)"
-        yield "widen the margins with --gates FILE"
-        return
-    if _is_accelerated_base(comparison):
-        yield f"{SAME_SCENES}, so add --same-seed, which judges each pair by itself"
-    seeds = next_seeds(comparison)
-    if comparison.results.has_other_seed_count:
-        yield f"give both models the same --seeds{_then_accept(comparison)}"
-    elif seeds and seeds_as_for:
-        yield f"sample more seeds, as for {seeds_as_for}"
-    elif seeds:
-        yield how_to_add_seeds(seeds, command_for_both(comparison, command)) + _then_accept(comparison)
-    elif comparison.results.other_noise or has_other_noise(
-        comparison.results.base.result, comparison.results.student.result
-    ):
-        yield "sample both models from the same noise, which may need far fewer prompts"
-    yield ("compare more prompts" if seeds else more_prompts(comparison)) + _where_prompts_are(comparison)
-    if not seeds and 0 < seeds_needed(comparison) <= MAX_ADVISED_SEEDS:
-        yield f"make at least {seeds_needed(comparison)} seeds for each of these prompts"
-    if margins := _margins_that_pass(comparison, undecided):
-        yield f"let it pass by allowing larger losses, with these margins in --gates FILE: {', '.join(margins)}"
+        return f"{more_prompts(comparison)} (a larger --limit in the benchmark of both models)"
+    has_other = comparison.results.other_noise or has_other_noise(base, student)
+    same_noise = ", from the same noise for both models" if has_other else ""
+    return more_prompts(comparison) + same_noise + _where_prompts_are(comparison)
 
 
 def _then_accept(comparison: Comparison) -> str:
@@ -142,17 +140,3 @@ def _where_prompts_are(comparison: Comparison) -> str:
         return f": the suite has only these {available}, so give a longer file of your own with --prompts"
     command = shlex.join(["pdmd", "prompts", suite.name, *(["--domain", domain] if domain != "open" else [])])
     return f", {'starting with' if too_few else 'which you can pick from'} the suite's {available}: {command}"
-
-
-def _margins_that_pass(comparison: Comparison, undecided: Sequence[Outcome]) -> list[str]:
-    """The margins, rounded up, within which the losses are shown to stay. Empty unless they decide everything."""
-    margins = {}
-    for outcome in undecided:
-        highest = max(row.interval.high for row in outcome.rows if row.interval)
-        margins[outcome.metric] = math.floor(100 * highest + 1) / 100
-    has_other_reasons = len(undecided) < len(comparison.undecided) or any(
-        c.status == UNDECIDED for c in comparison.faults
-    )
-    if has_other_reasons or max(margins.values(), default=0) > MAX_MARGIN:
-        return []
-    return [f"{metric} {margin:g}" for metric, margin in margins.items()]

@@ -6,12 +6,12 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
-from statistics import median
 
 from ..results.result import is_undistilled
 from ..results.saved import SavedResult
 from .exhibits import Shown
 
+ORDINARY = "Near the median"  # the heading of ordinary samples; "typical" is a geometric mean
 ROW_ASPECT = 7.4  # the greatest width of the row's samples together, over their height
 MAX_PROMPTS = 4
 MAX_MODELS = 6
@@ -41,20 +41,16 @@ class Opening:
 
 
 def choose_opening(
-    saved: Mapping[str, SavedResult], scores: Mapping[str, float], evidence: Mapping[str, str], failed: str
+    saved: Mapping[str, SavedResult], ordinary: Sequence[str], evidence: Mapping[str, str], failed: str
 ) -> Opening:
-    """The `evidence` against the model with the label `failed`, if there is any, and then the prompts whose `scores`
-    are nearest to the median. Without scores, the first prompts are shown."""
+    """The `evidence` against the model with the label `failed`, if there is any, and then the first of the
+    `ordinary` prompts. If none are known, the first prompts are shown."""
     labels = _labels_to_show(saved, failed)
     reasons = {key: f"{reason}, in {failed}" if len(labels) > 2 else reason for key, reason in evidence.items()}
-    candidates = list(saved[labels[0]].by_prompt)
-    if scores:
-        middle = median(scores.values())
-        candidates = sorted(scores, key=lambda key: abs(scores[key] - middle))
-    for key in candidates:
+    for key in ordinary or saved[labels[0]].by_prompt:
         if len(reasons) == MAX_PROMPTS:
             break
-        reasons.setdefault(key, "Typical" if scores else "Example")
+        reasons.setdefault(key, ORDINARY if ordinary else "Example")
     return Opening(labels, reasons)
 
 

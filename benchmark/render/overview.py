@@ -82,7 +82,7 @@ class ModelRow:
     def has_false_gain(self, topic: str) -> bool:
         """Whether the model has more than its base of something that artefacts raise, and fails on quality."""
         is_higher = topic in self.kept and round(self.kept[topic].share, 2) > 1
-        return self.fails_on_quality and topic in RAISED_BY_ARTEFACTS and is_higher
+        return self.fails_on_quality and topic.endswith(RAISED_BY_ARTEFACTS) and is_higher
 
     @property
     def speed(self) -> Speed | None:
@@ -113,8 +113,8 @@ class ModelRow:
 @dataclass(frozen=True)
 class Overview:
     """A row for each model, the base first. Reports begin with the `answers`, one for each student. The
-    `notes` on undistilled baselines follow the table, and so does the `advice`. The `script_lines` repeat an answer in
-    the words that scripts look for, so only a pipe gets them."""
+    `notes` on undistilled baselines follow the table, and so does the `advice`. The `script_lines` have the words
+    that scripts look for, so only a pipe gets them."""
 
     rows: Sequence[ModelRow]
     answers: Sequence[Answer]
@@ -161,7 +161,7 @@ class Overview:
 
     @property
     def shares_head(self) -> list[str]:
-        """A headline may be about the typical prompt's motion, so the column says that it has the mean."""
+        """Another column may have the typical prompt's motion, so the plain one says that it has the mean."""
         return [f"{'mean ' * (topic == 'motion')}{topic} kept" for topic in self.topics]
 
     @property
@@ -259,6 +259,8 @@ class Overview:
                 sentences.append(f"Lower {title(name)} is {spec.better}.")
         if self.topics:
             sentences.append("What a model keeps is a share of the base, with the interval that its gate judges.")
+        if "typical motion" in self.topics:
+            sentences.append("Typical motion is the geometric mean over prompts.")
         if "sharpness" in self.topics:
             sentences.append("The sharpness kept is a ratio of geometric means; over 100 % is not better.")
         if self.distance_head:

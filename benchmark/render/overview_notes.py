@@ -28,25 +28,27 @@ SHARE_TOLERANCE = 0.03
 CLEARLY_SLOWER = 1.5
 
 
-def advice_for(comparisons: Mapping[str, Comparison], command: str) -> list[str]:
-    """What to do about each model that did not pass. Models that get the same advice share a line."""
+def advice_for(comparisons: Mapping[str, Comparison], command: str, pace: float) -> list[str]:
+    """One thing to do about each model that did not pass. Models that get the same advice share a line. `command` has
+    just made the results, at this `pace`."""
     labels_by_advice: dict[str, list[str]] = {}
-    seeds_as_for = _covered_by(comparisons, command)
-    for label, comparison in comparisons.items():
-        if advice := next_step(comparison, command, seeds_as_for.get(label, "")):
+    covered_by = _covered_by(comparisons, command)
+    for label in comparisons:
+        if advice := next_step(comparisons[covered_by.get(label, label)], command, pace, ways=1):
             labels_by_advice.setdefault(advice, []).append(label)
+    if len(comparisons) == 1:
+        return [f"What to do: {advice}" for advice in labels_by_advice]
     return [f"What to do for {', '.join(labels)}: {advice}" for advice, labels in labels_by_advice.items()]
 
 
 def _covered_by(comparisons: Mapping[str, Comparison], command: str) -> dict[str, str]:
-    """One benchmark has one --seeds, so only the model that needs the most seeds gets the command. Returns that model's
-    label for each other model of the benchmark that needs more seeds."""
+    """One benchmark has one --seeds, so the model that needs the most seeds sets the advice. Returns that model's label
+    for each model of the benchmark that needs more seeds."""
     seeds = {label: advised_seeds(comparison) for label, comparison in comparisons.items()}
     undecided = [label for label in seeds if seeds[label]]
     covered_by: dict[str, str] = {}
     for labels in grouped(undecided, lambda label: command_for_both(comparisons[label], command)).values():
-        neediest = max(labels, key=seeds.__getitem__)
-        covered_by |= {label: neediest for label in labels if label != neediest}
+        covered_by |= dict.fromkeys(labels, max(labels, key=seeds.__getitem__))
     return covered_by
 
 
@@ -64,7 +66,7 @@ def against_undistilled(rows: Sequence[ModelRow]) -> list[str]:
             cheapest = min(equals, key=_calls)
             gain = speedup(cheapest.speed, model.speed) or "not timed"
             rival = f"{cheapest.label}, the cheapest undistilled baseline that keeps as much"
-            rival += "" if SHARPNESS in model.kept else " (but sharpness was not measured)"
+            rival += "" if any(SHARPNESS in topic for topic in model.kept) else " (but sharpness was not measured)"
             sentences.append(f"{model.label} against {rival}: {gain}")
         else:
             unmatched.append(model.label)

@@ -28,8 +28,8 @@ class Training:
     finished_rollouts: bool = False  # whether its critic learnt from them
 
 
-def remedy(name: str, student: Result) -> str:
-    """The diagnosis for a failed metric or artefact, and what to try; empty if the name has none."""
+def remedy(name: str, student: Result, most: int | None = None) -> str:
+    """The diagnosis for a failed metric or artefact, and the first `most` things to try; empty if the name has none."""
     diagnosis = gate_spec_in(student, name).diagnosis or diagnosis_of(name)
     if not diagnosis:
         return ""
@@ -38,7 +38,7 @@ def remedy(name: str, student: Result) -> str:
     candidates = _ways(student, training_of(student)).get(diagnosis)
     if candidates is None:  # the metric has a sentence of its own
         return diagnosis
-    ways = [way for way, applies in candidates.items() if applies]
+    ways = [way for way, applies in candidates.items() if applies][:most]
     return f"{diagnosis}{': ' if ways else ''}{'; or '.join(ways)} (docs/symptoms.md)"
 
 

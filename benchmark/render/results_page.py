@@ -6,11 +6,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 from itertools import chain
+from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
+from ..judging.paired_tests import FLOW_FLOOR, Ratio
 from ..metrics.common.spec import MetricSpec
 from ..metrics.table import METRICS, TOPICS, spec, title
 from ..results.saved import SavedResult
@@ -22,7 +24,7 @@ from .charts import answer
 from .exhibits import Shown, estimator_for_pictures, page_media, wheel
 from .flow_plot import flow_plot
 from .markdown import facts, next_command, note
-from .opening import Opening, choose_opening, opening_scenes
+from .opening import ORDINARY, Opening, choose_opening, opening_scenes
 from .overview import Overview
 from .paper import CITATION, PAPER_NOTES, not_run, paper_rows
 from .summary import blank_note, summary
@@ -31,8 +33,7 @@ from .visible_artefacts import ArtefactTable, unpaired_table
 
 CLIPS_PER_HEADING = 4  # clips under each heading
 MAX_PROMPTS = 42  # whose images a page shows
-TYPICAL_IMAGES = 2  # prompts that a page of several models shows first
-TYPICAL = "Typical"
+ORDINARY_IMAGES = 2  # prompts that a page of several models shows first
 SHOWN_GROUPS = 6  # of samples without prompts
 MAX_SEEDS = 16  # images of one prompt
 
@@ -74,7 +75,7 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overv
     for result in results.values():
         user_rows |= user_metrics_of(result)
     in_table = overview.metrics if overview else {}
-    opening = _opening(saved, leading_scores(by_label, artefacts), overview)
+    opening = _opening(saved, ordinary_prompts(saved, by_label, artefacts), overview)
     return markup.render(
         "results.html.j2",
         title=f"{suite}: {', '.join(results)}",
@@ -108,12 +109,12 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overv
     )
 
 
-def _opening(saved: Mapping[str, SavedResult], scores: Mapping[str, float], overview: Overview | None) -> Opening:
+def _opening(saved: Mapping[str, SavedResult], ordinary: Sequence[str], overview: Overview | None) -> Opening:
     """What the page opens with. Of several models, the worst come first."""
     ordered = overview.worst_first if overview else saved
     if overview and overview.featured:
-        return choose_opening(ordered, scores, overview.featured.evidence, overview.featured.label)
-    return choose_opening(ordered, scores, evidence={}, failed="")
+        return choose_opening(ordered, ordinary, overview.featured.evidence, overview.featured.label)
+    return choose_opening(ordered, ordinary, evidence={}, failed="")
 
 
 def shown_values(saved: SavedResult, metric: str) -> Values:
@@ -133,15 +134,31 @@ def still(saved: Mapping[str, SavedResult]) -> bool:
     return all(row["frames"] in ("0", "1") for entry in saved.values() for row in entry.items)
 
 
-def leading_scores(by_label: Means, artefacts: ArtefactTable) -> dict[str, float]:
-    """Each prompt's mean over models in the suite's first metric, such as its flow; empty if there is none. Prompts
-    with a ruined sample are left out, unless they are the rule."""
-    ruined = artefacts.ruined_prompts()
-    for name in chain.from_iterable(TOPICS.values()):
-        if scores := mean_over_models(by_label, name):
-            sound = {key: score for key, score in scores.items() if key not in ruined}
-            return sound if 2 * len(sound) >= len(scores) else scores
-    return {}
+def ordinary_prompts(saved: Mapping[str, SavedResult], by_label: Means, artefacts: ArtefactTable) -> list[str]:
+    """The prompts by `nearest_to_median` in the suite's first metric, such as its flow; empty if there is none. A page
+    opens with one clip of a prompt, so that clip's own value counts. Prompts with a ruined sample come last."""
+    name = next((name for name in chain.from_iterable(TOPICS.values()) if mean_over_models(by_label, name)), None)
+    if name is None:
+        return []
+    shown: dict[str, dict[str, dict[str, float]]] = {label: {name: {}} for label in saved}
+    for label, entry in saved.items():
+        for key, mean in by_label[label][name].items():
+            first = min(entry.by_prompt.get(key, [{"seed": ""}]), key=itemgetter("seed"))
+            shown[label][name][key] = float(first.get(name) or mean)
+    return sorted(nearest_to_median(shown, name), key=artefacts.ruined_prompts().__contains__)
+
+
+def nearest_to_median(by_label: Means, name: str) -> list[str]:
+    """The prompts that all models have, by how near each student's change is to its median change, or a single model's
+    value to its median. The base's lowest values come last, since a change is hard to see in a slow clip."""
+    keys = list(mean_over_models(by_label, name))
+    table = np.array([list(map(means[name].get, keys)) for means in by_label.values()])
+    if spec(name).scale == Ratio.name:
+        table = np.log(np.maximum(table, FLOW_FLOOR))
+    changes = table[1:] - table[0] if len(table) > 1 else table
+    distances = np.abs(changes - np.median(changes, axis=1, keepdims=True)).sum(axis=0)
+    is_low = table[0] <= np.quantile(table[0], 0.25)
+    return [keys[i] for i in np.lexsort((distances, is_low))]
 
 
 def gallery(
@@ -191,25 +208,25 @@ def gallery(
 
 def by_diversity(by_label: Means, texts: Mapping[str, str]) -> list[PromptGroup]:
     """Prompts from worst to best, by the first metric that sorts them; at most MAX_PROMPTS, evenly spaced. With
-    several models, the prompts from the middle come first."""
+    several models, the prompts with a median change come first."""
     sort_metric = next((name for name, row in METRICS.items() if row.ends and mean_over_models(by_label, name)), None)
     if sort_metric is None:
         return [PromptGroup("The images of each prompt", list(texts)[:MAX_PROMPTS])]
     scores = mean_over_models(by_label, sort_metric)
     sign = 1 if spec(sort_metric).direction == "higher" else -1
     ranked = sorted(scores, key=lambda key: sign * scores[key])
-    start = (len(ranked) - TYPICAL_IMAGES) // 2
-    typical = ranked[start : start + TYPICAL_IMAGES] if len(by_label) > 1 and start > 0 else []
+    has_middle = len(by_label) > 1 and len(ranked) > ORDINARY_IMAGES + 1
+    ordinary = nearest_to_median(by_label, sort_metric)[:ORDINARY_IMAGES] if has_middle else []
     ranked += [key for key in texts if key not in scores]
     mean = "the mean over models of " if len(by_label) > 1 else ""
     first, last = spec(sort_metric).ends
-    others = evenly([key for key in ranked if key not in typical], MAX_PROMPTS - len(typical))
-    candidates = [(TYPICAL, typical), (f"From {first} to {last}, by {mean}{title(sort_metric)}", others)]
+    others = evenly([key for key in ranked if key not in ordinary], MAX_PROMPTS - len(ordinary))
+    candidates = [(ORDINARY, ordinary), (f"From {first} to {last}, by {mean}{title(sort_metric)}", others)]
     return each_once(candidates, MAX_PROMPTS)
 
 
 def by_motion(by_label: Means, texts: Mapping[str, str], artefacts: Mapping[str, Sequence[str]]) -> list[PromptGroup]:
-    """The most informative clips, each once: typical clips, then those with visible `artefacts`, those on which the
+    """The most informative clips, each once: ordinary clips, then those with visible `artefacts`, those on which the
     models differ most, the worst by each guard metric, and those with the most and the least motion."""
     flows = [name for name in next(iter(by_label.values())) if name.startswith("optical_flow")]
     flow_metric = next((name for name in flows if mean_over_models(by_label, name)), None)
@@ -229,10 +246,10 @@ def by_motion(by_label: Means, texts: Mapping[str, str], artefacts: Mapping[str,
             candidates.append((f"Lowest {title(name)}: {reason}", sorted(scores, key=scores.__getitem__)))
     candidates += [("Most motion", ranked), ("Least motion", ranked[::-1])]
     extreme = {key for group in each_once(candidates, CLIPS_PER_HEADING) for key in group.ids}
-    middle = ranked[len(ranked) // 4 : -(len(ranked) // 4) or None] or list(flow or texts)
+    nearest = nearest_to_median(by_label, flow_metric) if flow_metric else list(texts)
+    middle = [key for key in nearest[: (len(nearest) + 1) // 2] if key not in with_artefacts] or nearest
     ordinary = [key for key in middle if key not in extreme]  # among few prompts, every one is extreme in some way
-    typical = evenly(ordinary, CLIPS_PER_HEADING) if ordinary else middle[len(middle) // 2 :][:1]
-    return each_once([(TYPICAL, typical), *candidates], CLIPS_PER_HEADING)
+    return each_once([(ORDINARY, ordinary or middle[:1]), *candidates], CLIPS_PER_HEADING)
 
 
 def each_once(candidates: Iterable[tuple[str, Sequence[str]]], limit: int) -> list[PromptGroup]:

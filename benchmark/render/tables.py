@@ -13,6 +13,7 @@ from ..judging.paired_tests import MIN_PROMPTS, Ratio
 from ..metrics.table import title
 from ..samples.speed import SPEED, rounded
 from ..stats import Interval
+from .figures import is_from_contrast
 from .overview import NFE
 from .words import (
     DIGITS,
@@ -77,6 +78,8 @@ def table_rows(comparison: Comparison) -> list[TableRow]:
             shown = sorted(change.rows, key=lambda row: row.name == TYPICAL)
         else:
             shown = [leading(change).judged]
+        if change.metric in outcomes and is_from_contrast(change, outcomes[change.metric]):
+            shown = sorted(change.rows, key=lambda row: row.name)
         rows += [_table_row(change, row, outcomes.get(change.metric)) for row in shown]
     for tone in comparison.tone:
         rows.append(_tone_row(tone))

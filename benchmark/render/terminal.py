@@ -28,6 +28,7 @@ from .summary import blank_note, summary
 from .visible_artefacts import unpaired_table
 
 MAX_NAMED_SAMPLES = 3  # of those without a value
+MAX_LINES = 14  # for one student, at 80 columns
 COLUMN_GAP = 2  # characters
 MAX_WRAPPED_REMARKS = 2  # if there are more, each is cut to one line, so that the table stays on the screen
 ONLY_REPORTS = "This command only reports. To fail a CI job, use pdmd compare."
@@ -66,52 +67,70 @@ def show_results(paths: Sequence[Path], overview: Overview | None, out: Path, ad
     `advice` follow, and where the reports are."""
     results = [load(path) for path in paths]
     if overview:
-        show_overview(overview)
-        if remedy := how_to_run(results[0]):  # the table's head says what stands in
-            show(f"The paper's metrics did not all run. {remedy}")
-    else:
-        show_answers([f"{result.model}: {summary(result)}" for result in results])
-        for result, path in zip(results, paths, strict=True):
-            show_result(result, path)
-            print(f"report: {visible(path.with_name('report.md'))} and report.html", end="\n\n")
-        if lacking := not_run(results[0]):
-            show(lacking)
-    if advice:
-        show(advice)
-    if overview:
-        print(f"report: {visible(out / 'report.html')} and report.md")
+        hint = how_to_run(results[0])  # the table's head says what stands in
+        hints = [advice, hint and f"The paper's metrics did not all run. {hint}"]
+        show_overview(overview, hints=list(filter(None, hints)), report=out / "report.html")
+        return
+    show_answers([f"{result.model}: {summary(result)}" for result in results])
+    for result, path in zip(results, paths, strict=True):
+        show_result(result, path)
+        print(f"report: {visible(path.with_name('report.md'))} and report.html", end="\n\n")
+    for line in filter(None, [not_run(results[0]), advice]):
+        show(line)
 
 
-def show_overview(overview: Overview, console: Console | None = None) -> None:
-    """Print the answers, the table of several models, the reasons for its verdicts, and which samples it lacks. The
-    legend and the table of artefacts are left to the page."""
+def show_overview(
+    overview: Overview, console: Console | None = None, hints: Sequence[str] = (), report: Path | None = None
+) -> None:
+    """Print the verdicts, the table of several models, what to do, and the path of the `report`, with the remarks on
+    them. A terminal only gets one of the `hints` if nothing else is to do. For one student it gets the first remarks
+    that fit into MAX_LINES, and the report has the others."""
     console = console or Console()
-    parts: list[RenderableType] = []
-    for answer in overview.answers:
-        parts.append(Text(visible(answer.headline), "bold"))
-        if answer.remarks:
-            parts.append(bullets([Text(visible(remark)) for remark in answer.remarks]))
-    parts += [Text()] * bool(parts)
-    base = overview.base.saved.result
-    caption = f"{base.suite}: {base.planned} {base.units}"
-    parts.append(Text.assemble((visible(caption), "bold"), " (? marks an unreliable time)" if overview.doubts else ""))
-    columns = _columns_for(console, overview)
-    has_asterisk = any("%*" in cell for cell in chain.from_iterable(columns.values()))
-    parts += [_overview_table(columns), *map(Text, overview.footnotes if has_asterisk else ()), Text()]
-    remarks = overview.remarks
-    one_line_each = len(remarks) > MAX_WRAPPED_REMARKS
-    for remark in remarks:
-        parts.append(Text(visible(remark), no_wrap=one_line_each, overflow="ellipsis" if one_line_each else None))
-    parts += [Text(visible(line), "yellow") for line in overview.caveats]
-    for row in overview.rows:
-        parts += [Text(visible(f"{row.label}: {line}")) for line in left_out(row.saved.result, row.saved.path)]
+    remarks, notes = [list(answer.remarks) for answer in overview.answers], _notes(overview)
     if not console.is_terminal:
-        parts += [Text(visible(line)) for line in overview.script_lines]
-    parts += [Text(visible(note)) for note in overview.notes]
-    parts += [with_commands(advice) for advice in overview.advice]
-    if any(row.has_answer and row.status == FAILED for row in overview.rows):
-        parts.append(Text(ONLY_REPORTS))
-    print_for_people(Group(*parts), console)
+        has_failed = any(row.has_answer and row.status == FAILED for row in overview.rows)
+        to_do = [*overview.advice, *hints, *[ONLY_REPORTS] * has_failed]
+        notes += [Text(visible(line)) for line in overview.script_lines]
+    else:
+        to_do = [*overview.advice] or [*hints[:1]]
+
+    def screen(dropped: int) -> Group:
+        parts: list[RenderableType] = []
+        for answer, its_remarks in zip(overview.answers, remarks, strict=True):
+            parts += [Text(visible(answer.headline), "bold"), bullets([Text(visible(line)) for line in its_remarks])]
+        parts += [*_captioned_table(overview, console), *notes, *map(with_commands, to_do)]
+        if report:
+            more = f", with {dropped} more remark{'s' * (dropped > 1)}" if dropped else ""
+            parts.append(Text(f"report: {visible(report)} and report.md{more}", no_wrap=True, overflow="ignore"))
+        return Group(*parts)
+
+    dropped, options = 0, console.options.update_width(max(80, console.width))
+    is_limited = console.is_terminal and report is not None and len(overview.rows) == 2
+    while is_limited and (notes or remarks[0]) and len(console.render_lines(screen(dropped), options)) > MAX_LINES:
+        (notes or remarks[0]).pop()
+        dropped += 1
+    print_for_people(screen(dropped), console)
+
+
+def _captioned_table(overview: Overview, console: Console) -> list[RenderableType]:
+    """The table between its caption and its footnotes."""
+    base, columns = overview.base.saved.result, _columns_for(console, overview)
+    cells = list(chain.from_iterable(columns.values()))
+    doubt = " (? marks an unreliable time)" if any(cell.endswith("?") for cell in cells) else ""
+    caption = Text(visible(f"{base.suite}: {base.planned} {base.units}{doubt}"), "dim")
+    footnotes = overview.footnotes if any("%*" in cell for cell in cells) else []
+    return [Text(), caption, _overview_table(columns), *map(Text, footnotes)]
+
+
+def _notes(overview: Overview) -> list[Text]:
+    """The lines below the table, the most important first."""
+    notes = [Text(visible(line), "yellow") for line in overview.caveats]
+    one_line_each = len(overview.remarks) > MAX_WRAPPED_REMARKS
+    for remark in overview.remarks:
+        notes.append(Text(visible(remark), no_wrap=one_line_each, overflow="ellipsis" if one_line_each else None))
+    for row in overview.rows:
+        notes += [Text(visible(f"{row.label}: {line}")) for line in left_out(row.saved.result, row.saved.path)]
+    return notes + [Text(visible(note)) for note in overview.notes]
 
 
 def _columns_for(console: Console, overview: Overview) -> dict[str, list[str]]:

@@ -42,13 +42,14 @@ class Plot:
 
 def plots(overview: Overview) -> list[Plot]:
     """A plot for each topic in which the models differ, of the models that were timed; none if there are fewer than
-    two. The cost is seconds, or NFE if the times cannot be compared."""
+    two. The cost is seconds, or NFE if the times cannot be compared. Unreliable seconds get no plot."""
     speeds = {number: row.speed for number, row in enumerate(overview.rows, 1) if row.speed}
     if len(speeds) < 2:
         return []
     if len({speed.conditions for speed in speeds.values()}) == 1:
-        unreliable = " (unreliable)" if any(speed.doubt for speed in speeds.values()) else ""
-        cost, costs = f"seconds a sample{unreliable}", {number: speed.seconds for number, speed in speeds.items()}
+        if overview.doubts:
+            return []
+        cost, costs = "seconds a sample", {number: speed.seconds for number, speed in speeds.items()}
     else:
         cost = NFE
         costs = {number: speed.network_calls for number, speed in speeds.items() if speed.network_calls}

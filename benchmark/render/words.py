@@ -9,8 +9,8 @@ from dataclasses import replace
 from ..features.weights import SOURCES, can_run, fetch_command
 from ..judging.artefact_counts import ArtefactCount
 from ..judging.caveats import why_one_sided
-from ..judging.checks import FAILED, NOT_MEASURED, PASSED, Check
-from ..judging.comparison import DECIMALS, Change, Comparison, as_change
+from ..judging.checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED, Check
+from ..judging.comparison import Change, Comparison, Judged, as_change
 from ..judging.gates import AT_EQUAL_CONTRAST, TYPICAL, Outcome
 from ..judging.paired_tests import Ratio, Share
 from ..metrics.table import DIS, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, compares_seeds, spec, title
@@ -23,7 +23,7 @@ UNGUARDED = "nothing here checks that the samples show their prompts: look at th
 ARTEFACT_CAVEAT = "artefacts also raise motion and diversity"
 SAME_FILES = "both folders hold the same files: was the student's LoRA applied?"
 UNCHANGED = "it is unchanged, with the same files as its baseline"
-DIGITS = 2  # significant digits of a change
+DIGITS, MAX_DIGITS = 2, 6  # significant digits of a change
 LARGE_CHANGE = 1.2  # the factor from which the headline names a clear change of tone
 #: An interval is open-ended if it reaches beyond this gain, and this many times as far up as down.
 LARGE_GAIN, LOPSIDED = 0.5, 2
@@ -46,9 +46,12 @@ def tone_changes(comparison: Comparison) -> list[str]:
     for tone in sorted(comparison.tone, key=lambda tone: -abs(math.log1p(tone.change))):
         is_clear = tone.interval is not None and (tone.interval.low > 0 or tone.interval.high < 0)
         if is_clear and not 1 / LARGE_CHANGE < 1 + tone.change < LARGE_CHANGE:
-            size = amount(abs(tone.change), Ratio.name, DIGITS)
-            changes.append(f"{size} {'more' if tone.change > 0 else 'less'} {tone.name}")
+            changes.append(tone_words(tone))
     return changes
+
+
+def tone_words(tone: Judged) -> str:
+    return f"{amount(abs(tone.change), Ratio.name, DIGITS)} {'more' if tone.change > 0 else 'less'} {tone.name}"
 
 
 def with_and(items: Sequence[str]) -> str:
@@ -177,9 +180,10 @@ def limit(change: Change, margin: float) -> str:
 
 
 def leading(change: Change) -> Change:
-    """The change with the row that a sentence should give: the plain one, unless the other has a worse status."""
+    """The change with the row that headline, table and advice give. That is the worst row of an undecided gate, and
+    otherwise the plain row, unless the other has a worse status."""
     plain = next(row for row in change.rows if row.name not in ROW_WORDS)
-    return change.by_row(plain.name) if plain.status == change.judged.status else change
+    return change.by_row(plain.name) if plain.status == change.judged.status != UNDECIDED else change
 
 
 def change_words(change: Change, margin: float | None = None) -> str:
@@ -214,7 +218,7 @@ def _mean_words(change: Change, margin: float | None) -> str:
 
 def loss_range(change: Change, margin: float | None = None) -> str:
     """Both ends of an interval that excludes 0, without their signs, such as "34 to 38"."""
-    if math.isclose(*change.losses):
+    if math.isclose(*change.losses, rel_tol=1e-4):
         return "all prompts alike"
     near, far = (number(abs(x), change.scale, digits_beside(x, margin)) for x in sorted(change.losses, key=abs))
     return f"{near} to {far}"
@@ -229,7 +233,9 @@ def is_open_ended(change: float, low: float, high: float) -> bool:
 def digits_beside(end: float, margin: float | None) -> int:
     """The significant digits for an end of an interval: enough to show on which side of the margin it lies."""
     digits = DIGITS
-    while margin is not None and digits < DECIMALS and _side(float(f"{end:.{digits}g}"), margin) != _side(end, margin):
+    while (
+        margin is not None and digits < MAX_DIGITS and _side(float(f"{end:.{digits}g}"), margin) != _side(end, margin)
+    ):
         digits += 1
     return digits
 
@@ -241,8 +247,8 @@ def _side(end: float, margin: float) -> int:
 def number(value: float, scale: str, digits: int = 3, sign: str = "") -> str:
     """A change without its unit: in percent or points on the scales that have them."""
     factor = 100 if scale in (Ratio.name, Share.name) else 1
-    rounded = float(f"{factor * round(value, DECIMALS):.{digits}g}") + 0.0  # + 0.0: 0, not -0
-    return f"{rounded:{sign if rounded else ''}.{max(digits, 6)}g}"
+    rounded = float(f"{factor * value:.{digits}g}") + 0.0  # + 0.0: 0, not -0
+    return f"{rounded:{sign if rounded else ''}.{max(digits, MAX_DIGITS)}g}"
 
 
 def amount(value: float, scale: str, digits: int = 3, sign: str = "") -> str:

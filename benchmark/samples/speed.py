@@ -141,7 +141,7 @@ class Speedup:
 
     def in_words(self, nfe: str = "NFE") -> str:
         """Such as "20 times fewer NFE, 19 times as fast (12 with text encoder and decoder)". `nfe` is that word."""
-        calls = self._nfe_in_words(nfe)
+        calls = self.nfe_in_words(nfe)
         if self.denoising is None or self.end_to_end is None:
             return f"{calls} ({self.problem})" if calls else self.problem
         end_to_end = rounded(self.end_to_end)
@@ -149,7 +149,7 @@ class Speedup:
         faster = f"{rounded(self.denoising)} times as fast{note}"
         return _with_doubt(f"{calls}, {faster}" if calls else faster, self.doubt)
 
-    def _nfe_in_words(self, nfe: str) -> str:
+    def nfe_in_words(self, nfe: str) -> str:
         if self.network_calls is None:
             return ""
         if self.network_calls == 1:

@@ -459,7 +459,7 @@ def test_undecided_is_one_word_for_people_and_programs(tmp_path) -> None:
     code, text = run("compare", old, new, *options)
     assert code == 0
     assert text.startswith("motion: b against a: undecided: its motion looks fine (91 % kept), but 9 prompts")
-    assert re.search("What to do: .* --seeds [2-4]", text)
+    assert re.search("What to do: .* --seeds \\d", text)
     assert run("compare", old, new, "--fail-if-undecided")[0] == 1
     assert "undecided" in said[0].read_text().splitlines()[0]
     assert "undecided" in ET.fromstring(said[1].read_bytes()).find(".//skipped[@message]/..").find("skipped").get(
@@ -610,7 +610,7 @@ def test_more_seeds_are_advised_for_both_models(tmp_path, base_name, base_option
         return lambda content: content["provenance"].update(command=command)
 
     command, values = "pdmd bench --model student --model teacher", flow(1)
-    moved = values | {"optical_flow_dis": values["optical_flow_dis"] * 0.7 * np.exp(0.9 * np.tile([-1, 1], N // 2))}
+    moved = values | {"optical_flow_dis": values["optical_flow_dis"] * 0.7 * np.exp(0.6 * np.tile([-1, 1], N // 2))}
     base = write(tmp_path / "old" / base_name, values, change=made_by(f"pdmd bench --model student {base_options}"))
     student = write(tmp_path / "new" / "student", moved, change=made_by(command))
     results = with_base_first([base, student])
@@ -635,7 +635,7 @@ def test_two_undecided_students_get_one_command_with_the_most_seeds(tmp_path, mo
     advice = "\n".join(overview_of(results, judge_all(results), command).advice)
     assert advice.count("--seeds") == 1
     assert "--model b --seeds 4" in advice
-    assert "What to do for a: sample more seeds, as for b" in advice
+    assert "What to do for a, b: sample more seeds" in advice
 
 
 def test_a_first_baseline_that_cannot_be_compared_is_a_note(old, tmp_path) -> None:

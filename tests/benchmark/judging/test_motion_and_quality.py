@@ -97,7 +97,8 @@ def test_a_failure_in_slow_clips_is_explained_although_the_mean_is_kept(tmp_path
     flows = np.concatenate([np.linspace(1, 2, 40), np.linspace(20, 30, 20)])
     slowed = np.where(flows < 3, 0.3 * flows, flows)
     overview = overview_of(write(tmp_path / "base", {FLOW: flows}), write(tmp_path / "student", {FLOW: slowed}))
-    assert overview.rows[1].kept["motion"].share > 0.9
+    base, student = (row.saved.result.metric(FLOW).value for row in overview.rows)
+    assert student > 0.9 * base
     assert "45 % of the motion in the typical prompt (" in overview.answers[0].headline
 
 

@@ -74,11 +74,11 @@ def opening_of(page: str) -> str:
 def test_both_pages_open_with_base_and_student_side_by_side(results, tmp_path) -> None:
     sides = results / "teacher", results / "frozen"
     for page in reports(tmp_path, *sides)[0], ComparisonReporter(compare(*sides)).page():
-        failure, typical = opening_of(page).split("<figure>")[1:]
+        failure, ordinary = opening_of(page).split("<figure>")[1:]
         assert re.findall(r'<video .*aria-label=".*?(\w+)"', failure) == ["teacher", "frozen"]
         assert "Greatest loss of optical flow" in failure
         assert "clip0" not in failure  # the teacher's is frozen too
-        assert "Typical" in typical
+        assert "Near the median" in ordinary
 
 
 @pytest.mark.parametrize(("strip", "expected"), [("frames", ["2"]), ("", ["2", "3", "4"])])
@@ -177,11 +177,12 @@ def test_a_share_is_not_capped_and_no_line_repeats_it(tmp_path) -> None:
         assert not re.search(r"% (sharper|less motion)", text)
 
 
-def test_an_answer_about_the_typical_prompt_and_the_column_of_the_mean_are_both_labelled(tmp_path) -> None:
+def test_an_answer_about_the_typical_prompt_has_its_column(tmp_path) -> None:
     flows = np.geomspace(0.5, 50, 60)
     base = write(tmp_path / "base", {"optical_flow_dis": flows})
     student = write(tmp_path / "student", {"optical_flow_dis": np.where(flows < 5, 0.3 * flows, flows)})
     overview = overview_of(base, student)
     (answer,) = overview.answers
     assert "% of the motion in the typical prompt" in answer.headline
-    assert "mean motion kept" in overview.head
+    assert "typical motion kept" in overview.head
+    assert f"only {overview.rows[1].kept['typical motion'].percent} of" in answer.headline

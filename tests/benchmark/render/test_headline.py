@@ -66,11 +66,11 @@ def test_the_suite_s_own_question_leads_a_failure(tmp_path) -> None:
 def test_undecided_tells_a_good_model_from_a_probable_loss(tmp_path) -> None:
     good, bad = compared(tmp_path / "good", 4, 0.95, 0.3), compared(tmp_path / "bad", 8, 0.65, 0.3)
     assert good.verdict == bad.verdict == "undecided"
-    assert "its motion looks fine (" in str(headline_of(good))
+    assert "its typical motion looks fine (" in str(headline_of(good))
     assert "4 prompts are too few" in str(headline_of(good))
     assert "it probably lost 3" in str(headline_of(bad))
     assert "8 prompts are too few" in str(headline_of(bad))
-    assert str(headline_of(bad)).endswith(" seeds)")
+    assert str(headline_of(bad)).endswith((" seeds)", " needed)"))
 
 
 @pytest.mark.parametrize(
@@ -89,7 +89,7 @@ def test_only_an_upper_end_that_tells_nothing_is_left_out(change: float, low: fl
 def test_a_share_of_an_accuracy_does_not_reach_beyond_a_perfect_score(tmp_path) -> None:
     base = write(tmp_path / "base", {FLOW: np.ones(4), "fidelity": np.array([1, 1, 0.8, 1])})
     student = write(tmp_path / "student", {FLOW: np.ones(4), "fidelity": np.array([1, 1, 1, 0.6])})
-    assert shares_kept(pdmd.compare(base, student))["prompt accuracy"].interval().startswith("at least ")
+    assert shares_kept(pdmd.compare(base, student), {})["prompt accuracy"].interval().startswith("at least ")
 
 
 @pytest.mark.integration

@@ -263,14 +263,22 @@ def test_the_clips_worth_a_look_come_once_each() -> None:
     right = dict.fromkeys(keys, 1.0) | {"100": 0.0, "101": 0.5, "102": 0.5, "103": 0.5}
     values = {"x": {"fidelity": right, "optical_flow": flow | {"still": 99.0}}}
     groups = {g.title: g.ids for g in page.by_motion(values, {}, {"stand still": ["still"]})}
-    assert next(iter(groups)) == "Typical"
+    assert next(iter(groups)) == "Near the median"
     assert groups.pop("Clips that stand still") == ["still"]
     assert groups["Most motion"] == ["219", "218", "217", "216"]
     assert groups["Least motion"] == ["000", "001", "002", "003"]
     assert groups["Lowest prompt accuracy: what the prompt states is missing or wrong"] == ["100", "101", "102", "103"]
-    assert all("055" <= key <= "165" for key in groups["Typical"])
+    assert all("055" <= key <= "165" for key in groups["Near the median"])
     every = [key for ids in groups.values() for key in ids]
     assert len(every) == len(set(every)) == 4 * page.CLIPS_PER_HEADING
+
+
+def test_ordinary_pairs_have_the_median_ratio_and_not_a_medium_speed() -> None:
+    base = {"still": 0.0, "slow": 0.1, "a": 1.0, "b": 2.0, "c": 3.0, "d": 8.0, "e": 9.0}
+    ratios = {"still": 1, "slow": 0.8, "a": 0.5, "b": 4, "c": 0.1, "d": 0.8, "e": 0.9}
+    student = {key: flow * ratios[key] for key, flow in base.items()}
+    ranked = page.nearest_to_median({"base": {"optical_flow": base}, "x": {"optical_flow": student}}, "optical_flow")
+    assert (ranked[:2], set(ranked[-2:])) == (["d", "e"], {"still", "slow"})
 
 
 def test_intervals_are_plotted_where_they_are(images) -> None:

@@ -1,16 +1,21 @@
 """The advice after an undecided comparison fits what was compared, and its commands can be pasted."""
 
 import io
+import os
 import shlex
+import time
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from rich.console import Console
 
 import pdmd
-from pdmd.benchmark.render import next_step
+from pdmd.benchmark.render import more_seeds, next_step
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.run import Request, run_suite
+from pdmd.benchmark.samples.speed import Speed
 from pdmd.benchmark.suites import MOTION, load_prompts
 
 
@@ -23,13 +28,36 @@ def compared(make_renderer, out: Path, **settings):
     return comparison
 
 
-@pytest.mark.parametrize(("needed", "suffices"), [(30, True), (9700, False)])
+@pytest.mark.parametrize(("needed", "suffices"), [(30, True), (970, False)])
 def test_a_user_of_limit_hears_of_the_rest_of_the_suite(make_renderer, tmp_path, monkeypatch, needed, suffices):
     comparison = compared(make_renderer, tmp_path, limit=2, reports=False)
     monkeypatch.setattr(next_step, "needed", lambda _: needed)
     advice = next_step.next_step(comparison)
     assert f"leave out --limit to measure all {len(load_prompts(MOTION, 'sprites').prompts)} of the suite" in advice
     assert ("--prompts" not in advice) == suffices
+
+
+def test_advice_that_nobody_could_afford_is_not_given(make_renderer, tmp_path):
+    comparison = compared(make_renderer, tmp_path, limit=4, reports=False)
+    checks = []
+    for check in comparison.checks:
+        checks.append(replace(check, evidence=replace(check.evidence, needed=9000)) if not check.fault else check)
+    assert next_step.next_step(replace(comparison, checks=checks)).startswith("no affordable number")
+    assert "margin" not in next_step.next_step(comparison)
+
+
+def test_the_time_of_more_seeds_follows_the_pace_of_the_new_samples(make_renderer, tmp_path, monkeypatch):
+    """Measuring takes most of a toy's time, and samples that were reused took none."""
+    comparison = compared(make_renderer, tmp_path, limit=2, reports=False)
+    base, student = (read_saved(side.path) for side in (comparison.results.base, comparison.results.student))
+    monkeypatch.setattr(type(base.result), "speed", Speed(4, 1.0, 0.0, 0.0, 2, 1, "a CPU", "float32", "today", ""))
+    started = time.time() - 600
+    for file in base.home.glob("media/*"):
+        os.utime(file, (0, 0))
+    pace = more_seeds.pace_of([base, student], started)
+    assert more_seeds.time_for(comparison, 3, pace) == "about 40 min"  # 8 samples, where 2 took 10 minutes
+    assert more_seeds.pace_of([base], started) == 0
+    assert more_seeds.time_for(comparison, 3, 0) == "sampling alone takes 8 s"
 
 
 def test_suggested_commands_run_as_they_are_shown(make_renderer, tmp_path, cli, capsys):

@@ -139,6 +139,22 @@ def test_five_models_and_their_verdicts_leave_room_on_a_screen_of_80_by_24(resul
     assert sum(" FAILED: " in line for line in lines) == 4
 
 
+@pytest.mark.parametrize("motion", [0.5, 0.81, 1.0])
+def test_one_student_takes_at_most_14_lines_and_what_is_left_out_is_counted(results, tmp_path, motion: float) -> None:
+    overview = overview_of(results["teacher"], result(tmp_path / "a-student", 4, motion, 0.5, kind="student"))
+    (answer,) = overview.answers
+    remarks = [*answer.remarks, *(f"remark {number}" for number in range(9))]
+    console = Console(file=io.StringIO(), force_terminal=True, width=80, color_system=None)
+    crowded = replace(overview, answers=[replace(answer, remarks=remarks)])
+    show_overview(crowded, console, ["Add --fetch."], Path("bench/report.html"))
+    text = console.file.getvalue()
+    assert len(text.splitlines()) <= 14
+    assert text.count("What to do") + text.count("Add --fetch.") == 1
+    assert "; or " not in text
+    left_out = len(remarks) + len(overview.remarks) - text.count("\n- ")
+    assert text.endswith(f"report.md, with {left_out} more remarks\n")
+
+
 def test_a_narrow_terminal_drops_columns_and_folds_names_but_cuts_no_value(results) -> None:
     overview = overview_of(results["teacher"], results["euler-16"])
     values = " ".join(overview.rows[1].value_cell(name) for name in overview.metrics)
@@ -158,7 +174,12 @@ def test_the_command_prints_the_table_that_its_reports_open_with(results, cli, c
     assert "default gates" in page
     assert "default gates" not in printed
     assert page.index("<th>optical flow (DIS)</th>") < page.index(">20x<")
-    assert page.index(">20x<") < page.index('class="tradeoff"') < page.index(">Typical<") < page.index("differ most")
+    assert (
+        page.index(">20x<")
+        < page.index('class="tradeoff"')
+        < page.index(">Near the median<")
+        < page.index("differ most")
+    )
 
 
 def test_models_are_plotted_at_their_time_and_share(results) -> None:
@@ -173,7 +194,8 @@ def test_a_time_from_a_busy_machine_is_called_unreliable(results, tmp_path) -> N
     """Under load a student with 20 times fewer calls was once said to be 31 times as fast."""
     overview = overview_of(results["teacher"], result(tmp_path / "busy", 4, waiting=0.5))
     assert overview.cells(overview.rows[1])[2:4] == ["0.4?", "20x?"]
-    assert "timing unreliable: the machine was busy" in overview.script_lines[0]
+    assert overview.script_lines == ["busy against sprites: 20 times fewer calls"]
+    assert tradeoff.plots(overview_of(results["teacher"], result(tmp_path / "slow", 4, 0.5, waiting=0.5))) == []
     assert overview.legend[-1].startswith("? Unsure")
     assert "uneven" in str(speedup(replace(TEACHER, batch_spread=0.5), TEACHER))
     assert "unreliable" not in str(speedup(replace(TEACHER, waiting_share=0.02, batch_spread=0.05), TEACHER))

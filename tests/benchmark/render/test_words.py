@@ -28,8 +28,18 @@ def said(metric: str, old: np.ndarray, new: np.ndarray, margin: float, require: 
     [
         (0.64, 0.2, 0.2, "35 % less motion (31 to 37), more than the 20 % allowed: FAILED"),
         (0.9, 0.2, 0.2, "8.2 % less motion (3.5 to 12), within the 20 % allowed: passed"),
-        (0.75, 0.5, 0.2, "15 % less motion (5.3 to 24), perhaps more than the 20 % allowed: undecided"),
-        (0.77, 0.2, 0.2, "21 % less motion (17 to 25), probably more than the 20 % allowed: undecided"),
+        (
+            0.85,
+            0.5,
+            0.2,
+            "in the typical prompt 15 % less motion (3.2 to 24), perhaps more than the 20 % allowed: undecided",
+        ),
+        (
+            0.77,
+            0.2,
+            0.2,
+            "in the typical prompt 23 % less motion (19 to 26), probably more than the 20 % allowed: undecided",
+        ),
         (1.0, 0.2, 0.2, "no clear change (2.3 % less to 7.2 % more motion), within the 20 % allowed: passed"),
         (1.5, 0.2, 0.2, "53 % more motion (47 to 61): passed"),
         (1.0, 0.0, 0.2, "no change: passed"),

@@ -133,12 +133,17 @@ def discolours(frames: np.ndarray) -> np.ndarray:
 
 @pytest.mark.integration
 @pytest.mark.parametrize(
-    ("change", "words"), [(discolours, "colours after about [12] second"), (melts, "detail after")]
+    ("change", "words"),
+    [
+        (discolours, "(change colour|grow more saturated) after about [12] second"),
+        (lambda frames: frames * (1 - 0.7 * TIME), "darken"),
+        (melts, "lose their detail after"),
+    ],
 )
 def test_a_model_of_other_scenes_fails_if_its_clips_decay(change, words: str) -> None:
     comparison = compared(folder("base"), folder("student", change, first=4))
     assert "drifting" in comparison.failed
-    assert re.search(f"FAILED: . of 4 clips lose their {words}", comparison.summary[0])
+    assert re.search(f"FAILED: . of 4 clips {words}", comparison.summary[0])
     assert "rollouts" in next_step(comparison)
     assert ComparisonReporter(comparison).page().count('class="below-plot"') == 2
     Path("gates.toml").write_text('allow = ["drifting"]\n[gate.sharpness]\nmargin = 0.99')
@@ -148,7 +153,7 @@ def test_a_model_of_other_scenes_fails_if_its_clips_decay(change, words: str) ->
 @pytest.mark.integration
 def test_decay_needs_four_clips_and_a_base_that_is_steadier() -> None:
     assert compared(folder("few", count=3), folder("fewer", discolours, count=3)).statuses["drifting"] == "undecided"
-    assert "colours" not in compared(folder("base", discolours), folder("student", discolours, first=4)).summary[0]
+    assert "drifting" not in compared(folder("base", discolours), folder("student", discolours, first=4)).failed
 
 
 @pytest.mark.integration

@@ -1,0 +1,191 @@
+"""A headline names the cause that a viewer would name, and the table and the advice have its figures."""
+
+from __future__ import annotations
+
+import re
+import tarfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import cv2
+import numpy as np
+import pytest
+
+import pdmd
+from pdmd.benchmark.artefacts.decay import END_TONES, START_TONES, colour_changes
+from pdmd.benchmark.judge import judge_all
+from pdmd.benchmark.judging.comparison import Comparison
+from pdmd.benchmark.render import comparison_page, tables
+from pdmd.benchmark.render.headline import headline_of
+from pdmd.benchmark.render.next_step import next_step
+from pdmd.benchmark.report import overview_of
+from pdmd.benchmark.results.saved import SavedResult, read_saved
+from pdmd.benchmark.stats import Interval
+from pdmd.media import write_png
+from tests.support.film_clips import film, folder, unchanged
+
+REPORTS = Path(__file__).parents[3] / "reports"
+#: How the titles of each topic's rows begin.
+ROWS = {
+    "motion": "optical flow",
+    "sharpness": "sharpness",
+    "diversity": ("LPIPS", "sprites"),
+    "prompt accuracy": "prompt",
+}
+
+
+@pytest.fixture(autouse=True)
+def in_its_folder(tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def compared(base: str, student: str, **settings: object) -> Comparison:
+    return pdmd.compare(base, student, out="results", quiet=True, **settings)
+
+
+def unpacked(archive: str) -> Path:
+    with tarfile.open(REPORTS / archive) as files:
+        files.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
+        files.extractall("stored")
+    return Path("stored")
+
+
+def real_models() -> Iterator[tuple[SavedResult, SavedResult]]:
+    for pair in unpacked("real/results.tar.xz").glob("*/*"):
+        yield read_saved(pair / "base"), read_saved(pair / pair.name)
+
+
+def toy_models() -> Iterator[tuple[SavedResult, SavedResult]]:
+    for student in unpacked("gates/values.tar.xz").glob("results/*/*-*"):
+        yield read_saved(student.with_name(student.name.partition("-")[0])), read_saved(student)
+
+
+def stated_shares(headline: str) -> dict[str, int]:
+    """The percentage that a headline says is kept, by its topic."""
+    topics = "|".join(ROWS)
+    shares = {}
+    for verb, figure, topic in re.findall(rf"(\w+) (\d+) % of the (?:typical )?({topics})", headline):
+        shares[topic] = 100 - int(figure) if verb == "lost" else int(figure)
+    for topic, figure in re.findall(rf"({topics}) [a-z ]*\((\d+) % (?:kept|of the base)", headline):
+        shares[topic] = int(figure)
+    return shares
+
+
+@pytest.mark.parametrize(
+    "models",
+    [pytest.param(real_models, marks=pytest.mark.integration), pytest.param(toy_models, marks=pytest.mark.long)],
+)
+def test_both_tables_and_the_advice_have_the_headline_s_figures(models) -> None:
+    checked = 0
+    for base, student in models():
+        results = {"base": base, "student": student}
+        verdicts = judge_all(results)
+        comparison, overview = verdicts["student"].comparison, overview_of(results, verdicts)
+        headline, rows = str(headline_of(comparison)), tables.table_rows(comparison)
+        for topic, share in stated_shares(headline).items():
+            in_table = []
+            for row in rows:
+                is_its_row = all((word in row.title) == (word in headline) for word in ("typical", "equal contrast"))
+                if is_its_row and row.title.startswith(ROWS[topic]):
+                    in_table.append(100 + 100 * row.change / (1 if row.scale == "ratio" else row.means[0]))
+            assert pytest.approx(share, abs=0.51) in in_table, headline
+            in_bench = [kept.percent for name, kept in overview.rows[1].kept.items() if name.endswith(topic)]
+            assert in_bench in ([f"{share} %"], []), headline
+            checked += 1
+        for number in re.findall(r"\((?:try|about) (\d+) (?:seeds|needed)", headline):
+            assert re.search(rf"(--seeds|about) {number}\b", next_step(comparison)), headline
+        assert "margin" not in next_step(comparison)
+    assert checked > 5
+
+
+@pytest.mark.integration
+def test_a_moving_camera_is_no_artefact_on_pans_and_a_slight_rise_is_not_listed() -> None:
+    results = unpacked("gates/values.tar.xz") / "results/1-seeds"
+    comparison = pdmd.compare(results / "pans", results / "pans-sgts-seed1")
+    counts = {count.name: count.student - count.base for count in comparison.faults}
+    assert ("dead" in counts, counts["twin"]) == (False, 2)
+    assert "duplicates" not in str(comparison)
+    assert comparison.failed == ["optical_flow_dis", "dynamic_degree_dis"]
+
+
+@pytest.mark.parametrize(
+    ("ends", "ways"),
+    [
+        ([(120, 170), (120, 180)], ["grow more saturated"]),
+        ([(120, 128), (120, 130)], ["grow greyer"]),
+        ([(60, 140), (70, 140)], ["darken"]),
+        ([(60, 140), (200, 140)], []),
+    ],
+)
+def test_clips_are_only_said_to_change_in_a_way_that_all_of_them_share(ends, ways: list[str]) -> None:
+    def tones(luma: int, chroma: int) -> str:
+        return " ".join(map(str, [luma] * 4 + [chroma] * 8))
+
+    assert colour_changes([{START_TONES: tones(120, 140), END_TONES: tones(*end)} for end in ends]) == ways
+    assert colour_changes([{}]) == []  # as stored by 0.9.0
+
+
+def test_less_contrast_is_not_called_blur() -> None:
+    def paler(frames: np.ndarray) -> np.ndarray:
+        return frames.mean() + 0.7 * (frames - frames.mean())
+
+    comparison = compared(folder("base", unchanged, 6, images=True), folder("student", paler, 6, images=True))
+    assert re.match(
+        r"FAILED: it has 30 % less contrast, so it keeps only \d+ % of the sh", str(headline_of(comparison))
+    )
+    assert "sharpness, at equal contrast" in [row.title for row in tables.table_rows(comparison)]
+
+
+def test_a_loss_at_equal_contrast_has_its_row() -> None:
+    for number, share in enumerate([0.8, 0, 0.7, 0, 0, 0]):
+        picture = film(number)[0, :, :128].astype(np.float32)
+        blurred = cv2.GaussianBlur(picture, (0, 0), 1.5)
+        base = picture + share * (blurred - picture)
+        student = picture + (0.8 if not share and number != 1 else 0) * (blurred - picture)
+        write_png(Path(f"base/{'abcdef'[number]}.png"), np.uint8(base.mean() + 0.76 * (base - base.mean())))
+        write_png(Path(f"student/{'abcdef'[number]}.png"), np.uint8(student.swapaxes(0, 1)).copy())
+    Path("gates.toml").write_text("[gate.sharpness]\nmargin = 0.2")
+    comparison = compared("base", "student", gates="gates.toml")
+    assert "at equal contrast" in str(headline_of(comparison))
+    assert "sharpness, at equal contrast" in [row.title for row in tables.table_rows(comparison)]
+
+
+def test_heavy_blur_is_not_called_another_scene() -> None:
+    def blurred(frames: np.ndarray) -> np.ndarray:
+        return cv2.GaussianBlur(frames[0], (0, 0), 5)[None]
+
+    comparison = compared(folder("base", count=6, images=True), folder("student", blurred, 6, images=True))
+    assert re.search("blurred|sharpness", str(headline_of(comparison)))
+    assert "another scene" not in str(comparison)
+
+
+@pytest.mark.integration
+def test_missing_frames_and_prompts_come_before_the_number_of_prompts() -> None:
+    base = folder("base", count=5)
+    assert "5 of 5 clips lack frames" in str(headline_of(compared(base, folder("short", lambda x: x[:-4], 5, first=2))))
+    folder("cropped", lambda frames: frames[:, :, :160], 5)
+    folder("cropped", unchanged, 1)
+    assert "4 of 5 prompts were not judged" in str(headline_of(compared(base, "cropped")))
+
+
+def test_a_tiny_value_keeps_its_digits_and_a_metric_without_a_diagnosis_gets_advice() -> None:
+    Path("mine.py").write_text(
+        "from pdmd.benchmark.metrics.common.spec import MetricSpec\n"
+        "error = MetricSpec('u', 'lower', of_sample=lambda sample: 1e-8 * sample.frames[0, 0, 0, 0], margin=1e-8)"
+    )
+    for number in range(5):
+        for name, offset in ("base", 0), ("student", 5):
+            picture = cv2.resize(
+                np.random.default_rng([number, offset]).integers(0, 255, (6, 6, 3), np.uint8), (64, 64)
+            )
+            picture[0, 0] = offset
+            write_png(Path(name, f"{'abcde'[number]}.png"), picture)
+    comparison = compared("base", "student", metrics=["mine.py:error"])
+    assert "its error rose by 5e-08 (" in str(headline_of(comparison))
+    assert next_step(comparison).startswith("look at the samples whose error changed most for the worse: a")
+
+
+def test_a_small_change_without_a_gate_is_drawn_small() -> None:
+    row = tables.TableRow("contrast", (50, 50), "ratio", 0.0, Interval(0.0, 0.001, 0.95, ""))
+    places = comparison_page.forest(row)
+    assert places["high"] - places["low"] < 1
