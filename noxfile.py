@@ -32,12 +32,15 @@ import json
 import os
 import platform
 import re
+import shlex
 import shutil
 import subprocess
 import sys
+import textwrap
 import tomllib
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 
 import nox
 from nox.command import CommandFailed
@@ -62,9 +65,10 @@ REPORTS = {"markdown": "md", "html": "html", "junit": "xml", "json": "json"}
 #: The accepted results of the default students, each with the gates for a retraining.
 BASELINES = Path("reports/baselines")
 
-#: The seeds for each prompt with which the quickstart judges Phased DMD. With four it often stays undecided, and with a
-#: shorter training its motion depends on luck (reports/speed).
-QUICKSTART_SEEDS = 6
+#: The quickstart's students, by their method.
+QUICKSTART_STUDENTS = {"sgts": "SGTS", "phased": "Phased DMD"}
+#: The seeds for each prompt that decide the gate of the quickstart's Phased DMD (reports/speed).
+DECIDING_SEEDS = 6
 #: The demo's suites, each with its folder and a batch size that divides its number of samples. Large batches are
 #: faster for the built-in model.
 DEMO_SUITES = {"motion": (Path("bench/demo"), 20), "diversity": (Path("bench/demo/diversity"), 24)}
@@ -389,8 +393,7 @@ def site(session: nox.Session) -> None:
 def train_side_by_side(session: nox.Session, runs: dict[str, Path], settings: list[str]) -> None:
     """Train SGTS and Phased DMD on `pans`, each on one core. The recipe gives both the same training compute. Only
     Phased DMD shows its progress."""
-    # The benchmark takes the place of validation. Seed 0 gave the one undecided student of five (reports/speed).
-    settings = ["--set=probe_every=0", "--set=seed=1", *settings]
+    settings = ["--set=probe_every=0", *settings]  # the benchmark takes the place of validation
 
     def train_student(method: str, silent: bool) -> None:
         options = [f"--method={method}", "--teacher=pans", *settings, f"--out={runs[method]}", "--resume"]
@@ -402,23 +405,66 @@ def train_side_by_side(session: nox.Session, runs: dict[str, Path], settings: li
         sgts.result()
 
 
-def gate_quickstart(session: nox.Session, base: Path, student: Path) -> str:
-    """Compare a student with its teacher as a CI job would. Returns a line with the exit code."""
-    verdict_file = student.parent / f"{student.name}.json"
-    files = [f"--json={verdict_file}", f"--junit={verdict_file.with_suffix('.xml')}"]
+def compare_quietly(session: nox.Session, base: Path, student: Path, name: str) -> dict[str, Any]:
+    """Compare two results as a CI job would, into NAME.json and NAME.xml beside them. Returns the JSON; it is empty
+    with --install-only."""
+    json_file = student.parent / f"{name}.json"
+    files = [f"--json={json_file}", f"--junit={json_file.with_suffix('.xml')}"]
     session.run("pdmd", "compare", base, student, *files, env=ENV, success_codes=[0, 1], silent=True, log=False)
-    if not verdict_file.exists():  # with --install-only
-        return ""
-    has_failed = json.loads(verdict_file.read_text(encoding="utf-8"))["verdict"] == "failed"
-    return f"  {student.name}: exit code {'1, so the job fails' if has_failed else '0'}"
+    return dict(json.loads(json_file.read_text(encoding="utf-8"))) if json_file.exists() else {}
+
+
+def motion_kept(comparison: dict[str, Any]) -> dict[str, float] | None:
+    """The student's mean flow as a `share` of the base's, from `low` to `high`. None if it could not be compared."""
+    flows = [change for change in comparison["changes"] if change["metric"] in ("optical_flow", "optical_flow_dis")]
+    return flows[0]["kept"] if flows else None
+
+
+def verdict_line(student: str, comparison: dict[str, Any]) -> str:
+    """How much of the teacher's motion a student keeps, and what its gates say."""
+    kept, verdict = motion_kept(comparison), comparison["verdict"]
+    figure = f"{100 * kept['share']:.0f} % ({100 * kept['low']:.0f} to {100 * kept['high']:.0f})" if kept else "unknown"
+    outcome = "gates FAILED: exit code 1 in CI" if verdict == "failed" else f"gates {verdict}: exit code 0 in CI"
+    return f"  {student:<12}{figure:<19}{outcome}"
+
+
+def claim_line(phased_against_sgts: dict[str, Any]) -> str:
+    """The paper's claim, as far as the comparison of the two students shows it."""
+    kept = motion_kept(phased_against_sgts)
+    if kept is None:
+        return "The motion of the two students could not be compared."
+    figure = f"keeps {kept['share']:.2f} times as much motion as SGTS ({kept['low']:.2f} to {kept['high']:.2f})."
+    if kept["low"] > 1:
+        return f"The paper's claim holds here: Phased DMD {figure}"
+    return f"The paper's claim is not shown here: Phased DMD {figure}"
+
+
+def print_quickstart(session: nox.Session, out: Path, more_seeds: str) -> None:
+    """Gate both students, compare them with each other, and print the result. `more_seeds` is the command that decides
+    an undecided gate, if there is one."""
+    gated = {method: compare_quietly(session, out / "pans", out / method, method) for method in QUICKSTART_STUDENTS}
+    lead = compare_quietly(session, out / "sgts", out / "phased", "phased-against-sgts")
+    if not lead:
+        return
+    by_raft = any(change["metric"] == "optical_flow" for change in lead["changes"])
+    estimator = "RAFT" if by_raft else "OpenCV's DIS"
+    lines = ["", f"Motion kept of the teacher's, by {estimator}, with confidence intervals:"]
+    lines += [verdict_line(title, gated[method]) for method, title in QUICKSTART_STUDENTS.items()]
+    if gated["phased"]["verdict"] == "undecided":
+        lines.append("These clips are too few to show that Phased DMD stays within its gates.")
+        lines += [f"More clips decide that: {more_seeds}"] if more_seeds else []
+    lines += ["", "This is a toy, made to show the paper's effect; see docs/findings.md."]
+    lines.append("SGTS loses less with fake_samples=finished, as in the authors' trainer.")
+    lines += [f"Open {out / 'report.html'} to see the clips.", "", *textwrap.wrap(claim_line(lead), 80)]
+    print(*lines, sep="\n", flush=True)
 
 
 @nox.session
 def quickstart(session: nox.Session) -> None:
-    """The paper's result in minutes: on the toy `pans`, SGTS loses motion and fails its gate, and Phased DMD passes.
+    """The paper's result in minutes: on the toy `pans`, Phased DMD keeps more motion than SGTS, which fails its gate.
 
-    After `--`, `--fetch` measures with RAFT, which is too slow for Phased DMD's further seeds. `--set KEY=VALUE` goes
-    to both trainings, and other arguments go to `pdmd bench`. A second run reuses the students and their clips.
+    After `--`, `--fetch` measures with RAFT. `--set KEY=VALUE` goes to both trainings, and other arguments, such as
+    `--seeds N`, go to `pdmd bench`. A second run reuses the students and their clips.
     """
     settings, for_bench = split_arguments(session)
     wants_raft = any(argument.startswith(("--fetch", "--weights")) for argument in for_bench)
@@ -428,24 +474,19 @@ def quickstart(session: nox.Session) -> None:
     session.install("--no-compile", "-c", "constraints.txt", *packages, "-r", "compare-only.txt")
     session.install("--no-deps", "-e", ".")
 
-    runs = {method: Path("runs/quickstart", method) for method in ("sgts", "phased")}
+    runs = {method: Path("runs/quickstart", method) for method in QUICKSTART_STUDENTS}
     train_side_by_side(session, runs, settings)
 
-    out, teacher = Path("bench/quickstart"), Path("bench/quickstart/pans")
-    bench = ["pdmd", "bench", "--suite=motion", "--with-teacher", f"--out={out}"]
-    bench += [] if wants_raft else ["--flow=dis-2"]  # also where RAFT's weights are cached
-    session.run(*bench, *(f"--model={run}" for run in runs.values()), *for_bench, env={} if wants_raft else ENV)
-    if not wants_raft:
-        session.log("one clip for each prompt shows a large loss, but it takes more to prove a small one")
-        more_seeds = [f"--model={runs['phased']}", f"--seeds={QUICKSTART_SEEDS}", *for_bench]
-        session.run(*bench, *more_seeds, env=ENV, stdout=subprocess.DEVNULL, stderr=sys.stderr)
-        session.run("pdmd", "report", teacher, *(out / method for method in runs), f"--out={out}", env=ENV)
+    out = Path("bench/quickstart")
+    options = ["--suite=motion", "--with-teacher", *(f"--model={run}" for run in runs.values()), f"--out={out}"]
+    options += [] if wants_raft else ["--flow=dis-3"]  # also where RAFT's weights are cached
+    options += ["--batch-size=55", *for_bench]  # large batches are faster for the built-in model
+    # Only the progress is shown. The table is in the report.
+    session.run("pdmd", "bench", *options, env={} if wants_raft else ENV, stdout=subprocess.DEVNULL, stderr=sys.stderr)
 
-    gates = [gate_quickstart(session, teacher, out / method) for method in runs]
-    if all(gates):
-        print(f"\nIn CI, `pdmd compare {teacher} {out / 'STUDENT'}` gives:", *gates, sep="\n")
-        print("This is a toy, made to show the paper's effect; see docs/findings.md.")
-        print(f"Open {out / 'report.html'} to see the clips.", flush=True)
+    has_seeds = any(argument.startswith("--seeds") for argument in for_bench)
+    more_seeds = shlex.join(["nox", "-s", "quickstart", "--", *session.posargs, "--seeds", str(DECIDING_SEEDS)])
+    print_quickstart(session, out, "" if has_seeds or wants_raft else more_seeds)  # RAFT would take hours
 
 
 def has_short_recipe(run: Path) -> bool:

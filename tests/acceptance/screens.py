@@ -133,13 +133,14 @@ def reproduce(shown: Shown, folder: Path) -> None:
 
 def quickstart(shown: Shown, folder: Path) -> None:
     assert shown.had_row(r"^phase 2, step" + BAR), shown
-    table = shown.text.rpartition("\nmotion: ")[2]
-    for row in r"pans +80 .* base", r"sgts +4 .* (passed|undecided|FAILED)", r"phased +4 ", "This is a toy":
-        assert re.search(rf"^{row}", table, re.MULTILINE), shown
-    for student in "sgts", "phased":
+    assert not shown.had_row("warning"), shown
+    result = shown.text.rpartition("\nMotion kept")[2]
+    assert "by OpenCV's DIS" in result, shown
+    for student, title in ("sgts", "SGTS"), ("phased", "Phased DMD"):
         verdict = json.loads((folder / f"bench/quickstart/{student}.json").read_text(encoding="utf-8"))["verdict"]
-        assert f"{student}: exit code {int(verdict == 'failed')}" in table, shown
-    (page,) = re.findall(r"^Open (\S+\.html)", table, re.MULTILINE)
+        assert re.search(rf"^  {title} .*: exit code {int(verdict == 'failed')} in CI", result, re.MULTILINE), shown
+    assert re.search(r"Phased DMD keeps [\d.]+ times as much motion as SGTS \(", shown.prose), shown
+    (page,) = re.findall(r"^Open (\S+\.html)", result, re.MULTILINE)
     assert (folder / page).is_file(), shown
 
 
