@@ -199,7 +199,8 @@ def install_vbench(session: nox.Session) -> None:
     if not has_decord():
         session.warn("VBench needs decord, which has no build for this machine, so its tests are skipped")
         return
-    session.install("--no-deps", "-c", "constraints.txt", "vbench", "decord", "easydict")
+    group = tomllib.loads(Path(__file__).with_name("pyproject.toml").read_text())["dependency-groups"]["vbench"]
+    session.install("--no-deps", "-c", "constraints.txt", *group)
 
 
 def run_tests(session: nox.Session, which: str) -> None:
