@@ -12,6 +12,6 @@ sections, freeze        additional sections of single tables
 one_dimension, modes    the two tables that train no students of `sprites`
 three_methods           the tables `three-methods` and `paper-baselines`, by protocols that were fixed in advance
 replicates              their students and their measurements
-fast_motion             the table `fast-motion`, on the teacher `pans`
-pans_diversity          the table `diversity`, on the same teacher; the other files pans_* are the parts of these two
+fast_motion             the table `fast-motion`, on the teacher `pans`; the files pans_* are its parts
+pans_spread             the measures of diversity on `pans`, for tests/scripts/pans_diversity.py
 """

@@ -11,17 +11,16 @@ import typer
 
 from pdmd.errors import INTERRUPTED, UserError, check_known, check_number
 from pdmd.io.files import named_files
-from pdmd.reproduce.tables import ABLATIONS, FAST_MOTION, PANS_DIVERSITY, PAPER_BASELINES, TABLES, THREE_METHODS
+from pdmd.reproduce.tables import ABLATIONS, FAST_MOTION, PAPER_BASELINES, TABLES, THREE_METHODS
 
 ALL = "all"
 IN_ALL = ("figure2", "modes", *(name for name, table in TABLES.items() if table.in_all))
-ON_PANS = (FAST_MOTION, PANS_DIVERSITY)
-BY_PROTOCOL = (*ON_PANS, PAPER_BASELINES, THREE_METHODS)  # only these tables need the weights of metrics
-BY_PROTOCOL_TEXT = f"{FAST_MOTION}, {PANS_DIVERSITY}, {PAPER_BASELINES} and {THREE_METHODS}"
+BY_PROTOCOL = (FAST_MOTION, PAPER_BASELINES, THREE_METHODS)  # only these tables need the weights of metrics
+BY_PROTOCOL_TEXT = f"{FAST_MOTION}, {PAPER_BASELINES} and {THREE_METHODS}"
 FURTHER = tuple(name for name, table in TABLES.items() if not table.in_all)
 KNOWN = (*BY_PROTOCOL, ABLATIONS, *IN_ALL, ALL, *FURTHER)
 TABLE_HELP = (
-    f"The main tables are {FAST_MOTION}, {PANS_DIVERSITY} and {PAPER_BASELINES}; run each by its name. "
+    f"The main tables are {FAST_MOTION} and {PAPER_BASELINES}; run each by its name. "
     f"'{ABLATIONS}' is {FAST_MOTION} with the paper's two ablations. "
     f"'{ALL}' leaves them out, and makes {', '.join(IN_ALL)}. The others are {', '.join((THREE_METHODS, *FURTHER))}."
 )
@@ -74,15 +73,15 @@ def reproduce(
     check_number("--limit", limit)
     if (weights or fetch) and table not in BY_PROTOCOL:
         raise UserError(f"only {BY_PROTOCOL_TEXT} take --weights and --fetch; leave them out for {table}")
-    if table in ON_PANS and (teacher, i2v_teacher) != ("sprites", "sprites-i2v"):
-        raise UserError(f"{table} has its own teachers; leave out --teacher and --i2v-teacher")
-    if table in ON_PANS and {"lr", "seed"} & {text.partition("=")[0].strip() for text in set_ or ()}:
-        raise UserError(f"{table} takes its learning rates and seeds from its protocol; leave out lr and seed")
+    if table == FAST_MOTION and (teacher, i2v_teacher) != ("sprites", "sprites-i2v"):
+        raise UserError(f"{FAST_MOTION} has its own teachers; leave out --teacher and --i2v-teacher")
+    if table == FAST_MOTION and {"lr", "seed"} & {text.partition("=")[0].strip() for text in set_ or ()}:
+        raise UserError(f"{FAST_MOTION} takes its learning rates and seeds from its protocol; leave out lr and seed")
     files = named_files("--weights", weights or [])
 
     from pdmd.benchmark.results import provenance
     from pdmd.errors import Interrupted
-    from pdmd.reproduce import fast_motion, modes, one_dimension, pans_diversity, three_methods
+    from pdmd.reproduce import fast_motion, modes, one_dimension, three_methods
     from pdmd.reproduce.make_table import make, prepare
     from pdmd.reproduce.model_results import all_lines
     from pdmd.reproduce.students import ReproduceOptions
@@ -96,8 +95,6 @@ def reproduce(
     try:
         if table == FAST_MOTION:
             print(fast_motion.make(options, trains_ablations), flush=True)
-        elif table == PANS_DIVERSITY:
-            print(pans_diversity.make(options), flush=True)
         elif table in BY_PROTOCOL:
             print(three_methods.make(table, options), flush=True)
         if "figure2" in wanted:

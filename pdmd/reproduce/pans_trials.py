@@ -1,6 +1,6 @@
-"""The students of the tables `fast-motion` and `diversity`, and their measurements, as their protocols fix them.
+"""The students of the pages `fast-motion` and `diversity`, and their measurements, as their protocols fix them.
 
-Each measurement is a line in OUT/results/TABLE.jsonl, so a later run continues with those that are missing, and
+Each measurement is a line in OUT/results/PAGE.jsonl, so a later run continues with those that are missing, and
 several processes can share the work.
 """
 
@@ -35,9 +35,9 @@ from . import pans_spread
 from .model_results import read_line, write_line
 from .pans_spread import LATENT_CLIPS, STUDENT_CLIPS, TEACHER_CLIPS
 from .pans_worlds import PANS, World, teacher_of
-from .replicates import Values, find_weights, means_of, training_compute
+from .replicates import Values, means_of, training_compute
 from .students import ReproduceOptions
-from .tables import FAST_MOTION, PANS_DIVERSITY
+from .tables import FAST_MOTION
 
 #: The true speed and the blur are means over this many clips.
 CLIPS = 2400
@@ -47,6 +47,7 @@ EARLIER = 5 / 6
 LATENTS, DIS, RAFT = "latents", "dis", "raft"
 #: The ways to measure its diversity, named by their networks. The first includes the true spread.
 LPIPS, DINOV2 = "lpips_trunk", "dinov2"
+PANS_DIVERSITY = "diversity"  # the name of their file of results, and of their page
 #: The metrics that are kept of a run of the motion suite.
 METRICS = {DIS: ("optical_flow_dis", "dynamic_degree_dis", "fidelity"), RAFT: ("optical_flow", "dynamic_degree")}
 
@@ -237,8 +238,8 @@ def _by_the_suite(options: ReproduceOptions, subject: Subject, way: str) -> Valu
 
 
 def _diversity(options: ReproduceOptions, subject: Subject, way: str) -> Values:
-    """The measures of diversity by one network."""
-    network = _network(way, find_weights(options, [way])[way])
+    """The measures of diversity by one of the networks in the options' `weights`."""
+    network = _network(way, options.weights[way])
     model, prompts = subject.load(options), pans_spread.prompts_of(subject.world, options.limit)
     seed, decoded = (subject.seed, STUDENT_CLIPS) if isinstance(subject, Trial) else (0, TEACHER_CLIPS)
     if way == DINOV2:

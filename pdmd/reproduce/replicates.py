@@ -159,11 +159,11 @@ def finish(replicate: Replicate, rows: Sequence[str], weights: Mapping[str, Path
             measure_and_save(replicate, missing, weights)
 
 
-def find_weights(options: ReproduceOptions, networks: Sequence[str] = NETWORKS) -> dict[str, Path]:
-    """The file of each of the `networks`. Raises UserError if one is missing."""
+def find_weights(options: ReproduceOptions) -> dict[str, Path]:
+    """The file of each of the NETWORKS. Raises UserError if one is missing."""
     features.weights.check_paths(options.weights)
     paths = {}
-    for name in networks:
+    for name in NETWORKS:
         path = features.weights.find(name, options.weights, options.fetch)
         if path is None:
             raise UserError(f"{features.weights.absence(name)}; add --fetch, or --weights {name}=FILE")

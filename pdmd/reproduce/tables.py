@@ -11,7 +11,6 @@ from dataclasses import dataclass
 BASE = "base"  # the row of the base model
 THREE_METHODS, PAPER_BASELINES = "three-methods", "paper-baselines"  # the tables of three_methods.py
 FAST_MOTION, ABLATIONS = "fast-motion", "ablations"  # the table of fast_motion.py, and a section of its page
-PANS_DIVERSITY = "diversity"  # the table of pans_diversity.py
 #: A column of items.csv: the mean flow of the objects that the reader of `sprites` sees, in pixels per frame. Empty
 #: for a clip in which no object is legible.
 FLOW_READ = "flow_read"

@@ -6,11 +6,14 @@ import torch
 
 from pdmd.benchmark import features
 from pdmd.config import make_config
+from pdmd.errors import UserError
 from pdmd.pans import grammar, world
-from pdmd.reproduce import pans_diversity, pans_spread
+from pdmd.reproduce import pans_spread
 from pdmd.reproduce.pans_protocol import HEADINGS, PHASED
 from pdmd.reproduce.pans_worlds import PANS
+from pdmd.reproduce.students import ReproduceOptions
 from pdmd.sample import load_model
+from tests.scripts import pans_diversity
 
 STARTS = torch.tensor([1.0, 5.0, 9.0, 15.0])
 
@@ -78,14 +81,10 @@ def test_blur_spoils_only_a_lead_in_lpips_and_prompt_accuracy_spoils_all(of_phas
     table = pans_diversity.verdicts(teacher, rows, "modes")
     assert table.count("**more diverse**") == leads
     assert refusals in table
-    assert "No verdict" in pans_diversity.verdicts(teacher, {row: rows[row][:7] for row in rows}, "modes")
 
 
-def test_missing_weights_are_named_before_any_training(refused, monkeypatch):
+def test_missing_weights_are_named_before_any_training(monkeypatch, tmp_path):
     monkeypatch.setattr(features.weights, "find", lambda *_: None)
-    assert "--weights lpips_trunk=FILE" in refused("reproduce", "diversity", "--out", "out")
-
-
-@pytest.mark.parametrize("option", ["--set=lr=1e-4", "--teacher=mixture"])
-def test_what_the_protocol_fixes_cannot_be_set(refused, option):
-    assert "leave out" in refused("reproduce", "diversity", option)
+    with pytest.raises(UserError, match="--weights lpips_trunk=FILE"):
+        pans_diversity.make(ReproduceOptions(runs=tmp_path, out=tmp_path))
+    assert not any(tmp_path.iterdir())

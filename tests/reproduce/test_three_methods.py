@@ -142,7 +142,7 @@ def test_motion_is_a_share_of_the_teachers_in_the_same_replicate() -> None:
 def test_missing_weights_are_named_before_any_training(refused) -> None:
     for name in PROTOCOLS:
         assert "add --fetch, or --weights raft=FILE" in refused("reproduce", name)
-    assert "only fast-motion, diversity, paper-baselines and three-methods take --weights" in refused(
+    assert "only fast-motion, paper-baselines and three-methods take --weights" in refused(
         "reproduce", "table2", "--fetch"
     )
 

@@ -1,25 +1,42 @@
-"""The page `diversity`: how much the clips of one prompt differ on `pans`, by reports/paper/protocol-diversity.md."""
+"""How much the clips of one prompt differ on `pans`: reports/paper/diversity.md, by protocol-diversity.md.
+
+    python -m tests.scripts.pans_diversity [--fetch] [--weights lpips_trunk=FILE] [--runs DIR] [--out DIR]
+
+With LPIPS's weights, it first trains and measures the students that have no saved results. A stopped run resumes.
+"""
 
 from __future__ import annotations
 
+import argparse
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from itertools import chain
+from itertools import chain, product
 from pathlib import Path
 
 from pdmd.benchmark import features
 from pdmd.benchmark.render.markdown import grid
+from pdmd.errors import UserError
+from pdmd.io.files import named_files
 from pdmd.io.outputs import write_output
-
-from .fast_motion import EQUAL_BLUR, with_interval
-from .pans_protocol import FEW_STEP, HEADINGS, MAIN_SEEDS, PHASED, SGTS, SGTS_FINISHED, JudgedStudents
-from .pans_trials import DINOV2, LPIPS, PansMethod, Subject, Teacher, column, measured, saved_line
-from .pans_worlds import PANS, World
-from .paper_page import origin
-from .replicates import Values, find_weights
-from .students import ReproduceOptions
-from .tables import PANS_DIVERSITY
-from .verdict import ALPHA, holm, t_test, unequal
+from pdmd.reproduce.fast_motion import EQUAL_BLUR, with_interval
+from pdmd.reproduce.pans_protocol import FEW_STEP, HEADINGS, MAIN_SEEDS, PHASED, SGTS, SGTS_FINISHED, JudgedStudents
+from pdmd.reproduce.pans_trials import (
+    DINOV2,
+    LPIPS,
+    PANS_DIVERSITY,
+    PansMethod,
+    Subject,
+    Teacher,
+    Trial,
+    column,
+    measured,
+    saved_line,
+)
+from pdmd.reproduce.pans_worlds import PANS, World
+from pdmd.reproduce.paper_page import origin
+from pdmd.reproduce.replicates import Values
+from pdmd.reproduce.students import ReproduceOptions
+from pdmd.reproduce.verdict import ALPHA, holm, t_test, unequal
 
 #: The rows, with the learning rates that the table `fast-motion` chose.
 RATES = {FEW_STEP: 2e-4, SGTS: 2e-4, SGTS_FINISHED: 2e-4, PHASED: 6e-4}
@@ -38,17 +55,24 @@ MEASURES = {
     "fidelity": ("prompt accuracy", ".3f"),
 }
 #: The true measure that is tested in each world, besides LPIPS with and without blur.
-TRUE_MEASURE = {PANS: "modes", HEADINGS: "middle_spread"}
+TRUE_MEASURE = {HEADINGS: "middle_spread", PANS: "modes"}
+COMMAND = "python -m tests.scripts.pans_diversity"
+HOW_TO_COMPLETE = f"`{COMMAND} --fetch` adds what is missing."
 #: The values of each row's students.
 Rows = Mapping[PansMethod, Sequence[Values]]
 
 
 def make(options: ReproduceOptions) -> Path:
-    """Train and measure what is not saved, and write the page. Returns the page's path."""
+    """Train and measure what is not saved, and write the page. Returns the page's path. Without LPIPS's weights, the
+    page has only saved results; raises UserError if there are none."""
     features.weights.check_paths(options.weights)
     paths = {name: features.weights.find(name, options.weights, options.fetch) for name in (LPIPS, DINOV2)}
     options = replace(options, weights={name: path for name, path in paths.items() if path})
-    usual, with_headings = results(options, PANS), results(options, HEADINGS)
+    if LPIPS in options.weights:
+        for way, world in product(options.weights, TRUE_MEASURE):
+            measured(options, [Teacher(world), *chain(*_trials(options, world).values())], way)
+    elif not any(saved_results(options, world) for world in TRUE_MEASURE):
+        raise UserError(f"{features.weights.absence(LPIPS)}; add --fetch, or --weights {LPIPS}=FILE")
     page = options.out / f"{PANS_DIVERSITY}.md"
     text = f"""# Diversity on `pans`
 
@@ -58,17 +82,13 @@ these tests in advance, and defines the measures. [Table 2](README.md#table-2-di
 A value is a mean over training seeds, with its 95 % interval. A student's percentage is of the teacher's value.
 Spreads are in cells, and speeds in cells a frame.
 
-## The usual prompts
-
-{verdicts(*usual, TRUE_MEASURE[PANS])}
-
-{values_table(*usual)}
-
 ## Prompts that say where the camera starts
 
-{verdicts(*with_headings, TRUE_MEASURE[HEADINGS])}
+{section(options, HEADINGS)}
 
-{values_table(*with_headings)}
+## The usual prompts
+
+{section(options, PANS)}
 
 {origin(options)}
 """
@@ -76,17 +96,37 @@ Spreads are in cells, and speeds in cells a frame.
     return page
 
 
-def results(options: ReproduceOptions, world: World) -> tuple[Values, Rows]:
-    """The values of a world's teacher and students. Those that are not saved are trained and measured first."""
+def _trials(options: ReproduceOptions, world: World) -> dict[PansMethod, list[Trial]]:
     judged = JudgedStudents(options, RATES, FIRST_SEED)
-    trials = {row: judged.trials(row, MAIN_SEEDS, world) for row in RATES}
-    subjects: list[Subject] = [Teacher(world), *chain(*trials.values())]
+    return {row: judged.trials(row, MAIN_SEEDS, world) for row in RATES}
+
+
+def _saved_values(options: ReproduceOptions, subject: Subject) -> Values:
+    values: Values = {}
     for way in LPIPS, DINOV2:
-        if not all(saved_line(options, subject, way) for subject in subjects):
-            find_weights(options, [way])  # raises now, and not after an hour of training
-    by_network = zip(subjects, measured(options, subjects, LPIPS), measured(options, subjects, DINOV2), strict=True)
-    values = {subject: by_lpips | by_dinov2 for subject, by_lpips, by_dinov2 in by_network}
-    return values[Teacher(world)], {row: [values[trial] for trial in trials[row]] for row in RATES}
+        line = saved_line(options, subject, way)
+        values |= line["values"] if line else {}
+    return values
+
+
+def saved_results(options: ReproduceOptions, world: World) -> tuple[Values, Rows] | None:
+    """The saved values of a world's teacher and students; None unless all have the measures that are tested."""
+    teacher, rows = _saved_values(options, Teacher(world)), {}
+    for row, trials in _trials(options, world).items():
+        rows[row] = [_saved_values(options, trial) for trial in trials]
+    return (teacher, rows) if has_measure(teacher, rows, "lpips") else None
+
+
+def has_measure(teacher: Values, rows: Rows, measure: str) -> bool:
+    return all(measure in values for values in chain([teacher], *rows.values()))
+
+
+def section(options: ReproduceOptions, world: World) -> str:
+    """A world's tests and values."""
+    saved = saved_results(options, world)
+    if saved is None:
+        return f"**No verdict:** not all of these students are trained and measured. {HOW_TO_COMPLETE}"
+    return f"{verdicts(*saved, TRUE_MEASURE[world])}\n\n{values_table(*saved)}"
 
 
 def _unit(teacher: Values, measure: str) -> tuple[float, str]:
@@ -98,8 +138,6 @@ def _unit(teacher: Values, measure: str) -> tuple[float, str]:
 def verdicts(teacher: Values, rows: Rows, true_measure: str) -> str:
     """Phased DMD against each other row in three measures, with Holm's correction, as a Markdown table."""
     ours = rows[PHASED]
-    if len(ours) < MAIN_SEEDS:
-        return f"**No verdict:** the protocol tests {MAIN_SEEDS} seeds, and this page has {len(ours)}."
     leads = {}
     for measure in true_measure, "lpips", "lpips_without_blur":
         leads |= {(row, measure): column(ours, measure) - column(rows[row], measure) for row in rows if row != PHASED}
@@ -124,10 +162,24 @@ def verdicts(teacher: Values, rows: Rows, true_measure: str) -> str:
 
 def values_table(teacher: Values, rows: Rows) -> str:
     """Each measure of the teacher and of each row."""
-    lines = []
+    lines, note = [], ""
     for measure, (label, shown_as) in MEASURES.items():
+        if not has_measure(teacher, rows, measure):
+            note += f"\n\nThe {label} is not measured for all models. {HOW_TO_COMPLETE}"
+            continue
         factor, style = _unit(teacher, measure)
         cells = [with_interval(factor * column(values, measure), style) for values in rows.values()]
         is_share = shown_as == "%"
         lines.append([label + ", %" * is_share, format(teacher[measure], ".3g" if is_share else style), *cells])
-    return grid(["", "teacher's value", *(row.label for row in rows)], lines)
+    return grid(["", "teacher's value", *(row.label for row in rows)], lines) + note
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--runs", type=Path, default=ReproduceOptions.runs)
+    parser.add_argument("--out", type=Path, default=ReproduceOptions.out)
+    parser.add_argument("--weights", action="append", default=[], metavar="NAME=PATH")
+    parser.add_argument("--fetch", action="store_true")
+    chosen = vars(parser.parse_args())
+    chosen["weights"] = named_files("--weights", chosen["weights"])
+    print(make(ReproduceOptions(command=COMMAND, **chosen)))
