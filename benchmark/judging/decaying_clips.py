@@ -60,12 +60,13 @@ def decaying(student: Samples) -> Decaying | None:
 
 def _in_words(student: Samples, discolours: np.ndarray, fades: np.ndarray) -> str:
     """What is true of every decaying clip, from which clips have each kind of decay, bool (n,)."""
+    either = f"{FADING.says} or {COLOUR.says}"
     if (fades & ~discolours).any():
-        return f"{COLOUR.says} or {FADING.says}" if (discolours & ~fades).any() else FADING.says
+        return either if (discolours & ~fades).any() else FADING.says
     ways = colour_changes(list(compress(student.rows, discolours)))
     if (fades == discolours).all():
         return " and ".join([*ways[:1], FADING.says])
-    return " and ".join(ways[:2]) or COLOUR.says
+    return " and ".join(ways[:2]) or (either if fades.any() else COLOUR.says)
 
 
 def check_artefacts(results: AlignedResults, gates: Gates) -> tuple[Check, ...]:
