@@ -95,7 +95,7 @@ def count_artefacts(
     counts = []
     for name, status in (statuses | _statuses_if_forbidden(gates, detected)).items():
         paired, detector = detected[name], detectors()[name]
-        is_ruin = detector.unambiguous and paired.rise > ALLOWED_GROWTH * paired.base.mean()
+        is_ruin = detector.unambiguous and paired.rise > ALLOWED_GROWTH * float(paired.base.mean())
         notable = status != PASSED or is_ruin or _is_frequent_and_new(paired, detector.rare)
         listed_p = LISTED_P_IF_FREQUENT if paired.rise > LISTED_RISE - ROUNDING else LISTED_P
         if detector.paired and paired.p > listed_p and not notable:

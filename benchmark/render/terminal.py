@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain
@@ -10,6 +11,7 @@ from pathlib import Path
 from rich import box
 from rich.cells import cell_len
 from rich.console import Console, Group, RenderableType
+from rich.segment import Segment
 from rich.table import Table
 from rich.text import Text
 
@@ -104,12 +106,19 @@ def show_overview(
             parts.append(Text(f"report: {visible(report)} and report.md{more}", no_wrap=True, overflow="ignore"))
         return Group(*parts)
 
-    dropped, options = 0, console.options.update_width(max(80, console.width))
+    dropped = 0
     is_limited = console.is_terminal and report is not None and len(overview.rows) == 2
-    while is_limited and (notes or remarks[0]) and len(console.render_lines(screen(dropped), options)) > MAX_LINES:
+    while is_limited and (notes or remarks[0]) and _height(screen(dropped), console) > MAX_LINES:
         (notes or remarks[0]).pop()
         dropped += 1
     print_for_people(screen(dropped), console)
+
+
+def _height(screen: Group, console: Console) -> int:
+    """The lines that a terminal of at least 80 columns needs. It breaks long commands and paths itself."""
+    width = max(80, console.width)
+    lines = Segment.split_lines(console.render(screen, console.options.update_width(width)))
+    return sum(math.ceil(Segment.get_line_length(line) / width) or 1 for line in lines)
 
 
 def _captioned_table(overview: Overview, console: Console) -> list[RenderableType]:

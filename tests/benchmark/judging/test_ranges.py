@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import math
 from pathlib import Path
 
@@ -10,6 +11,7 @@ import numpy as np
 import pytest
 
 import pdmd
+from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.media import write_png, write_video
 from tests.support.film_clips import film
 
@@ -51,7 +53,7 @@ def test_no_value_leaves_its_range(seed: int, images: bool, tmp_path: Path) -> N
             else:
                 write_video(name.with_suffix(".mp4"), frames, 8)
     comparison = pdmd.compare(tmp_path / "base", tmp_path / "student", out=tmp_path / "results", quiet=True)
-    assert comparison.changes
+    assert json.loads(ComparisonReporter(comparison).json())["changes"]
     for change in comparison.changes:
         low, high = RANGES[change.metric]
         for part in change, *change.rows, *change.prompts:
