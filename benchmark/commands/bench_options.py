@@ -168,7 +168,9 @@ class Options:
     ] = "pdmd"
     flow: Annotated[
         str | None,
-        typer.Option(metavar="NAME", help="dis-1 or dis-2, which need no weights.  [RAFT if its weights are there]"),
+        typer.Option(
+            metavar="NAME", help="dis-1, dis-2 or dis-3; none needs weights.  [RAFT if its weights are there]"
+        ),
     ] = None
     steps: Annotated[
         list[int] | None,

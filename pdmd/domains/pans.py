@@ -37,6 +37,7 @@ class PansReader:
 class Pans(Domain):
     name = "pans"
     reader = PansReader()
+    flow = "dis-3"  # the whole picture moves, so plain DIS is both quicker and closer to the truth
     validation_seeds = 128  # the noise alone decides the motion, and clips are cheap
     inapplicable_artefacts = ("dead",)  # only the camera can move
 

@@ -108,8 +108,8 @@ def test_a_model_of_images_gets_the_suites_of_images(make_renderer, tmp_path) ->
         Request(get_suite("motion"), [make_renderer(frames=1)], tmp_path)
 
 
-def test_clips_of_the_built_in_world_have_another_dis(tmp_path) -> None:
-    for domain, version in ("sprites", "dis-1"), ("open", "dis-2"):
+def test_each_built_in_world_has_its_own_dis(tmp_path) -> None:
+    for domain, version in ("sprites", "dis-1"), ("pans", "dis-3"), ("open", "dis-2"):
         scorer = make_scorer(Request(get_suite("motion"), [], tmp_path), {}, domain)
         assert scorer.provenance(SampleFolder(tmp_path, "motion", "m", domain, ()))["flow"]["name"] == version
 
