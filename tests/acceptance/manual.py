@@ -18,6 +18,7 @@ NEEDS_INDEX = "it installs from the package index"
 #: The documented commands that no acceptance test runs, with the reason.
 NOT_RUN = {
     "pip install nox && nox -s tests": "it runs these tests",
+    'nox -s tests -- tests/method tests/benchmark/metrics -k "not user"': "it runs other tests",
     "python examples/phased_dmd.py": "tests/docs/test_examples.py runs it at full length",
     "pip install -c constraints.txt -r compare-only.txt": f"{NEEDS_INDEX}; the workflow systems.yml runs it",
     "pdmd train --resume --processes 8 --recipe paper-wan2.1-t2i --device cuda --out runs/job &": (

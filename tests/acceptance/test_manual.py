@@ -144,20 +144,24 @@ def test_every_documented_command_is_run_or_has_a_reason() -> None:
 
 
 @pytest.mark.integration
-def test_the_three_uses_of_readme(cold_terminal, stand_in) -> None:
+@pytest.mark.parametrize("teacher", ["pans", "sprites"])
+def test_the_three_uses_of_readme(teacher, cold_terminal, stand_in) -> None:
+    """README shows them with `pans`, and says that they use `sprites` without --teacher."""
     lines = [command.line for command in commands_of("README.md") if command.heading == THREE_USES]
+    if teacher != "pans":
+        lines = [line.replace("--teacher pans ", "").replace("pans", teacher) for line in lines]
     trained = screens.run(cold_terminal, f"{shortened(lines[0])} --set pool=128")  # a small pool shows no bar
     measured, compared = Reader(cold_terminal, stand_in).follow(lines[1:])
     for phase in 1, 2:
         assert trained.had_row(f"^phase {phase}, step" + screens.BAR), trained
-    assert trained.had_row("^samples for the next phase" + screens.BAR), trained
+    assert teacher == "pans" or trained.had_row("^samples for the next phase" + screens.BAR), trained
     assert re.search(r"step +━{10,} .*\n  critic \d.*\n  validation: prompt accuracy \d", trained.text), trained
-    assert "student: runs/sprites-phased/student" in trained.text
-    assert measured.had_row(r"^sprites +80 "), measured
+    assert f"student: runs/{teacher}-phased/student" in trained.text
+    assert measured.had_row(rf"^{teacher} +80 "), measured
     assert "times fewer calls" not in measured.prose, measured  # only a pipe repeats the answer
-    assert re.search(r"sprites-phased (passed|is undecided|FAILED)", measured.prose), measured
-    assert measured.had_row(r"^sprites-phased +4 .* \d+ %"), measured
-    assert "motion: sprites-phased against sprites: " in compared.prose
+    assert re.search(rf"{teacher}-phased (passed|is undecided|FAILED)", measured.prose), measured
+    assert measured.had_row(rf"^{teacher}-phased +4 .* \d+ %"), measured
+    assert f"motion: {teacher}-phased against {teacher}: " in compared.prose
     failures = list(ET.parse(cold_terminal.folder / "gates.xml").iter("failure"))
     assert bool(failures) == (compared.code == 1)
 
