@@ -39,12 +39,14 @@ def gates_for(results: AlignedResults) -> Gates:
 
 def with_user_gates(gates: Gates, results: AlignedResults) -> Gates:
     """Add a gate for each metric of --metric that states a margin, unless the gates name it. The student's margin
-    counts. If the student has the metric, the gate is optional, so that an older baseline only gets a caveat."""
-    student = results.student.result
+    counts if it has one. If the student has the metric, the gate is optional, so an older baseline gets a caveat."""
+    student, margins = results.student.result, dict[str, float]()
+    for result in results.base.result, student:
+        margins |= {name: row.margin for name, row in user_metrics_of(result).items() if row.margin}
     named, added = {gate.metric for gate in gates.gates}, []
-    for name, row in (user_metrics_of(results.base.result) | user_metrics_of(student)).items():
-        if row.margin and name not in named:
-            added.append(Gate(name, row.margin, optional=student.metric(name) is not None))
+    for name, margin in margins.items():
+        if name not in named:
+            added.append(Gate(name, margin, optional=student.metric(name) is not None))
     return replace(gates, gates=(*gates.gates, *added))
 
 
@@ -117,7 +119,9 @@ def check_planned_gates(
         name = metric.removesuffix(DIS)
         if name not in codes and (row.margin or metric in named):
             lacking.append(name)
-        if (name in gated or metric in named) and (difference := other_code(base, metric, codes.get(name))):
+        if (row.margin or name in gated or metric in named) and (
+            difference := other_code(base, metric, codes.get(name))
+        ):
             raise UserError(f"{base.path.parent} was measured with {difference} for {name}; {measure_again(base)}")
     if lacking:
         options = " ".join(map(_option_for, lacking))

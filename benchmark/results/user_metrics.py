@@ -57,9 +57,11 @@ class MetricCode:
 
     def difference(self, other: MetricCode) -> str:
         """What makes the values of the two incomparable, in words that follow "measured with"; empty if nothing."""
-        is_known = self.checksum and other.checksum
-        if self.checksum != other.checksum if is_known else self.version != other.version:
-            return "other code"
+        if self.checksum and other.checksum:
+            if self.checksum != other.checksum:
+                return "other code"
+        elif self.version != other.version:
+            return "other code (pdmd 0.11.0 counts any edit)" if self.checksum or other.checksum else "other code"
         if self.had_middle_frames != other.had_middle_frames:
             return "other frames (pdmd 0.11.0 passed only the middle frame of a clip)"
         changed = [name for name, sha256 in self.weights.items() if other.weights.get(name, sha256) != sha256]

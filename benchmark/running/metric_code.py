@@ -1,7 +1,7 @@
-"""What the values of a user's metric depend on: the statements that its formula needs, and the weights that they name.
+"""What the values of a user's metric depend on: its file, the modules that it imports, and the weights that they name.
 
-The checksum is that of syntax trees. So it stays the same after a new comment, docstring, layout or margin, and after
-another metric is added to the file. Modules that the statements import from the file's folder or package count whole.
+The checksum is that of syntax trees, so it stays the same after a new comment, docstring, type hint, layout or margin.
+Definitions that nothing uses are left out, so that another metric can be added to the file. Any other statement counts.
 """
 
 from __future__ import annotations
@@ -10,13 +10,22 @@ import ast
 import inspect
 import os
 import textwrap
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
+from itertools import product
 from pathlib import Path
 from typing import Any
 
 from pdmd.io.checksums import cached_sha256, json_sha256
-from pdmd.io.python_imports import folders_among, folders_with, imports_in, package_root, syntax_tree, users_imports
+from pdmd.io.python_imports import (
+    folders_among,
+    folders_with,
+    imports_in,
+    package_root,
+    syntax_tree,
+    users_imports,
+    without_main_block,
+)
 from pdmd.media.kinds import TENSORS
 
 from ..results.user_metrics import MetricCode
@@ -33,13 +42,13 @@ ImportStatement = ast.Import | ast.ImportFrom
 def code_in_file(file: Path, name: str, version: str) -> MetricCode:
     """The code behind a top-level name of a file that has run."""
     file, root = file.resolve(), package_root(file)
-    statements = _needed_for(name, _statements(syntax_tree(file)))
+    statements = _without_unused(_statements(syntax_tree(file)), name)
 
     def find(module: str) -> list[Path]:
         return folders_among([file.parent, root], module) or folders_with(module)
 
     by_file = {file: statements}
-    for helper in users_imports(file, root, find, imports_in(statements)):
+    for helper in users_imports(file, root, find, imports_in(statements), with_packages=False):
         by_file[helper] = _statements(syntax_tree(helper))
     weights: dict[str, str] = {}
     for path, of_file in by_file.items():
@@ -52,11 +61,14 @@ def code_in_memory(formula: Callable[..., Any], version: str) -> MetricCode:
     definition, bound = definition_of(formula), _bound_values(formula)
     try:
         file, source = inspect.getsourcefile(inspect.unwrap(definition)), inspect.getsource(definition)
-        if file and Path(file).is_file() and definition.__qualname__ == definition.__name__:
+        is_importable = definition.__qualname__ == definition.__name__ and definition.__module__ != "__main__"
+        if file and is_importable:
             code = code_in_file(Path(file), definition.__name__, version)
-        else:
+        else:  # the rest of a script changes from run to run
             code = MetricCode(version, _checksum(_statements(ast.parse(textwrap.dedent(source)))))
-            bound += plain_values(getattr(definition, "__defaults__", None) or ())
+            if inspect.isfunction(definition):
+                constants = inspect.getclosurevars(definition).globals.values()
+                bound += plain_values([*(definition.__defaults__ or ()), *constants])
     except (OSError, TypeError, SyntaxError):  # it was typed at Python's prompt
         code = MetricCode(version, version)
     return MetricCode(version, json_sha256([code.checksum, bound]), code.weights) if bound else code
@@ -88,88 +100,75 @@ def weights_in(folder: Path) -> list[Path]:
 
 
 def _named_weights(statements: Sequence[ast.stmt], folders: Sequence[Path]) -> dict[str, str]:
-    """The sha256 of each file of weights that a string in these statements names, or that is in a folder that a string
-    names. The first of the `folders` that has such a path counts."""
-    weights: dict[str, str] = {}
-    for node in ast.walk(ast.Module(list(statements), [])):
-        if not (isinstance(node, ast.Constant) and isinstance(node.value, str) and node.value.strip("./")):
-            continue
-        path = next((folder / node.value for folder in folders if os.path.exists(folder / node.value)), None)
-        if path and path.is_dir():
-            weights |= {f"{path.name}/{file.name}": cached_sha256(file) for file in weights_in(path)}
-        elif path and path.suffix.lower() in WEIGHT_SUFFIXES:
-            weights[path.name] = cached_sha256(path)
-    return weights
+    """The sha256 of each file of weights that a string in these statements names, relative to one of the `folders` or
+    to a folder that another string names. If no file in such a folder is named, all its weights count."""
+    constants = [node.value for node in ast.walk(ast.Module(list(statements), [])) if isinstance(node, ast.Constant)]
+    texts = [text for text in dict.fromkeys(constants) if isinstance(text, str) and text.strip("./")]
+    named_folders = [folder / text for folder, text in product(folders, texts) if os.path.isdir(folder / text)]
+    paths = [folder / text for folder, text in product([*folders, *named_folders], texts)]
+    files = [path for path in paths if path.suffix.lower() in WEIGHT_SUFFIXES and os.path.isfile(path)]
+    for folder in named_folders:
+        if not any(file.parent == folder for file in files):
+            files += weights_in(folder)
+    return {file.name: cached_sha256(file) for file in reversed(files)}  # of equal names, the first counts
 
 
 def _statements(tree: ast.Module) -> list[ast.stmt]:
-    """A module's top-level statements, with one for each imported name. Docstrings, the descriptive fields of each
-    MetricSpec and the block under `if __name__ == "__main__"` are left out."""
+    """The statements that run when a module is imported, with one for each imported name. Docstrings, the type hints of
+    functions and the descriptive fields of each MetricSpec are left out."""
     for node in ast.walk(tree):
         if isinstance(node, ast.Module | Definition) and ast.get_docstring(node) is not None:
             del node.body[0]
-        if isinstance(node, ast.Call) and ast.unparse(node.func).endswith("MetricSpec"):
+        if isinstance(node, ast.FunctionDef):
+            node.returns = None
+        elif isinstance(node, ast.arg):
+            node.annotation = None
+        elif isinstance(node, ast.Call) and _makes_a_spec(node):
             node.keywords = [keyword for keyword in node.keywords if keyword.arg not in DESCRIPTIVE_FIELDS]
     statements: list[ast.stmt] = []
-    for statement in tree.body:
+    for statement in without_main_block(tree):
         if isinstance(statement, ImportStatement):
             statements += [type(statement)(**vars(statement) | {"names": [alias]}) for alias in statement.names]
-        elif not (isinstance(statement, ast.If) and ast.unparse(statement.test) == "__name__ == '__main__'"):
+        else:
             statements.append(statement)
     return statements
 
 
-def _needed_for(name: str, statements: Sequence[ast.stmt]) -> list[ast.stmt]:
-    """The statements that define or change a name, and the names that these statements use, and so on."""
-    imported = set[str]().union(*(_defined(each) for each in statements if isinstance(each, ImportStatement)))
-    affected = {statement: _defined(statement) | (_changed(statement) - imported) for statement in statements}
-    names, needed = {name, "*"}, set[ast.stmt]()
-    while new := [statement for statement in statements if statement not in needed and affected[statement] & names]:
-        needed.update(new)
-        names.update(node.id for node in ast.walk(ast.Module(new, [])) if isinstance(node, ast.Name))
-    return [statement for statement in statements if statement in needed]
+def _makes_a_spec(node: ast.expr) -> bool:
+    return isinstance(node, ast.Call) and ast.unparse(node.func).removeprefix("dataclasses.") in (
+        "MetricSpec",
+        "replace",
+    )
 
 
-def _defined(statement: ast.stmt) -> set[str]:
-    names = set()
-    for node in ast.walk(statement):
-        if isinstance(node, ast.Global):
-            names.update(node.names)
-    for node in _run_at_once(statement):
-        if isinstance(node, Definition):
-            names.add(node.name)
-        elif isinstance(node, ast.alias):
-            names.add(node.asname or node.name.partition(".")[0])
-        elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
-            names.add(node.id)
-    return names
+def _without_unused(statements: Sequence[ast.stmt], metric: str) -> list[ast.stmt]:
+    """The statements without the definitions that neither the `metric` nor any other remaining statement uses."""
+    defined = {statement: _names_defined_by(statement) for statement in statements}
+    used, remaining = {metric, "*"}, set[ast.stmt]()
+    while new := [each for each, names in defined.items() if each not in remaining and (names & used or not names)]:
+        remaining.update(new)
+        used |= _names_in(new)
+    return [statement for statement in statements if statement in remaining]
 
 
-def _changed(statement: ast.stmt) -> set[str]:
-    """The names of the objects that a statement may change: `net.head = ...`, `net.load(...)` or `load(net, ...)`."""
-    targets: list[ast.expr] = []
-    for node in _run_at_once(statement):
-        if isinstance(node, ast.Attribute | ast.Subscript) and isinstance(node.ctx, ast.Store):
-            targets.append(node)
-        elif isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute):
-            targets.append(node.func)
-        elif isinstance(node, ast.Expr) and isinstance(node.value, ast.Call):
-            targets += node.value.args
-    names = set()
-    for target in targets:
-        while isinstance(target, ast.Attribute | ast.Subscript):
-            target = target.value
-        if isinstance(target, ast.Name):
-            names.add(target.id)
-    return names
+def _names_defined_by(statement: ast.stmt) -> set[str]:
+    """The names of an import, a function, a class, a constant or a MetricSpec; empty for any other statement."""
+    if isinstance(statement, Definition):
+        is_registered = any("register" in ast.unparse(decorator) for decorator in statement.decorator_list)
+        return set() if is_registered else {statement.name}
+    if isinstance(statement, ImportStatement):
+        return {alias.asname or alias.name.partition(".")[0] for alias in statement.names}
+    if isinstance(statement, ast.Assign) and all(
+        isinstance(target, ast.Name | ast.Tuple) for target in statement.targets
+    ):
+        has_calls = any(isinstance(node, ast.Call) for node in ast.walk(statement.value))
+        if _makes_a_spec(statement.value) or not has_calls:
+            return _names_in(statement.targets)
+    return set()
 
 
-def _run_at_once(node: ast.AST) -> Iterator[ast.AST]:
-    """A node and the nodes inside it, except those inside functions and classes."""
-    yield node
-    if not isinstance(node, Definition | ast.Lambda):
-        for child in ast.iter_child_nodes(node):
-            yield from _run_at_once(child)
+def _names_in(nodes: Sequence[Any]) -> set[str]:
+    return {node.id for node in ast.walk(ast.Module(list(nodes), [])) if isinstance(node, ast.Name)}
 
 
 def _checksum(statements: Sequence[ast.stmt]) -> str:

@@ -7,7 +7,6 @@ import math
 import sys
 import uuid
 from collections.abc import Callable, Sequence
-from contextlib import chdir
 from dataclasses import fields, replace
 from pathlib import Path
 from types import ModuleType
@@ -17,7 +16,7 @@ import numpy as np
 
 from pdmd.errors import UserError, suggest, warn
 from pdmd.io.checksums import json_sha256, sha256
-from pdmd.io.python_file import run_file
+from pdmd.io.python_file import keeping_directory, run_file
 from pdmd.io.python_imports import sha256_with_imports, users_imports
 from pdmd.teachers.sources.names import FUNCTION_NAME
 
@@ -35,6 +34,8 @@ from ..scoring.user_metrics import UserMetric
 from .metric_code import code_in_file, code_in_memory, definition_of, plain_values, weights_in
 
 CHECKSUM_LENGTH = 12
+#: A value can rise by more than itself, but a margin of this share or more was probably meant in percent.
+MAX_RISE = 5.0
 #: Keys of a result's provenance, beside which each metric has its estimator.
 PROVENANCE_KEYS = "accepted causes command created flow git judging name packages platform python speed stopped threads"
 
@@ -73,8 +74,11 @@ def _from_file(text: str, modules: dict[Path, ModuleType], imported_before: Sequ
     the code that runs may not be the code on disk, so its scores stay out of the cache."""
     file, name = file_and_name(text)
     if file not in modules:
-        with chdir(Path.cwd()):  # if the file changes the directory, the command's paths keep their meaning
+        directory = Path.cwd()
+        with keeping_directory(file):
             modules[file] = run_file(file)
+        if Path.cwd() != directory:
+            warn(f"{file} changes the working directory to {Path.cwd()}; give all other paths as absolute paths too")
     names = vars(modules[file])
     if name not in names:
         known = [key for key, value in names.items() if isinstance(value, MetricSpec) or inspect.isfunction(value)]
@@ -151,6 +155,8 @@ def _checked_spec(metric: Any, name: str, source: str) -> MetricSpec:
     if metric.margin is not None:
         if metric.scale == "difference" and metric.max_margin == MetricSpec.max_margin:  # it is in the user's own unit
             metric = replace(metric, max_margin=math.inf)
+        if (metric.scale, metric.direction, metric.max_margin) == ("ratio", "lower", MetricSpec.max_margin):
+            metric = replace(metric, max_margin=MAX_RISE)
         if isinstance(metric.margin, bool) or not isinstance(metric.margin, int | float) or metric.margin <= 0:
             raise UserError(f"{source}: its margin must be a number above 0, not {metric.margin!r}")
         check_margin(f"of {source}", name, metric.margin, metric.max_margin)

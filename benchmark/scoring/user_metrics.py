@@ -7,18 +7,21 @@ from __future__ import annotations
 import json
 import math
 import os
+import sys
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
 from importlib.util import find_spec
+from pathlib import Path
 from threading import Lock
 from typing import Any, TypeVar
 
 import numpy as np
 
 from pdmd.errors import UserError, first_line, warn_once
+from pdmd.io.python_file import checking_imports
 from pdmd.media import Frames
 
 from ..metrics.common.inputs import ClipsByPrompt, ClipView, PairFlow, SampleView, SeedsView
@@ -83,7 +86,8 @@ class UserMetric:
             return view
 
         def read_prompt(_: View) -> str:
-            for facts in facts_of_samples:
+            is_copied = sys._getframe(1).f_globals["__name__"] == "dataclasses"  # and the copy is watched too
+            for facts in () if is_copied else facts_of_samples:
                 facts[self.name + LACKED_PROMPT] = 1
             return ""
 
@@ -131,7 +135,7 @@ class UserMetric:
         """Run the user's code without gradients. Raises MetricError if it fails, or changes the working directory."""
         directory = os.getcwd()
         try:
-            with _without_gradients():
+            with _without_gradients(), checking_imports(Path(self.file)):
                 yield
         except (Exception, SystemExit) as error:
             frames = traceback.extract_tb(error.__traceback__)

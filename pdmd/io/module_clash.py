@@ -13,13 +13,13 @@ from pathlib import Path
 from pdmd.errors import UserError
 from pdmd.io.files import relative_path
 from pdmd.io.python_imports import (
-    Import,
     folders_among,
     imports_in,
     imports_of,
     is_installed,
     syntax_tree,
     users_imports,
+    without_main_block,
 )
 
 
@@ -38,8 +38,9 @@ def user_file(file: Path, folders: Sequence[Path], added: Sequence[Path], earlie
     """Describe a file that has just run, and that looks for its modules in these `folders` first."""
     of_others = {folder for other in earlier for folder in other.added}
     search_path = [*folders, *(folder for folder in _sys_path() if folder not in of_others)]
-    imports: list[Import] = []
-    for importer in file, *users_imports(file, find=partial(folders_among, folders)):
+    statements = without_main_block(syntax_tree(file))
+    imports = imports_in(statements)
+    for importer in users_imports(file, find=partial(folders_among, folders), imports=list(imports)):
         imports += imports_of(importer)
 
     modules: dict[str, Path] = {}
@@ -50,7 +51,7 @@ def user_file(file: Path, folders: Sequence[Path], added: Sequence[Path], earlie
         if folder in file.parents[1:] and any(level for _, level in imports_of(file)):
             modules |= _locate(file.relative_to(folder).parts[:1], [folder])
 
-    at_top = [statement for statement in syntax_tree(file).body if not hasattr(statement, "body")]
+    at_top = [statement for statement in statements if not hasattr(statement, "body")]
     imported = {parts[0] for parts, _ in imports_in(at_top)}
     deferred = [name for name in modules if name not in sys.modules and name.partition(".")[0] not in imported]
     return UserFile(file, added, modules, deferred)
@@ -67,8 +68,8 @@ def check_no_clash(new: UserFile, earlier: Sequence[UserFile]) -> None:
             if (name in imported_by_others or not is_installed(in_use)) and not _are_equal(needed, in_use):
                 raise UserError(
                     f"two modules are called {name}: {relative_path(file.path)} needs {relative_path(needed)}, but "
-                    f"would get {relative_path(in_use)}; run one pdmd bench for each model, into the same --out, or "
-                    "rename one of the modules"
+                    f"would get {relative_path(in_use)}; rename one of them, or for two models, run one pdmd bench "
+                    "for each model, into the same --out"
                 )
 
 
@@ -100,13 +101,15 @@ def _in_use(name: str) -> Path | None:
 
 
 def _are_equal(module: Path, other: Path) -> bool:
-    """Whether two modules have the same bytes. For packages all files count, since code may read those beside it."""
-    if not (module.is_dir() and other.is_dir()):
-        return module.is_file() and other.is_file() and filecmp.cmp(module, other, shallow=False)
+    """Whether two modules or packages have the same files. Code that uses `__file__` is never equal to a copy, since it
+    may load the weights of its own checkout."""
     files = _files_in(module)
-    return files == _files_in(other) and all(filecmp.cmp(module / file, other / file, shallow=False) for file in files)
+    if files != _files_in(other) or not all(filecmp.cmp(module / file, other / file, shallow=False) for file in files):
+        return False
+    return not any(b"__file__" in (module / file).read_bytes() for file in files if (module / file).suffix == ".py")
 
 
-def _files_in(package: Path) -> set[Path]:
-    files = (path.relative_to(package) for path in package.rglob("*") if path.is_file())
+def _files_in(module: Path) -> set[Path]:
+    """The files of a package or a module, relative to it."""
+    files = (path.relative_to(module) for path in (module, *module.rglob("*")) if path.is_file())
     return {file for file in files if not any(part.startswith((".", "__pycache__")) for part in file.parts)}

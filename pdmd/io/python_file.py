@@ -6,7 +6,8 @@ import re
 import sys
 import traceback
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, chdir, contextmanager, nullcontext
 from itertools import islice
 from pathlib import Path
 from types import ModuleType
@@ -69,11 +70,30 @@ def run_file(file: Path) -> ModuleType:
         _execute(file, module)
     finally:  # also after an error, which a wrong module may have caused
         stand_in = sys.modules[module.__name__] = _WeakModule(module)
-        added = [Path(entry).resolve() for entry in sys.path if entry not in sys_path_before]
+        added = _added_since(sys_path_before)
         described = user_file(path, [*added, *own_folders], added, earlier)
         check_no_clash(described, earlier)
         vars(stand_in)["_pdmd_file"] = described
     return module
+
+
+@contextmanager
+def checking_imports(file: Path | None) -> Iterator[None]:
+    """Around a call of a file's function. If the call extends `sys.path`, raises UserError as `run_file` does."""
+    sys_path_before = list(sys.path)
+    yield
+    if (added := _added_since(sys_path_before)) and file and file.is_file():
+        check_no_clash(user_file(file.resolve(), added, added, _earlier_files()), [])
+
+
+def _added_since(sys_path_before: list[str]) -> list[Path]:
+    return [Path(entry).resolve() for entry in sys.path if entry not in sys_path_before]
+
+
+def keeping_directory(file: Path) -> AbstractContextManager[None]:
+    """Undoes a change of the working directory by a file that is named relatively, so that the command's paths keep
+    their meaning. A file with an absolute name may rely on its change."""
+    return nullcontext() if file.is_absolute() else chdir(Path.cwd())
 
 
 def _earlier_files() -> list[UserFile]:

@@ -46,12 +46,17 @@ def sha256_with_imports(file: Path) -> str:
 
 
 def users_imports(
-    file: Path, below: Path | None = None, find: Finder | None = None, imports: Iterable[Import] | None = None
+    file: Path,
+    below: Path | None = None,
+    find: Finder | None = None,
+    imports: Iterable[Import] | None = None,
+    with_packages: bool = True,
 ) -> list[Path]:
     """The modules that a file imports, also indirectly, if they are not installed and lie `below` a folder. By default,
-    modules are found as Python finds them now, and all of the file's `imports` count."""
+    modules are found as Python finds them now, and all of the file's `imports` count. Importing a dotted name also runs
+    the packages along it, which count `with_packages`."""
     file, find = file.resolve(), cache(find or folders_with)
-    files, followed = [file], set[str]()
+    files, seen, files_of = [file], {file}, cache(_files_of)
     for importer in files:  # the list grows
         for parts, level in imports if importer is file and imports is not None else imports_of(importer):
             if level:  # a relative name starts at a package that contains the file
@@ -59,13 +64,14 @@ def users_imports(
             else:
                 starts = [(folder, parts) for folder in find(parts[0])]
             for root, name in starts:
-                stem = str(root)
-                for part in name:  # importing a dotted name runs its packages too
+                stem, along = str(root), []
+                for part in name:
                     stem = os.path.join(stem, part)
-                    if stem not in followed:
-                        followed.add(stem)
-                        files += [module for module in _files_of(stem) if _is_users_module(module, below)]
-    return [module for module in files if module != file]
+                    along += files_of(stem)
+                new = [module for module in (along if with_packages else along[-1:]) if module not in seen]
+                seen.update(new)
+                files += [module for module in new if _is_users_module(module, below)]
+    return files[1:]
 
 
 def is_installed(module: Path) -> bool:
@@ -88,6 +94,12 @@ def syntax_tree(file: Path) -> ast.Module:
             return ast.parse(file.read_bytes())
     except (SyntaxError, ValueError):
         return ast.Module([], [])
+
+
+def without_main_block(tree: ast.Module) -> list[ast.stmt]:
+    """A module's statements without those under `if __name__ == "__main__"`, which an import does not run."""
+    is_main = "__name__ == '__main__'"
+    return [node for node in tree.body if not (isinstance(node, ast.If) and ast.unparse(node.test) == is_main)]
 
 
 def imports_of(file: Path) -> list[Import]:

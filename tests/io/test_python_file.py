@@ -11,7 +11,7 @@ import pytest
 
 from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
-from pdmd.io.python_file import function_in
+from pdmd.io.python_file import checking_imports, function_in
 from pdmd.io.python_imports import sha256_with_imports
 
 SOURCE = """
@@ -83,7 +83,7 @@ def test_the_checksum_covers_the_users_modules_that_a_file_imports(tmp_path, mon
     assert sha256_with_imports(folder / "src/in_src.py") == sha256(folder / "src/in_src.py")
 
 
-def repository(folder, run: str, speed: int, name: str):
+def repository(folder, run: str, speed: object, name: str):
     """A fork of one repository. The forks differ deep inside their package, whose name is unique to the test."""
     (folder / name).mkdir(parents=True)
     (folder / name / "__init__.py").write_text("from .core import SPEED")
@@ -126,3 +126,24 @@ def test_a_module_that_only_one_file_has_is_no_clash(tmp_path, monkeypatch):
     first = function_in(repository(tmp_path / "base", IMPORTS["at_the_top"], 3, "lone_engine"), "make")
     second = function_in(repository(tmp_path / "fast", "def make(): return 0", 0, "lone_engine"), "make")
     assert (first(), second()) == (3, 0)
+
+
+def test_equal_packages_clash_if_they_may_read_their_own_checkout(tmp_path, monkeypatch):
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    base, fast = (repository(tmp_path / name, IMPORTS["at_the_top"], "len(__file__)", "placed") for name in "ab")
+    function_in(base, "make")
+    with pytest.raises(UserError, match="two modules are called placed"):
+        function_in(fast, "make")
+
+
+def test_a_folder_that_a_call_puts_on_the_path_is_checked_too(tmp_path, monkeypatch):
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    for name, speed in ("base", 3), ("fast", 0):
+        repository(tmp_path / name, "", speed, "late_engine")
+    file = tmp_path / "models.py"
+    file.write_text("import sys\ndef make(folder):\n    sys.path.insert(0, folder)\n    import late_engine")
+    make = function_in(file, "make")
+    with checking_imports(file):
+        make(str(tmp_path / "base"))
+    with pytest.raises(UserError, match="two modules are called late_engine"), checking_imports(file):
+        make(str(tmp_path / "fast"))

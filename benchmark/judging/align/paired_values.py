@@ -110,7 +110,8 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
     A pair counts if its two samples have the same size and frame rate. A mismatch is a `problem` only if pdmd generated
     the samples. Samples that the student lacks are counted in missing_samples.py and are not a loss of this metric.
     Other samples without a value are a `problem`, unless they are at most MAX_DAMAGED_SHARE of another tool's samples
-    or their prompt has fewer seeds than on the other side.
+    or their prompt has fewer seeds than on the other side. A user's metric may skip any of the base's samples, and that
+    share of the student's others.
 
     Pairs in which the base is ruined are left out. So is a value of a whole prompt that includes such a pair, unless
     the caller has `recomputed` that prompt, or most prompts would be lost.
@@ -137,7 +138,9 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
             what = "samples" if rows is saved.items else "prompts"
             lost = sum(_lost_samples(results, saved, key) for key in missing)
             text = f"{which}: no value for {len(missing)} of {len(rows)} {what}: "
-            if lost > MAX_DAMAGED_SHARE * len(saved.items) * saved.may_lack_prompts:
+            allowed_share = MAX_DAMAGED_SHARE if saved.may_lack_prompts or user_spec else 0
+            is_skipped_by_metric = user_spec and saved is results.base  # which is not the student's fault
+            if lost > allowed_share * len(saved.items) and not is_skipped_by_metric:
                 problems.append(text + next(iter(missing.values())))
             else:
                 left_out.append(text + listed([*missing.values()], "; "))

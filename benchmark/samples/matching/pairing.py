@@ -239,9 +239,10 @@ def _pair_twins(base: Sequence[Unit], student: Sequence[Unit], pairs: dict[Pair,
     for way in SHORT_NAMES:
         base_twins, student_twins = _twins(base, paired, way), _twins(student, paired, way)
         for key, twins in base_twins.items():
-            for pair in zip(twins, student_twins.get(key, ()), strict=False):
-                twin_pairs[pair] = TWINS
-                paired.update(pair)
+            partners = student_twins.get(key, [])
+            if len(twins) == len(partners):
+                twin_pairs |= dict.fromkeys(zip(twins, partners, strict=True), TWINS)
+                paired.update(twins, partners)
     return twin_pairs
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import inspect
 from collections.abc import Callable, Sequence
-from contextlib import chdir, nullcontext
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +15,7 @@ import torch
 from pdmd.errors import UserError, explained, warn
 from pdmd.io.arguments import as_request
 from pdmd.io.checksums import sha256
-from pdmd.io.python_file import function_in
+from pdmd.io.python_file import checking_imports, function_in, keeping_directory
 from pdmd.io.python_imports import sha256_with_imports
 from pdmd.media.pixels import as_pixels
 from pdmd.sample.stopwatch import WHOLE_SAMPLE, Stopwatch
@@ -111,7 +111,7 @@ class FunctionModel:
         arguments: dict[str, Any] = {"image": image} if self.first_frames else {}
         if frames and "frames" in self.parameters:
             arguments["frames"] = frames
-        with explained(f"{self.name}, with seed {seed}"):
+        with explained(f"{self.name}, with seed {seed}"), checking_imports(self.file):
             pixels = as_pixels(self.make(prompt, seed, **arguments))
         if frames and len(pixels) != frames:
             raise UserError(
@@ -134,8 +134,8 @@ def of_function(make: Callable[..., Any], compute: Compute) -> FunctionModel:
 
 def of_file(file: Path, function: str, compute: Compute) -> FunctionModel:
     """Run a Python file, and return the model of one of its functions. Raises UserError if the file fails, or has no
-    such function. If the file is named relatively and changes the working directory, that change is undone."""
-    with nullcontext() if file.is_absolute() else chdir(Path.cwd()):
+    such function."""
+    with keeping_directory(file):
         make = function_in(file, function)
     return FunctionModel(make, f"{file.stem}-{function}", compute, file)
 

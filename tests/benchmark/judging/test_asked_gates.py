@@ -65,7 +65,7 @@ def compared(results: Path, base: str, student: str, gates: str = "default"):
 @settings(derandomize=True, max_examples=40, deadline=None, database=None)
 @given(*[st.sampled_from(list(FILES))] * 2, st.sampled_from(list(GATES)))
 def test_a_job_is_green_only_if_its_gate_was_judged(results: Path, base: str, student: str, gates: str) -> None:
-    is_asked = bool(GATES[gates]) or (base if student == "none" else student) in WITH_MARGIN
+    is_asked = bool(GATES[gates]) or bool({base, student} & WITH_MARGIN)
     is_comparable = {base, student} <= SAME_CODE or base == student == "percent"
     is_new_metric = base == "none" and gates != "named"  # the baseline keeps its caveat
     try:

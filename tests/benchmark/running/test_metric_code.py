@@ -10,6 +10,7 @@ from pdmd.benchmark.running.metric_code import code_in_file
 SOURCE = """
 import numpy as np
 from units import WHITE
+from project.sizes import SIZE
 from pdmd.benchmark.metrics.common.spec import MetricSpec
 
 MARGIN, UNUSED = 0.03, 1
@@ -17,6 +18,7 @@ POWER = 2
 net = Net()
 net.load("head.npy")
 tune(net, 0.5)
+net.resize(SIZE, trunk=Path(__file__).parent / "checkpoints" / "trunk.npy")
 
 def red(sample):
     return net(np.mean(sample.frames[..., 0]) / WHITE) ** POWER
@@ -25,13 +27,23 @@ warmth = MetricSpec("share", "higher", of_sample=red, margin=MARGIN)
 """
 
 
+FILES = {
+    "mine.py": SOURCE,
+    "units.py": "WHITE = 255",
+    "project/__init__.py": "from . import model",
+    **dict.fromkeys(["project/model.py", "project/sizes.py"], "SIZE = 1"),
+    **dict.fromkeys(["head.npy", "other.npy", "checkpoints/trunk.npy", "checkpoints/student.npy"], "1"),
+}
+
+
 @pytest.fixture
 def difference(tmp_path: Path):
     def code():
         return code_in_file(tmp_path / "mine.py", "warmth", version=(tmp_path / "mine.py").read_text())
 
     def after_edit(file: str, old: str, new: str) -> str:
-        for name, text in ("mine.py", SOURCE), ("units.py", "WHITE = 255"), ("head.npy", "1"), ("other.npy", "1"):
+        for name, text in FILES.items():
+            (tmp_path / name).parent.mkdir(exist_ok=True)
             (tmp_path / name).write_text(text)
         before, text = code(), (tmp_path / file).read_text()
         assert old in text
@@ -51,7 +63,10 @@ def difference(tmp_path: Path):
         ("mine.py", "import numpy as np\nfrom units import WHITE", "from units import WHITE\nimport os, numpy as np"),
         ("mine.py", "warmth =", "cold = MetricSpec('', 'lower', of_sample=lambda sample: net.run(sample))\nwarmth ="),
         ("mine.py", "MARGIN)\n", "MARGIN)\nif __name__ == '__main__':\n    print(warmth.of_sample(None))\n"),
-        ("mine.py", "POWER = 2", "POWER = 2\ndef make(prompt, seed): return np.load('other.npy')\nmake.fps = 8"),
+        ("mine.py", "POWER = 2", "POWER = 2\ndef make(prompt, seed): return np.load('other.npy')"),
+        ("mine.py", "red(sample)", "red(sample: object) -> float"),
+        ("checkpoints/student.npy", "1", "2"),
+        ("project/model.py", "1", "2"),
         ("units.py", "255", "255  # levels"),
         ("other.npy", "1", "2"),
     ],
@@ -70,6 +85,10 @@ def test_an_edit_that_changes_no_value_is_the_same_code(file: str, old: str, new
         ("mine.py", "head.npy", "other.npy", "other code"),
         ("mine.py", "net = Net()", "net = Net()\nnet.scale = 100", "other code"),
         ("mine.py", "import numpy as np", "import cupy as np", "other code"),
+        ("mine.py", "POWER = 2", "POWER = 2\nimport units\nunits.WHITE = 1", "other code"),
+        ("mine.py", "POWER = 2", "POWER = 2\nmissing = load(model=net)", "other code"),
+        ("project/sizes.py", "1", "2", "other code"),
+        ("checkpoints/trunk.npy", "1", "2", "other weights in trunk.npy"),
         ("units.py", "255", "2.55", "other code"),
         ("head.npy", "1", "2", "other weights in head.npy"),
     ],
