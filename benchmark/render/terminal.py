@@ -99,7 +99,9 @@ def show_overview(
     def screen(dropped: int) -> Group:
         parts: list[RenderableType] = []
         for answer, its_remarks in zip(overview.answers, remarks, strict=True):
-            parts += [Text(visible(answer.headline), "bold"), bullets([Text(visible(line)) for line in its_remarks])]
+            parts.append(Text(visible(answer.headline), "bold"))
+            if its_remarks:
+                parts.append(bullets([Text(visible(remark)) for remark in its_remarks]))
         parts += [*_captioned_table(overview, console), *notes, *map(with_commands, to_do)]
         if report:
             more = f", with {dropped} more remark{'s' * (dropped > 1)}" if dropped else ""

@@ -168,6 +168,7 @@ def test_the_command_prints_the_table_that_its_reports_open_with(results, cli, c
     printed = capfd.readouterr().out
     assert printed.startswith("student passed: it keeps 96 % of the motion")
     assert "\nstudent against sprites: 20 times fewer calls" in printed
+    assert "\n\n\n" not in printed
     assert printed.splitlines()[-1] == str(tmp_path / "both" / "report.html")
     markdown, page = ((tmp_path / "both" / name).read_text() for name in ("report.md", "report.html"))
     assert re.search(r"\| student \| 4 \| 0.4 \| 20x \| [\d.]+ \| [\d.]+ % \| [\d.]+ \| 96 % \(", markdown)
