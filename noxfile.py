@@ -453,7 +453,7 @@ def print_quickstart(session: nox.Session, out: Path, more_seeds: str) -> None:
     lines += [verdict_line(title, gated[method]) for method, title in QUICKSTART_STUDENTS.items()]
     if gated["phased"]["verdict"] == "undecided":
         lines.append("These clips are too few to show that Phased DMD stays within its gates.")
-        lines += [f"More clips decide that: {more_seeds}"] if more_seeds else []
+        lines += [f"More clips will probably decide that: {more_seeds}"] if more_seeds else []
     lines += ["", "This is a toy, made to show the paper's effect; see docs/findings.md."]
     lines.append("SGTS loses less with fake_samples=finished, as in the authors' trainer.")
     lines += [f"Open {out / 'report.html'} to see the clips.", "", *textwrap.wrap(claim_line(lead), 80)]

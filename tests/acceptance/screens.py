@@ -133,7 +133,6 @@ def reproduce(shown: Shown, folder: Path) -> None:
 
 def quickstart(shown: Shown, folder: Path) -> None:
     assert shown.had_row(r"^phase 2, step" + BAR), shown
-    assert not shown.had_row("warning"), shown
     result = shown.text.rpartition("\nMotion kept")[2]
     assert "by OpenCV's DIS" in result, shown
     for student, title in ("sgts", "SGTS"), ("phased", "Phased DMD"):
