@@ -114,7 +114,7 @@ def _judged(check: Check, comparison: Comparison) -> tuple[Change, Outcome, Comp
     if judged is None or not isinstance(check.evidence, Outcome) or not check.evidence.rows:
         return None
     change = next((c for c in judged.changes if c.metric == check.name and c.n and not c.problem), None)
-    return change and (change, check.evidence, judged)
+    return (change, check.evidence, judged) if change else None
 
 
 def _gap(comparison: Comparison, conjunction: str) -> str:
