@@ -235,7 +235,7 @@ def _pair_twins(base: Sequence[Unit], student: Sequence[Unit], pairs: dict[Pair,
     """Pairs for the prompts that differ only in case or punctuation, and are not among the `pairs` because one folder
     adds words to their names."""
     paired = {unit for pair in pairs for unit in pair}
-    twin_pairs = {}
+    twin_pairs: dict[Pair, str] = {}
     for way in SHORT_NAMES:
         base_twins, student_twins = _twins(base, paired, way), _twins(student, paired, way)
         for key, twins in base_twins.items():
