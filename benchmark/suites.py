@@ -163,6 +163,10 @@ def for_clips_only(suite: Suite) -> Suite:
     return replace(suite, frames=None) if suite.name == DIVERSITY.name else suite
 
 
+#: By suite, the domains that got their prompts after a release of `--suite all`, which keeps its suites.
+NOT_IN_ALL = {DIVERSITY.name: {"pans"}}
+
+
 def suites_for(domains: Iterable[str], first_frames: bool, clips: bool) -> list[Suite]:
     """The suites that have prompts for all of these domains and match `first_frames`. Without `clips`, only suites of
     images count, and a model with `first_frames` edits images.
@@ -170,7 +174,7 @@ def suites_for(domains: Iterable[str], first_frames: bool, clips: bool) -> list[
     Raises UserError if there is no such suite.
     """
     wanted = set(domains)
-    suites = [s for s in SUITES.values() if wanted <= set(s.prompt_files)]
+    suites = [s for s in SUITES.values() if wanted <= set(s.prompt_files) - NOT_IN_ALL.get(s.name, set())]
     edits = first_frames and not clips
     suites = [s for s in suites if s.first_frames == first_frames or (edits and s is DIVERSITY)]
     suites = [s for s in suites if clips or s.frames == 1]

@@ -45,6 +45,7 @@ def report(
 def report_on(paths: Sequence[Path], out: Path, base: str | None = None) -> tuple[list[Path], Overview | None]:
     """Judge saved results against their `base`, and write their joint report into `out`. Returns the report's files,
     and its table. Raises UserError if `out` is a file, or if the results cannot be compared."""
+    from ..compare.steps import with_flow_of_base
     from ..judge import judge_all
     from ..judging.base import with_base_first
     from ..report import overview_of, write_joint_report
@@ -52,6 +53,8 @@ def report_on(paths: Sequence[Path], out: Path, base: str | None = None) -> tupl
     if out.exists() and not out.is_dir():
         raise UserError(f"--out {out} is a file; reports need a folder")
     results = with_base_first(paths, base)
+    base_result = next(iter(results.values()))
+    results = {label: with_flow_of_base(base_result, saved) for label, saved in results.items()}
     one_file = len(paths) == 1  # if it has several results, it is an earlier sets.json, which has no samples to pair
     overview = None if one_file else overview_of(results, judge_all(results), guessed_base=base is None)
     return write_joint_report(results, overview, out), overview

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
@@ -40,6 +41,7 @@ from ..results.saved import (
 )
 from ..samples.folder_files import has_images, has_videos
 from .pair.sides import check_not_above_results
+from .steps import with_flow_of_base
 
 HAS_SAMPLES = (
     "{} has samples, but --accept replaces one result by another; compare without --accept or use pdmd bench --media, "
@@ -89,6 +91,8 @@ def accept(baseline: Path, new: Path, reason: str, gates: Path | None = None, *,
             raise UserError(
                 f"the baseline {target} is of the suite {old.suite!r}, {saved.path} of {saved.result.suite!r}"
             )
+        with suppress(UserError):  # a damaged baseline can be replaced too
+            saved = with_flow_of_base(read_saved(target), saved)
         history = list(old.provenance.get("accepted", []))
         origin = {key: old.provenance.get(key) for key in ("created", "git")}
         replaced = {"model": old.model, "sha256": sha256(target), **origin, "metrics": summary(old)}

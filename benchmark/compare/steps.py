@@ -5,16 +5,22 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+from pdmd.domains import domain_of
 from pdmd.errors import UserError
+from pdmd.io.files import write_text
 
+from ..features.dis import VERSIONS
 from ..judge import judge
+from ..judging.align.estimators import flow_of
 from ..judging.align.values import align
 from ..judging.comparison import Comparison
 from ..judging.gate_files import Gates
 from ..judging.gate_fit import check_directions
 from ..judging.votes import Ballots
 from ..render.headline import with_summary
-from ..results.saved import is_result, locate, read_saved
+from ..results.causes import causes_of
+from ..results.saved import SavedResult, is_result, locate, read_saved
+from ..results.stale import STALE, why_stale
 from .pair.sides import Sides, pair
 
 
@@ -60,4 +66,18 @@ def results_of(sides: Sides) -> list[Path]:
 
         results = make_results(sides.request, list(sides.to_measure.values()), sides.gates)
         measured = dict(zip(sides.to_measure, results, strict=True))
+    for place, earlier in sides.replaced.items():  # the samples are as old as they were
+        measured[place].with_name(STALE).unlink(missing_ok=True)
+        if error := why_stale(earlier.path):
+            write_text(measured[place].with_name(STALE), error)
     return [measured.get(path.resolve(), locate(path)) for path in sides.paths]
+
+
+def with_flow_of_base(base: SavedResult, student: SavedResult) -> SavedResult:
+    """The student's result by the base's version of DIS, if the two differ only because the default of their world has
+    changed since the base was stored. Otherwise, or if its clips are gone, the result stays as it is."""
+    world = domain_of(student.result.generation.get("prompts", {}).get("domain") or "open")
+    is_by_default = world.is_world and flow_of(student) == world.flow and not causes_of(student.result).chose_flow
+    if not is_by_default or flow_of(base) not in VERSIONS or flow_of(base) == world.flow:
+        return student
+    return read_saved(results_of(pair([base.path, student.path]))[1])

@@ -46,5 +46,5 @@ def raft_time(flops: float, device: str) -> str:
         seconds, where = flops / typical_gpu(gpus).speed("float32", utilisation), f"one {typical_gpu(gpus).name}"
     else:
         seconds = flops / (CORE_SPEED * cores())
-        where = f"{cores()} CPU core{'s' * (cores() > 1)}; --device cuda is far faster, and --flow dis-2 needs no RAFT"
+        where = f"{cores()} CPU core{'s' * (cores() > 1)}; --device cuda is far faster, and --flow can choose DIS"
     return f"RAFT takes about {duration(seconds)} for these clips on {where}." if seconds > LONG else ""

@@ -23,7 +23,7 @@ from ...results.user_metrics import user_metrics_of
 from ...samples.folder_files import has_numbered_folders, has_videos
 from ...samples.matching.file_names import listed
 from ...samples.sample_folder import SampleFolder, read_record
-from ...suites import MIXTURE, UNCONDITIONAL, get_suite
+from ...suites import DIVERSITY, MIXTURE, UNCONDITIONAL, get_suite
 from .folders import pair_and_check
 
 if TYPE_CHECKING:
@@ -39,6 +39,7 @@ class Sides:
     to_measure: Mapping[Path, SampleFolder] = field(default_factory=dict)
     request: Request | None = None
     gates: Gates | None = None
+    replaced: Mapping[Path, SavedResult] = field(default_factory=dict)  # the results that are measured again
 
 
 def pair(
@@ -75,6 +76,7 @@ def pair(
     to_remeasure = _to_measure_again(paths, saved, gates, chosen_flow)
     for path in to_remeasure:
         _check_keeps_metrics(saved[path], [metric.name for metric in settings.get("metrics", ())])
+    replaced = {saved[path].home.resolve(): saved[path] for path in to_remeasure}
     unmeasured = {}
     for path in paths:
         if path in to_remeasure or path not in saved:
@@ -100,7 +102,8 @@ def pair(
             raise UserError("--downscale needs pairs, which a result without prompts lacks; leave it out")
         folder = next(iter(unmeasured.values()))
         raise UserError(f"{folder} is not a result; a result without prompts needs another from pdmd bench --model")
-    chosen = get_suite(suite_name, clips)
+    had_clips = any(row["frames"] not in ("0", "1") for side in replaced.values() for row in side.items)
+    chosen = get_suite(suite_name, clips or (had_clips and suite_name == DIVERSITY.name))
     if not suite and chosen.frames == 1 and any(map(has_numbered_folders, folders)):
         log("numbered images count as single ones; if each folder has the frames of a clip, add --suite motion")
     if gates:
@@ -134,10 +137,11 @@ def pair(
     if to_measure.keys() != unmeasured.keys():  # a result is downscaled, and stays as it is
         media_folders = [side.path for side in media]
         request = replace(request, media=media_folders, name_patterns=(), out=request.out / "downscaled")
-    for path in to_remeasure:
-        log(f"{path} is measured again, so that both sides have the same estimators")
+    for place, side in replaced.items():
+        to_measure[place] = replace(to_measure[place], speed=side.result.speed)
+        log(f"{side.path.parent} has to be measured again, so that both sides have the same estimators")
     only_student_is_saved = saved and paths[0] not in saved  # optional gates are skipped if the base lacks their metric
-    return Sides(paths, to_measure, request, NO_GATES if only_student_is_saved else gates)
+    return Sides(paths, to_measure, request, NO_GATES if only_student_is_saved else gates, replaced)
 
 
 def check_not_above_results(folder: Path) -> None:

@@ -91,6 +91,7 @@ def check_comparable(
     check_has_samples(student)
     base = replace(base, result=with_corrected_digests(base.result, student.result))
     student = replace(student, result=with_corrected_digests(student.result, base.result))
+    base = _without_other_factors(base, student)
     formats = formats_of(base), formats_of(student)
     results = with_same_ids(_without_namesake(base, student), _without_namesake(student, base))
     base, student = results.base, results.student
@@ -141,7 +142,18 @@ def _without_namesake(saved: SavedResult, other: SavedResult) -> SavedResult:
     """A result without pdmd's `sharpness`, if the other result has a user's own metric of that name."""
     if is_custom(saved.result, SHARPNESS) or not is_custom(other.result, SHARPNESS):
         return saved
-    metrics = tuple(metric for metric in saved.result.metrics if metric.name != SHARPNESS)
+    return _without(saved, SHARPNESS)
+
+
+def _without_other_factors(base: SavedResult, student: SavedResult) -> SavedResult:
+    """The base without its `factor_diversity`, if a later reader of its world sees further factors."""
+    before, after = base.result.metric("factor_diversity"), student.result.metric("factor_diversity")
+    has_fewer_factors = before and after and after.estimator.startswith(f"{before.estimator} with ")
+    return _without(base, "factor_diversity") if has_fewer_factors else base
+
+
+def _without(saved: SavedResult, name: str) -> SavedResult:
+    metrics = tuple(metric for metric in saved.result.metrics if metric.name != name)
     return replace(saved, result=replace(saved.result, metrics=metrics))
 
 

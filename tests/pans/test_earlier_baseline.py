@@ -1,0 +1,35 @@
+"""Version 0.11.0 measured `pans` by dis-2. Its stored results must gate a student that today's default has measured."""
+
+from pathlib import Path
+
+import pytest
+
+import pdmd
+from pdmd.benchmark.commands.report import report_on
+from pdmd.benchmark.compare.accept import accept
+from pdmd.benchmark.results.result import load
+from pdmd.benchmark.suites import suites_for
+
+
+@pytest.mark.integration
+def test_a_student_keeps_its_speed_and_its_caveats_when_it_is_measured_again(tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    (base,) = pdmd.bench("motion", ["pans"], "earlier", limit=2, flow="dis-2", quiet=True)
+    (student,) = pdmd.bench("motion", ["pans"], "today", limit=2, quiet=True)
+    student.with_name("stale.txt").write_text("out of memory")
+    comparison = pdmd.compare(base, student, quiet=True)
+    assert comparison.speedup
+    assert "from an earlier run" in " ".join(comparison.caveats)
+
+    student.with_name("stale.txt").unlink()
+    assert "from an earlier run" not in " ".join(pdmd.compare(base, student, quiet=True).caveats)
+    assert report_on([base, student], Path("report"))[1]
+    accept(Path("baseline"), base, "first")
+    accepted = accept(Path("baseline"), student, "second")
+    assert accepted.comparison
+    assert not accepted.anew
+    assert load(accepted.path).provenance["flow"]["name"] == "dis-2"
+
+
+def test_all_suites_of_pans_are_those_of_that_release() -> None:
+    assert [suite.name for suite in suites_for(["pans"], first_frames=False, clips=True)] == ["motion"]
