@@ -10,10 +10,11 @@ from pdmd.errors import UserError
 from pdmd.pans import grammar, world
 from pdmd.reproduce import pans_spread
 from pdmd.reproduce.pans_protocol import HEADINGS, PHASED
+from pdmd.reproduce.pans_trials import LPIPS, Teacher, Trial, saved_line
 from pdmd.reproduce.pans_worlds import PANS
 from pdmd.reproduce.students import ReproduceOptions
 from pdmd.sample import load_model
-from tests.scripts import pans_diversity
+from tests.scripts import pans_diversity, paper_tables
 
 STARTS = torch.tensor([1.0, 5.0, 9.0, 15.0])
 
@@ -46,6 +47,7 @@ def test_blur_adds_no_diversity_once_it_is_taken_out():
     assert pans_spread.as_clips(pans_spread.without_blur(blurred)).std(0).mean() < 0.05 * spread_of_pixels
 
 
+@pytest.mark.integration
 def test_the_study_sees_the_frames_that_a_user_gets():
     model = load_model("pans", 2)
     (latents,) = pans_spread.draw_latents(model, [grammar.EXAMPLE], seed=0, count=2).values()
@@ -88,3 +90,21 @@ def test_missing_weights_are_named_before_any_training(monkeypatch, tmp_path):
     with pytest.raises(UserError, match="--weights lpips_trunk=FILE"):
         pans_diversity.make(ReproduceOptions(runs=tmp_path, out=tmp_path))
     assert not any(tmp_path.iterdir())
+
+
+def test_the_saved_trials_fit_today_s_settings():
+    """Otherwise the study would train them again, and Table 2 would lose its columns in silence."""
+    saved = paper_tables.SAVED
+    assert saved_line(saved, Teacher(HEADINGS), LPIPS)
+    for row, lr in pans_diversity.RATES.items():
+        assert saved_line(saved, Trial(row, lr, pans_diversity.FIRST_SEED, HEADINGS), LPIPS)
+
+
+@pytest.mark.integration
+def test_table_2_gets_a_column_of_pans_once_its_students_are_measured(monkeypatch):
+    rows = {row: [{"lpips": 0.04}, {"lpips": 0.06}] for row in pans_diversity.RATES}
+    by_world = {HEADINGS: ({"lpips": 0.07, "dinov2_similarity": 0.98}, rows)}
+    monkeypatch.setattr(paper_tables, "saved_results", lambda _, world: by_world.get(world))
+    table = paper_tables.diversity_table()
+    assert table.count("ours: `pans`") == table.count("0.980 / 0.070") == 1
+    assert table.count("– / 0.050") == len(rows)

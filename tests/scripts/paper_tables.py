@@ -15,23 +15,28 @@ import numpy as np
 from pdmd.benchmark.render.markdown import grid
 from pdmd.benchmark.render.paper import PAPER, PHASED, SGTS
 from pdmd.reproduce import pans_protocol as pans
-from pdmd.reproduce.pans_trials import RAFT, Subject, Teacher, saved_line
-from pdmd.reproduce.replicates import complete, means_of
+from pdmd.reproduce.pans_trials import RAFT, Subject, Teacher, column, saved_line
+from pdmd.reproduce.pans_worlds import PANS
+from pdmd.reproduce.replicates import STUDENTS, TEACHER, Values, complete, means_of
 from pdmd.reproduce.students import ReproduceOptions
+from tests.scripts.pans_diversity import saved_results
 
 FOLDER = Path(__file__).parents[2] / "reports/paper"
 SAVED = ReproduceOptions(out=FOLDER)
 #: The results of `pdmd bench` for image to video. A student's folder has the name of its method.
 I2V_RESULTS, I2V_TEACHER = FOLDER / "results/i2v-raft", "sprites-i2v"
 ABSENT = "–"
-#: Each row of Table 2, with its name in our replicates and in the paper.
+#: Each row of Table 2, with its name in our results and in the paper.
 DIVERSITY_ROWS = {
-    "base": ("teacher", "base"),
+    "base": (TEACHER, "base"),
     "DMD, four steps": ("few-step", "DMD"),
     "DMD with SGTS": ("sgts", SGTS),
     "the same, with two networks": ("sgts-2-networks", ""),
+    "the same, critic on finished rollouts": ("sgts-finished", ""),
     "Phased DMD": ("phased", PHASED),
 }
+#: The columns of `pans` in Table 2. A column appears once all of its students are measured.
+PANS_COLUMNS = {"ours: `pans`": PANS, "ours: `pans` with headings": pans.HEADINGS}
 #: Each row of Table 3, with its method on `pans`, and its names in the paper.
 MOTION_ROWS = {
     "base": (None, ["base"]),
@@ -58,20 +63,38 @@ def published(suite: str, methods: Sequence[str], base: str = "") -> list[float]
     return []
 
 
+def mean_diversity(models: Sequence[Values]) -> str:
+    """The mean similarity and LPIPS of these models, as far as all of them are measured."""
+    cells = []
+    for measure in "dinov2_similarity", "lpips":
+        is_measured = all(measure in values for values in models)
+        cells.append(f"{column(models, measure).mean():.3f}" if is_measured else ABSENT)
+    return " / ".join(cells)
+
+
+def our_diversity() -> dict[str, dict[str, Sequence[Values]]]:
+    """The values of our models, by column and by row."""
+    on_sprites = [ours for ours, _ in DIVERSITY_ROWS.values() if ours in (TEACHER, *STUDENTS)]
+    replicates = complete(SAVED, on_sprites)
+    columns = {"ours: `sprites`": {row: [lines[row]["values"] for lines in replicates] for row in on_sprites}}
+    for title, world in PANS_COLUMNS.items():
+        if saved := saved_results(SAVED, world):
+            teacher, rows = saved
+            columns[title] = {TEACHER: [teacher]} | {row.name: values for row, values in rows.items()}
+    return columns
+
+
 def diversity_table() -> str:
-    replicates = complete(SAVED, [ours for ours, _ in DIVERSITY_ROWS.values()])
-    bases = list(dict.fromkeys(row.base for row in PAPER["diversity"]))
+    columns, bases = our_diversity(), list(dict.fromkeys(row.base for row in PAPER["diversity"]))
     lines = []
     for label, (ours, theirs) in DIVERSITY_ROWS.items():
-        values = [replicate[ours]["values"] for replicate in replicates]
-        similarity = float(np.mean([of_seed["dinov2_similarity"] for of_seed in values]))
-        lpips = float(np.mean([of_seed["lpips"] for of_seed in values]))
-        cells = [diversity_cell(similarity, lpips)]
+        cells = [mean_diversity(rows[ours]) if ours in rows else ABSENT for rows in columns.values()]
         for base in bases:
             in_paper = published("diversity", [theirs], base)
             cells.append(diversity_cell(*in_paper) if in_paper else ABSENT)
-        lines.append([label, *cells])
-    return grid(["DINO similarity ↓ / LPIPS ↑", "ours: `sprites`", *(f"paper: {base}" for base in bases)], lines)
+        if set(cells) != {ABSENT}:
+            lines.append([label, *cells])
+    return grid(["DINO similarity ↓ / LPIPS ↑", *columns, *(f"paper: {base}" for base in bases)], lines)
 
 
 def on_pans(models: Sequence[Subject]) -> str:
