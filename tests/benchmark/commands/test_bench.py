@@ -135,10 +135,9 @@ def test_the_teacher_is_the_one_of_the_training_and_every_report_begins_with_the
     teacher = result_of(home, "base").generation["model"]
     assert (teacher["guidance"], teacher["negative_prompt"], teacher["fine_tune"]["strength"]) == (2.5, "blurred", 0.5)
     faster = speedup(result_of(home, "base").speed, result_of(home, "run").speed)
-    answer = f"run against base: {faster.in_words(nfe='calls')}"
-    assert "3 times fewer calls" in answer
+    assert "3 times fewer calls" in faster.in_words(nfe="calls")
     assert printed.startswith("run passed")
-    assert f"\n{answer}" in printed
+    assert "\nrun against base: 3 times fewer calls" in printed
     assert "add --with-teacher" not in printed
     assert (home / "bench/motion/report.md").read_text().startswith("# motion\n\n**run passed")
     page = re.sub("<[^>]+>", "", (home / "bench/motion/report.html").read_text().partition("</h1>")[2])

@@ -101,4 +101,4 @@ def test_a_ratio_that_should_be_low_is_stated_as_a_share_of_the_base() -> None:
     (outcome,) = decide(Gates("here", (Gate("glare", 0.2),)), {"glare": pair}, {})
     change = change_of(pair, 0.95, outcome)
     assert change.change == pytest.approx(1)
-    assert words.answer(change, outcome).text == "100 % worse (all prompts alike), more than the 25 % allowed"
+    assert words.answer(change, outcome).text == "100 % worse (all prompts alike), more than the 20 % allowed"
