@@ -311,7 +311,7 @@ def test_the_manual_s_example_runs_without_torch() -> None:
     (example,) = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "same-seed.md").read_text("utf-8"), re.DOTALL)
     Path("test_example.py").write_text(example)
     Path("my_engine.py").write_text("import numpy\ndef generate(prompt, seed):\n    return numpy.load('frames.npy')\n")
-    write_sample(Path("references/rabbit.webm"), film(0), Fraction(8))
+    write_sample(Path("references/rabbit.mp4"), film(0), Fraction(8))
     run = "import sys, pytest; sys.modules['torch'] = None; sys.exit(pytest.main(['--disable-plugin-autoload']))"
     for change, expected in (unchanged, "1 passed"), (swapped, "AssertionError: damaged: wrong colours"):
         np.save("frames.npy", changed(0, change))
