@@ -119,9 +119,8 @@ def check_planned_gates(
         name = metric.removesuffix(DIS)
         if name not in codes and (row.margin or metric in named):
             lacking.append(name)
-        if (row.margin or name in gated or metric in named) and (
-            difference := other_code(base, metric, codes.get(name))
-        ):
+        has_gate = row.margin or name in gated or metric in named
+        if has_gate and (difference := other_code(base, metric, codes.get(name))):
             raise UserError(f"{base.path.parent} was measured with {difference} for {name}; {measure_again(base)}")
     if lacking:
         options = " ".join(map(_option_for, lacking))

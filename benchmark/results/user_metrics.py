@@ -45,7 +45,7 @@ class MetricCode:
     version           the checksum of its files' bytes, or the version that its program has stated
     checksum          the checksum of its syntax trees; empty if only the `version` is known
     weights           the sha256 of the weights that its code names, by file name
-    states_direction  False for a plain function, of which nobody has said whether higher values are better
+    states_direction  False for a plain function, which does not say whether higher or lower values are better
     had_middle_frames version 0.11.0 gave a metric only the middle frames of the diversity suite's clips
     """
 

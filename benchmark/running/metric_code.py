@@ -145,9 +145,15 @@ def _without_unused(statements: Sequence[ast.stmt], metric: str) -> list[ast.stm
     """The statements without the definitions that neither the `metric` nor any other remaining statement uses."""
     defined = {statement: _names_defined_by(statement) for statement in statements}
     used, remaining = {metric, "*"}, set[ast.stmt]()
-    while new := [each for each, names in defined.items() if each not in remaining and (names & used or not names)]:
-        remaining.update(new)
-        used |= _names_in(new)
+    has_grown = True
+    while has_grown:
+        has_grown = False
+        for statement, names in defined.items():
+            is_needed = not names or not names.isdisjoint(used)
+            if is_needed and statement not in remaining:
+                remaining.add(statement)
+                used |= _names_in([statement])
+                has_grown = True
     return [statement for statement in statements if statement in remaining]
 
 

@@ -59,9 +59,15 @@ def user_file(file: Path, folders: Sequence[Path], added: Sequence[Path], earlie
 
 def check_no_clash(new: UserFile, earlier: Sequence[UserFile]) -> None:
     """Raises UserError if the `new` file gets a module that differs from its own, or if an `earlier` file will."""
-    imported_by_others = {name for other in earlier for name in other.modules}
-    for file in new, *(other for other in earlier if other.path != new.path and other.path.exists()):
-        for name in file.modules if file is new else file.deferred:
+    imported_by_others: set[str] = set()
+    names_to_check = [(new, list(new.modules))]
+    for other in earlier:
+        imported_by_others.update(other.modules)
+        if other.path != new.path and other.path.exists():
+            names_to_check.append((other, list(other.deferred)))
+
+    for file, names in names_to_check:
+        for name in names:
             needed, in_use = file.modules[name], _in_use(name)
             if in_use is None or in_use == needed or (is_installed(needed) and is_installed(in_use)):
                 continue
@@ -111,5 +117,10 @@ def _are_equal(module: Path, other: Path) -> bool:
 
 def _files_in(module: Path) -> set[Path]:
     """The files of a package or a module, relative to it."""
-    files = (path.relative_to(module) for path in (module, *module.rglob("*")) if path.is_file())
-    return {file for file in files if not any(part.startswith((".", "__pycache__")) for part in file.parts)}
+    files = set()
+    for path in module, *module.rglob("*"):
+        file = path.relative_to(module)
+        is_hidden = any(part.startswith((".", "__pycache__")) for part in file.parts)
+        if path.is_file() and not is_hidden:
+            files.add(file)
+    return files
