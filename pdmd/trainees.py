@@ -29,6 +29,10 @@ BeforePart = Callable[[], None]
 def nothing() -> None: ...
 
 
+def all_rows(batch: Batch) -> Batch:
+    return batch
+
+
 class NotFinite(ArithmeticError):  # noqa: N818 - says what a tensor is
     """A tensor, named in the message, holds a NaN or an infinity."""
 
@@ -89,12 +93,14 @@ class Nets:
     """The networks of an update: the teacher, the student's expert for this phase, and the critic if there is one.
 
     If the teacher has several experts and this update uses only one, `level` is a noise level in its range.
+    If several processes share a batch, `own_rows` gives the rows for the networks of this process.
     """
 
     teacher: Teacher
     student: Trainee
     critic: Trainee | None
     level: float | None = None
+    own_rows: Callable[[Batch], Batch] = all_rows
 
     def with_student(self, net: nn.Module) -> Nets:
         """The same networks, with only this one of the student's experts that train together."""

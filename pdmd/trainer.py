@@ -34,7 +34,7 @@ from pdmd.draw import Batch, Stream, draw, random_stream
 from pdmd.errors import UserError, explained
 from pdmd.experts import Experts
 from pdmd.loss import student_gradient
-from pdmd.overrides import Overrides
+from pdmd.overrides import with_checked_overrides
 from pdmd.plan import WARM_START, Phase, Plan, stage_at, training_schedule
 from pdmd.protocol import Cond, Teacher
 from pdmd.regression import WARM_START_BETA1, follow_teacher, share_warm_start, warm_start_plan
@@ -50,6 +50,7 @@ FUSED = ("cpu", "cuda", "mps", "xpu")
 WARM_UP = 3
 
 
+@with_checked_overrides  # checks a user's subclass, and keeps the caller's autocast away from the networks
 @dataclass(eq=False, repr=False)
 class Trainer:
     """Distils a teacher by a plan, in memory. After the last `step`, `experts` holds the student's networks.
@@ -88,8 +89,6 @@ class Trainer:
     done = 0  # the number of updates made so far
 
     def __post_init__(self) -> None:
-        if vars(self).get("loss") is dmd_loss and checks.defines_loss(type(self)):
-            del self.loss  # the argument's default would hide the subclass's method
         self._check_arguments()
         self.schedule = training_schedule(self.plan, self.updates)
         self.experts = self._new_experts()
@@ -115,8 +114,7 @@ class Trainer:
         if self.done == self.schedule[self.stage].start:
             self.update_ema(0.0)  # the EMA starts here, since weights may have been loaded after the stage began
         self._set_learning_rate()
-        with self._pdmd_overrides.training_modes(self.teacher):
-            metrics = self._warm_start_update() if self.stage == WARM_START else self._phase_update()
+        metrics = self._warm_start_update() if self.stage == WARM_START else self._phase_update()
         self.done += 1
         return metrics
 
@@ -131,14 +129,15 @@ class Trainer:
         # 1. The critic learns the student's current distribution.
         gaps = []
         for _ in range(critic_updates - 1 if reuse else critic_updates):
-            batch = self._next_batch(plan, phase, rng)
+            batch = nets.own_rows(self.draw_batch(plan, phase, rng))
             samples = fresh_samples(nets, plan, phase, batch, self.accumulate, self._before_micro_batch)
             gaps.append(update_critic(nets, plan, phase, samples))
 
         # 2. The student descends the difference between the teacher and the critic.
-        batch = self._next_batch(plan, phase, rng)
-        loss, gradient = self._pdmd_overrides.loss(self), self._pdmd_overrides.student_gradient(self)
-        update = update_student(nets, plan, phase, batch, self.accumulate, self._before_micro_batch, loss, gradient)
+        batch = nets.own_rows(self.draw_batch(plan, phase, rng))
+        update = update_student(
+            nets, plan, phase, batch, self.accumulate, self._before_micro_batch, self.loss, self.student_gradient
+        )
         if reuse:  # as in DMD2, the last critic update saves a rollout
             gaps.append(update_critic(nets, plan, phase, reused_samples(update)))
 
@@ -248,18 +247,12 @@ class Trainer:
 
     def state_dict(self) -> dict[str, Any]:
         """A copy of everything that training has changed, for `torch.save`. A subclass can add its own keys."""
-        return self._pdmd_state()
-
-    def load_state_dict(self, state: Mapping[str, Any]) -> None:
-        """Resume exactly. Raises UserError if the state is of a trainer with other arguments or networks."""
-        self._pdmd_load_state(state)
-
-    def _pdmd_state(self) -> dict[str, Any]:
         state = {name: part.state_dict() for name, part in self._stateful_parts().items()}
         progress = {"done": self.done, "stage": self.stage, "arguments": checks.fixed_arguments(self)}
         return deepcopy({**state, **progress, "ema": self.ema})
 
-    def _pdmd_load_state(self, state: Mapping[str, Any]) -> None:
+    def load_state_dict(self, state: Mapping[str, Any]) -> None:
+        """Resume exactly. Raises UserError if the state is of a trainer with other arguments or networks."""
         checks.check_state(state, self)
         with explained("Trainer: the state does not fit"):
             self.done = self.schedule[state["stage"]].start
@@ -287,10 +280,7 @@ class Trainer:
     def _trainee(self, role: Literal["student", "critic"], net: nn.Module, lr: float) -> Trainee:
         if not any(weights.requires_grad for weights in net.parameters()):
             raise UserError(f"the {role} has no trainable parameters; unfreeze the network that the teacher copies")
-        return Trainee(net, self._pdmd_overrides.make_optimizer(self, role, net, lr))
-
-    def _next_batch(self, plan: Plan, phase: Phase, rng: torch.Generator) -> Batch:
-        return self._pdmd_overrides.draw_batch(self, plan, phase, rng)
+        return Trainee(net, self.make_optimizer(role, net, lr))
 
     def _nets(self, phase: Phase) -> Nets:
         return Nets(self.teacher, self.student, self.critic)
@@ -306,9 +296,8 @@ class Trainer:
             updates = self.schedule[self.stage]
             done = self.done - updates.start
             factor = min(1.0, (done + 1) / WARM_UP) * (1 - done / len(updates))
-            with self._pdmd_overrides.setting_rates(self.student.optimizer, self.stage):
-                for group in self.student.optimizer.param_groups:
-                    group["lr"] = factor * group.setdefault("initial_lr", group["lr"])
+            for group in self.student.optimizer.param_groups:
+                group["lr"] = factor * group.setdefault("initial_lr", group["lr"])
 
     # What the paper does not have: an optional warm start, the metrics, and the arguments
 
@@ -318,7 +307,7 @@ class Trainer:
         rng, updates = random_stream(self.seed, Stream.WARM_START, self.done), []
         for phase in plan.phases:
             nets = self._nets(phase).with_student(self.experts[phase.expert])
-            batch = self._next_batch(plan, phase, rng)
+            batch = nets.own_rows(self.draw_batch(plan, phase, rng))
             with self.teacher.hold(nets.student.net):
                 updates.append(follow_teacher(nets, plan, phase, batch, self.accumulate, self._before_micro_batch))
         return self._metrics(updates, [])
@@ -332,15 +321,8 @@ class Trainer:
         return metrics
 
     @cached_property
-    def _pdmd_overrides(self) -> Overrides:
-        return Overrides(Trainer)
-
-    @cached_property
     def _conditions(self) -> Cond:
-        return (
-            self._pdmd_overrides.in_callers_mode(self.teacher.training_conditions) if self.cond is None else self.cond
-        )
+        return self.teacher.training_conditions() if self.cond is None else self.cond
 
     def _check_arguments(self) -> None:
         checks.check_arguments(self)
-        checks.check_overrides(type(self), Trainer, self.plan)

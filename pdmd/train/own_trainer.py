@@ -17,6 +17,7 @@ from pdmd.errors import Interrupted, UserError, first_line
 from pdmd.io.arguments import refusal
 from pdmd.io.checksums import json_sha256, sha256
 from pdmd.io.python_file import function_in
+from pdmd.overrides import check_overrides, defines_loss
 from pdmd.plan import Plan
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.teachers.sources.names import FUNCTION_NAME
@@ -25,7 +26,6 @@ from pdmd.train.run_config import TrainerRecord
 from pdmd.train.run_trainer import RunTrainer
 from pdmd.train.subclass_checks import check_all_used
 from pdmd.trainer import Trainer
-from pdmd.trainer_checks import check_overrides, defines_loss
 
 #: Words in autograd's errors about a graph that the loss has damaged, and what to do about each.
 GRAPH_ERRORS = {

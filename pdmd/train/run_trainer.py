@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import partial
 from types import MappingProxyType
 from typing import Any, Literal
 
@@ -12,7 +13,7 @@ from torch import Tensor, nn
 
 from pdmd.distributed import processes, sharding
 from pdmd.draw import Batch, Stream, draw, random_stream
-from pdmd.overrides import learning_rates_of
+from pdmd.overrides import Overrides, check_noise_levels, learning_rates_of
 from pdmd.plan import WARM_START, Phase, Plan, expert_at
 from pdmd.teachers import Teacher
 from pdmd.train.batches import answered
@@ -24,7 +25,6 @@ from pdmd.train.task import Task
 from pdmd.train.training_prompts import LazyConditions
 from pdmd.trainees import Nets, Trainee, Update
 from pdmd.trainer import Trainer
-from pdmd.trainer_checks import check_noise_levels
 
 
 class RunTrainer(Trainer):
@@ -36,6 +36,7 @@ class RunTrainer(Trainer):
     """
 
     teacher: Teacher
+    _pdmd_overrides: Overrides
     #: Set while a checkpoint takes or restores the subclass's state (subclass_state.py).
     _pdmd_saves_subclass_only = False
     #: Whether the subclass has made a schedule for the learning rate in its first update (subclass_watch.py).
@@ -109,7 +110,7 @@ class RunTrainer(Trainer):
         critic, level = self.critic, self._level(phase)
         if critic and isinstance(critic.net, nn.ModuleDict):
             critic = replace(critic, net=critic.net[str(expert_at(level, self.teacher.bounds))])
-        return Nets(self.teacher, self.student, critic, level)
+        return Nets(self.teacher, self.student, critic, level, partial(self._pdmd_own_rows, phase))
 
     def _level(self, phase: Phase) -> float | None:
         return self.task.batches.level(phase, self.stage, self.done) if self.critic else None
@@ -126,9 +127,8 @@ class RunTrainer(Trainer):
                 watch_optimizer(trainee)
                 self._pdmd_initial_groups[role] = group_settings(trainee.optimizer)
 
-    def _next_batch(self, plan: Plan, phase: Phase, rng: torch.Generator) -> Batch:
+    def _pdmd_own_rows(self, phase: Phase, batch: Batch) -> Batch:
         """This rank's rows of the batch."""
-        batch = super()._next_batch(plan, phase, rng)
         if self._user_draws and self.teacher.bounds:
             low, high = answered(self.teacher.bounds, self._level(phase))
             check_noise_levels(batch, low, high, ", the range of this update's critic, or set fake_experts=false")
@@ -185,13 +185,6 @@ class RunTrainer(Trainer):
         rng = random_stream(self.seed, Stream.VALIDATION, self.stage, self.done)
         batch = self._draw_batch(self.plan, phase, rng, Bucket(self.teacher.frames))
         return self._nets(phase), self.task.batches.own_rows(batch)
-
-    def _pdmd_state(self) -> dict[str, Any]:
-        return {"done": self.done, "stage": self.stage} if self._pdmd_saves_subclass_only else super()._pdmd_state()
-
-    def _pdmd_load_state(self, state: Mapping[str, Any]) -> None:
-        if not self._pdmd_saves_subclass_only:
-            super()._pdmd_load_state(state)
 
     @property
     def trainees(self) -> dict[str, Trainee]:
