@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from pdmd.commands.job import Job, run_job, warn_once
+from pdmd.commands.job import run_job
+from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.errors import INTERRUPTED, Interrupted, UserError, visible
 from pdmd.io.files import as_json, check_no_checkpoint
 from pdmd.io.outputs import json_output
@@ -131,7 +132,7 @@ def train(
         if resume and not (job.continues or method or teacher or recipe):  # no new run, so --out is probably mistyped
             raise UserError(f"{out} is not a run folder: it has no config.json")
         if dry_run and trainer is not None:
-            warn_once(f"--dry-run leaves out the memory and time that {job.own_trainer.cls.__name__} adds")
+            warn_on_rank_0(f"--dry-run leaves out the memory and time that {job.own_trainer.cls.__name__} adds")
         if not dry_run:
             _train(job, gpus)
         elif out and job.continues:
@@ -166,7 +167,7 @@ def _dry_run_of_a_new_run(job: Job, gpus: int, json: Path | None) -> None:
     if choice.reason:
         print(choice.reason, file=sys.stderr)
     if choice.warning:
-        warn_once(choice.warning)
+        warn_on_rank_0(choice.warning)
     with json_output(json) as write:
         write(as_json(_dry_run(choice.recipe.teacher, choice.config, gpus)))
 
@@ -180,7 +181,7 @@ def _dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool = Fal
     if source.kind not in DRY_RUNS:
         raise UserError(NEEDS_NO_GPU.format(source.name))
     if sharing := processes.check_shares(config.batch, config.context, gpus):
-        warn_once(sharing)
+        warn_on_rank_0(sharing)
     return DRY_RUNS[source.kind](source, config, gpus, resumed)
 
 
@@ -201,11 +202,11 @@ def _computed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: b
     from pdmd.train.checks import check_without_weights
     from pdmd.train.experts import experts_warning, on_teachers_experts
 
-    check_without_weights(source, config, resumed, warn_once)
+    check_without_weights(source, config, resumed, warn_on_rank_0)
     size = sizes.size_of_run(source, config)
     config = on_teachers_experts(config, size.bounds)
     if warning := experts_warning(config, size.bounds):
-        warn_once(warning)
+        warn_on_rank_0(warning)
     print(advice.dry_run(size, config, gpus, resumed))
     if line := advice.free_student(config):
         print(line, file=sys.stderr)

@@ -1,6 +1,6 @@
 """Do few-step students lose the diversity of single images? By reports/paper/protocol-image-search.md.
 
-    python -m tests.scripts.image_diversity [--fetch] [--weights lpips_trunk=FILE] [--runs DIR]
+python -m tests.scripts.image_diversity [--fetch] [--weights lpips_trunk=FILE] [--runs DIR]
 """
 
 from __future__ import annotations

@@ -18,7 +18,8 @@ from safetensors.torch import load_file
 from torch import nn
 
 import pdmd
-from pdmd.commands import job
+from pdmd.commands.training import same_teacher
+from pdmd.commands.training.request import Job
 from pdmd.errors import Interrupted, UserError
 from pdmd.flow import euler
 from pdmd.media import LOSSLESS
@@ -189,11 +190,11 @@ def test_a_built_in_module_records_its_domain_and_resumes_by_name(tmp_path, monk
     assert load_teacher(source).identity()["domain"] == load_teacher(source).domain == "sprites"
     assert load_teacher(source).differences() == []
     assert "domain" not in load_teacher(of_module(images())).identity()
-    monkeypatch.setattr(job, "find_model", lambda *_: source)
+    monkeypatch.setattr(same_teacher, "find_model", lambda *_: source)
     distill(images(), tmp_path)
     with closing(Run.reopen(tmp_path)) as run:
         run.begun_with["teacher"]["domain"] = "sprites"
-        assert job._teacher_of_run(job.Job(None, None, None, {}, tmp_path, True), run, run.config).module
+        assert same_teacher.teacher_of_run(Job(None, None, None, {}, tmp_path, True), run, run.config).module
 
 
 def test_a_student_needs_its_own_teacher(run):

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 import torch
 
-from pdmd.commands.job import _metric_lines
+from pdmd.commands.training.progress import _metric_lines
 from pdmd.config import make_config
 from pdmd.distributed.processes import RowSplit
 from pdmd.errors import UserError

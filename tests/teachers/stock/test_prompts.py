@@ -10,7 +10,7 @@ import pytest
 import torch
 from PIL import Image
 
-from pdmd.commands.job import _advise_longer_prompts
+from pdmd.commands.training.preflight import _advise_longer_prompts
 from pdmd.config import Config, make_config
 from pdmd.domains.captions import compose
 from pdmd.errors import UserError

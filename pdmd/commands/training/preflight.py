@@ -1,0 +1,179 @@
+"""The checks and the advice before a run's first update. Checks raise UserError.
+
+All ranks call these functions, and must reach `broadcast`, `any_rank` and `all_gather` in the same order.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from pdmd.commands.training.request import Job, warn_on_rank_0
+from pdmd.errors import UserError
+from pdmd.libraries.requirements import require
+from pdmd.teachers import MIXTURE, MODULE
+from pdmd.teachers.sources.names import RUNS, ModelSource
+
+if TYPE_CHECKING:
+    from pdmd.config import Config
+    from pdmd.memory.sizes import Size
+    from pdmd.train.task import Task
+
+#: The EMA starts as the initial weights. A run warns if their share would still be larger than this at the end.
+MAX_TEACHER_IN_EMA = 0.1
+
+
+@dataclass(frozen=True)
+class Checked:
+    """The settings that suit the teacher and this machine, the teacher's `size` if it is known, and whether the run is
+    long enough to be worth timing the attention backends."""
+
+    config: Config
+    size: Size | None
+    should_tune: bool
+
+
+def check_changes_are_used(folder: Path, config: Config, changes: dict[str, Any], is_finished: bool) -> None:
+    """Name the changed settings of a resumed run that no remaining update uses. A finished run refuses them."""
+    from pdmd.train.resume import unused_changes
+
+    unused = " or ".join(unused_changes(folder, config, changes))
+    if unused and is_finished:
+        raise UserError(
+            f"{folder} is finished, so no update would use {unused}; to train it further, add --set "
+            f"generator_steps=N with N above {config.generator_steps}"
+        )
+    if unused:
+        warn_on_rank_0(f"no remaining update of {folder} uses {unused}")
+
+
+def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, has_begun: bool) -> Checked:
+    """Check the settings, and whether the run fits this machine. No weights are read. A run `has_begun` once it has
+    recorded its prompts."""
+    import torch
+
+    from pdmd.distributed import processes
+    from pdmd.memory import advice
+    from pdmd.memory.sizes import read_size, size_of_run
+    from pdmd.train.experts import on_teachers_experts
+    from pdmd.train.sizes import size_settings
+
+    is_tiny = source.kind == MIXTURE
+    if is_tiny:  # on its tiny networks two threads mostly wait for each other
+        torch.set_num_threads(1)
+    job.own_trainer.check(config.plan())
+    _check_settings(config, source, has_begun)
+    if source.module and not source.module.has_pixels and config.probe_every:
+        config = replace(config, probe_every=0)
+        warn_on_rank_0(
+            f"samples of the shape {source.module.shape} are not images, so the run has no validation and no "
+            "previews; for those, give FlowModel a to_pixels, or set probe_every=0 to hide this warning"
+        )
+
+    # Does it fit, and what will it cost?
+    first_size, *other_sizes = size_settings(config, source)
+    size = read_size(source, warn_on_rank_0, first_size)
+    size = size_of_run(source, config) if size and other_sizes else size
+    config = on_teachers_experts(config, size.bounds) if size else config
+    memory_warning = size and advice.check(size, config, resumed=not is_new)
+    if memory_warning:
+        warn_on_rank_0(memory_warning)
+    if is_new and config.device == "cpu" and not is_tiny and torch.cuda.is_available():
+        job.log("a GPU stands idle: add --device cuda to train on it")
+    if is_new and size:
+        _show_costs(job, config, source, size)
+
+    # Can it be faster?
+    should_tune = processes.broadcast(bool(is_new and size and config.tune and advice.long_run_seconds(size, config)))
+    if should_tune and size and not processes.any_rank(not advice.should_keep_attention(size, config)):
+        config = replace(config, keep_attention=True)
+        job.log("there is room to keep attention's output: training with keep_attention=true")
+    return Checked(config, size, should_tune)
+
+
+def after_loading(job: Job, task: Task, source: ModelSource, checked: Checked, is_new: bool) -> None:
+    """Check what only the loaded teacher and prompts show, and tell the teacher whether its experts fit the device."""
+    from pdmd.memory import advice
+
+    config, size = checked.config, checked.size
+    if source.kind == MODULE:
+        _check_same_weights(task, source.name)
+    if is_new:
+        _advise_longer_prompts(task)
+    if is_new and config.steps > max(task.teacher.steps, type(config).steps):
+        warn_on_rank_0(
+            f"steps={config.steps} gives the student more sampling steps than its teacher's {task.teacher.steps}; the "
+            "number of updates is generator_steps"
+        )
+    if task.teacher.proof:
+        job.log(task.teacher.proof)
+    if task.config.grid:
+        levels = ", ".join(f"{t:.3f}" for t in task.config.grid[:-1])
+        job.log(f"the teacher's scheduler puts the student's steps at t = {levels}, whatever shift says")
+    if size:
+        task.teacher.experts_fit_on_device = advice.fits_all_experts(size, config)
+
+
+def _show_costs(job: Job, config: Config, source: ModelSource, size: Size) -> None:
+    """Log the time that a new run will take, and warn if the disk is too small for it."""
+    from pdmd.memory import advice
+
+    folder = job.out or RUNS
+    for line in filter(None, (*advice.outlook(size, config), advice.free_student(config))):
+        job.log(line)
+    disk_warnings = advice.check_disk(size, config, folder), advice.check_embeddings(size, config, folder)
+    for warning in filter(None, (*disk_warnings, advice.check_download(source, size))):
+        warn_on_rank_0(warning)
+
+
+def _check_same_weights(task: Task, name: str) -> None:
+    """Raises UserError unless the user's function has given every rank the same module."""
+    from pdmd.distributed import processes
+
+    checksums = processes.all_gather(task.teacher.identity()["sha256"])
+    if len(set(checksums)) > 1:
+        raise UserError(f"{name} gives each process other weights; load them from a file, or set a seed")
+
+
+def _check_settings(config: Config, source: ModelSource, has_begun: bool) -> None:
+    """Raises UserError for settings that cannot work on this machine or with this teacher. Warns of unwise ones."""
+    from pdmd.config import Config
+    from pdmd.distributed import processes
+    from pdmd.recipes.module import check_module_settings
+    from pdmd.teachers import check_device
+    from pdmd.teachers.sources.public_students import needs_few_steps
+    from pdmd.train.schedule import share_of_start
+
+    check_device(config.device)
+    processes.check_own_device(config.device)
+    if config.context > 1:
+        require("context")
+    if config.attention != "torch":
+        require("attention")
+    if source.module:
+        check_module_settings(source.module, vars(config), vars(Config()))
+    distilled = [(source.alias_of or source).name] if source.is_distilled and not source.module else []
+    for model in (*distilled, *filter(needs_few_steps, config.lora_files)):
+        warn_on_rank_0(f"{model} is distilled already and needs few steps; distil its base model instead")
+    share = 0.0 if has_begun else share_of_start(config)
+    if share > MAX_TEACHER_IN_EMA:
+        initial = "those of start_from" if config.start_from else "the teacher's"
+        warn_on_rank_0(
+            f"the run is short for ema={config.plan().ema:g}: {share:.0%} of the exported weights would be "
+            f"{initial}; add --set ema=0, or train more steps"
+        )
+
+
+def _advise_longer_prompts(task: Task) -> None:
+    """Warn of a file of short prompts, if the teacher makes its samples from long captions. Instructions for an image
+    are short by nature, and CLIP reads no long caption."""
+    from pdmd.prompt_files.prompt_summary import LONG_CAPTION_TOKENS, short_warning
+
+    teacher = task.teacher
+    if not task.config.prompts or teacher.domain != "open" or teacher.first_frames or teacher.kind == MODULE:
+        return
+    reads_long_captions = all(limit.tokens >= LONG_CAPTION_TOKENS for limit in teacher.token_limits())
+    warning = short_warning(task.batches.main_prompts.prompts.texts)
+    if reads_long_captions and warning:
+        warn_on_rank_0(warning)

@@ -1,0 +1,72 @@
+"""What a user sees while a run trains: the progress bar, and how to resume after an interruption."""
+
+from __future__ import annotations
+
+import signal
+import sys
+import threading
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import TYPE_CHECKING
+
+from pdmd.commands.training.request import Job, warn_on_rank_0
+from pdmd.errors import Interrupted, Stopped, visible
+
+if TYPE_CHECKING:
+    from pdmd.train.reporter import Reporter
+    from pdmd.train.run import Run
+
+
+def run_with_progress(job: Job, run: Run, updates: int, train: Callable[[Reporter], object]) -> None:
+    """Call `train` with a reporter that moves a bar of this many `updates`, and that calls the job's `on_step`.
+
+    Raises Interrupted after a signal, and an error of `on_step` once the run is saved.
+    """
+    from pdmd.distributed import processes
+    from pdmd.io.progress import add_joint_bar, log_line, progress_bars
+    from pdmd.train.checkpoints import last_step
+    from pdmd.train.reporter import Reporter
+    from pdmd.train.schedule import stage_name
+
+    with progress_bars(job.quiet or processes.rank() > 0) as progress:
+        bar = progress.add_task("starting", total=updates)
+        latest: dict[str, float] = {}  # validation metrics stay on the screen until the next validation
+        failures: list[BaseException] = []
+
+        def on_step(step: int, total: int, stage: int, row: dict[str, float]) -> None:
+            latest.update(row)
+            label = f"{stage_name(stage)}, step"
+            progress.update(bar, completed=step, total=total, description=label, metrics=_metric_lines(latest))
+            try:
+                if job.on_step:
+                    job.on_step({"stage": stage, **row}, step)
+            except BaseException as error:
+                if threading.current_thread() is not threading.main_thread():  # only that thread gets signals
+                    raise
+                failures.append(error)
+                signal.raise_signal(signal.SIGINT)  # the run saves this step and stops, as after Ctrl-C
+
+        report = Reporter(on_step, warn_on_rank_0, partial(log_line, progress), partial(add_joint_bar, progress))
+        try:
+            with job.own_trainer.errors_explained():
+                train(report)
+        except (Interrupted, Stopped) as stop:
+            progress.stop()
+            if processes.rank() == 0:
+                where = f"interrupted at step {stop}" if isinstance(stop, Interrupted) else "interrupted"
+                print(visible(f"{where}; resume with: {run.resume_command}"), file=sys.stderr)
+            if not failures:
+                raise Interrupted(last_step(run.checkpoints)) from None
+        if failures:
+            raise failures[0]
+
+
+def _metric_lines(row: Mapping[str, float]) -> list[str]:
+    """A line with the losses in a row of metrics.jsonl, and a line with its validation metrics if it has any."""
+    name, loss = ("critic", row["fake_loss"]) if "fake_loss" in row else ("error", row["gradient"])
+    losses = f"{name} {loss:.3f}  |g| {row['gradient_norm']:.3f}"
+    if "moved" in row and row["moved"] < 1:  # it only shows whether the student has begun to learn
+        losses += f"  moved {row['moved']:.0%}"
+    if "probe/fidelity" not in row:
+        return [losses]
+    return [losses, f"validation: prompt accuracy {row['probe/fidelity']:.2f}  distance {row['probe/distance']:.2f}"]
