@@ -26,7 +26,7 @@ REGION = 4  # cells on each side of the smallest region that is judged
 TONE_FLOOR, DETAIL_FLOOR = 10, 9
 FINE_STRIDE = 8  # fine detail is measured anew in every eighth frame
 ORDER_FRAMES = 16  # the number of new frames that are searched for in the reference
-#: What is measured in a pair of frames. The first six compare sorted cells, so that things may move.
+#: What is measured in a pair of frames. The first six compare the cells' sorted values, so motion does not count.
 #:
 #:   luma, chroma         how far they have changed, in grey levels
 #:   brightness           the change of the mean luma, and `contrast` that of its standard deviation

@@ -1,7 +1,7 @@
-"""Keeps what a result's folder holds when another model, sampler or file of prompts comes under the same name.
+"""Moves earlier samples aside when a result folder is reused for another model, sampler or prompt file.
 
-Samples can take hours, so they move into earlier/SAMPLER-HASH/ with their result. They move back when their model does.
-Baselines, and a user's files with the names of a result's, move into earlier/ too, and stay there.
+Samples can take hours, so they are kept in earlier/SAMPLER-HASH/ with their result, and restored when that model is run
+again. Baselines, and user files that are named like result files, also move into earlier/, but are never restored.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from pdmd.libraries.installed import SAMPLING, version_of
 from pdmd.teachers.sources.model_files import PIN
 
 RECORD = "generation.json"
-#: Its key for the timesteps and the guidance that the network got.
+#: The record's key for the timesteps and the guidance with which the network was called.
 SCHEDULE = "schedule"
 #: What a benchmark writes beside that record, with the samples last. Anything else in the folder is the user's.
 RESULT_FILES = (
@@ -32,8 +32,8 @@ FILES = (*RESULT_FILES, *MANIFESTS, "media")
 
 
 def set_aside(out: Path, patterns: Sequence[str], name: str, what: str) -> None:
-    """Move those of these files that a folder has into a new folder earlier/NAME, and warn that it had `what`. Raises
-    UserError if they cannot be moved."""
+    """Move the files in `out` that match the glob `patterns` into a new folder earlier/NAME. `what` describes the files
+    in the warning. Raises UserError if they cannot be moved."""
     entries = _entries(out, patterns)
     if not entries:
         return
@@ -50,8 +50,8 @@ def _entries(folder: Path, patterns: Sequence[str]) -> list[Path]:
 
 
 def make_room(out: Path, record: Mapping[str, Any]) -> None:
-    """Prepare a folder for the samples that this content of generation.json describes. Raises UserError if files cannot
-    be moved."""
+    """Prepare `out` for the samples that `record`, the new generation.json, describes: move other samples aside, and
+    restore matching samples from earlier/. Raises UserError if files cannot be moved."""
     try:
         previous = record_in(out)
         if previous is None:
@@ -65,7 +65,7 @@ def make_room(out: Path, record: Mapping[str, Any]) -> None:
 
 
 def warn_of_other_libraries(out: Path) -> None:
-    """Samples are reused after an upgrade, but their next result will state today's versions."""
+    """Warn if reused samples were made with other library versions, since the next result records today's versions."""
     try:
         recorded = dict(parse_json((out / "result.json").read_bytes())["provenance"]["packages"])
     except (OSError, ValueError, KeyError, TypeError):  # a run that was killed has no result yet
@@ -76,7 +76,8 @@ def warn_of_other_libraries(out: Path) -> None:
 
 
 def recorded_schedule(out: Path, record: Mapping[str, Any]) -> dict[str, Any]:
-    """The entry SCHEDULE of a folder's record, if its samples are those of this new `record`; otherwise empty."""
+    """The SCHEDULE entry of the folder's generation.json if that file describes the same samples as the new `record`;
+    otherwise empty."""
     previous = record_in(out)
     if previous is None or SCHEDULE not in previous:
         return {}
@@ -85,7 +86,7 @@ def recorded_schedule(out: Path, record: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def record_in(folder: Path) -> Mapping[str, Any] | None:
-    """None if there is no record. Without one, nothing says whose the samples are."""
+    """The folder's generation.json; None if it is missing or damaged, so that the samples' model is unknown."""
     try:
         record = parse_json((folder / RECORD).read_bytes())
         _name_of(record)
@@ -95,7 +96,7 @@ def record_in(folder: Path) -> Mapping[str, Any] | None:
 
 
 def _name_of(record: Mapping[str, Any]) -> str:
-    """A folder's name for the samples that one model makes in one way from one file of prompts, with any limit."""
+    """The folder name SAMPLER-HASH. The hash covers the model, its settings and the prompt file, but not --limit."""
     model = {key: value for key, value in without_path(record["model"]).items() if key not in ("name", "domain", PIN)}
     media = {key: record["media"].get(key) for key in ("fps", "video", "batch_size")}
     if autocast := record.get("computed", {}).get("autocast"):

@@ -1,4 +1,4 @@
-"""What determines a model's samples: the identity of each, and the record of all in generation.json."""
+"""What determines a model's samples: each sample's identity hash, and the record in generation.json."""
 
 from __future__ import annotations
 
@@ -108,8 +108,8 @@ def write_record(out: Path, record: Mapping[str, Any]) -> None:
 
 
 def record_schedule(generation: Generation, out: Path, log: Callable[[str], object]) -> None:
-    """After a model has made a batch: add what its network got to generation.json, and log it for other people's
-    models. Of a function, and of a model of another class, it is not known."""
+    """Add the timesteps and guidance of the model's last batch to generation.json, and log them for third-party models.
+    Does nothing if the model has no Schedule, as with a user's function."""
     from pdmd.sample.schedule import Schedule  # imports torch
 
     schedule = getattr(generation.model, "schedule", None)

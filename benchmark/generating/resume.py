@@ -33,14 +33,14 @@ from .earlier import (
 )
 from .generation import Generation, write_record
 
-#: The difference in grey levels that this check allows, because another kernel rounds differently.
+#: The mean difference in grey levels that `look_alike` allows, because another kernel rounds differently.
 MAX_REDRAW_DIFFERENCE = 4
 MANIFEST_SHARDS, OTHER_SAMPLES = "manifest-[0-9]*.jsonl", "others.jsonl"
 
 
 def resume(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt, int]]) -> dict[str, Sample]:
-    """Prepare a folder for the `wanted` samples, and return those that it already holds intact, by their identities.
-    What another model has left there is set aside. Only rank 0 calls this."""
+    """Prepare a folder for the `wanted` samples, and return the intact samples that it already holds, by identity.
+    Another model's samples are moved aside. Only rank 0 calls this."""
     _adopt_earlier_samples(generation, out, wanted)
     record = generation.record()
     if not any(sample.identity in wanted for sample in _listed_samples(out)):
@@ -120,8 +120,8 @@ def look_alike(file: Path, other: Path) -> bool:
 
 
 def _adopt_earlier_samples(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt, int]]) -> None:
-    """Give today's identity to the samples of earlier versions, which hashed other files of a model, or did not
-    identify its configuration. They count only if they have the size and length that the model makes now."""
+    """Update the identities of samples from earlier versions of pdmd, which hashed other model files or left out the
+    model's configuration. The samples are adopted only if they have the size and length that the model makes now."""
     model: Any = generation.model
     samples = _listed_samples(out)
     was_released = CONFIGURATION in model.identity and hasattr(model, "earlier_identities")

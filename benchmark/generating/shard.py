@@ -33,8 +33,8 @@ ALONE = Shard()
 
 def own_shard(generates: bool = True, device: str = "cpu") -> Shard:
     """This process's shard under torchrun, or all the work without torchrun. If nothing is generated, rank 0 works
-    alone unless all ranks call this: a cluster's shell or a training may have handed down torchrun's environment
-    variables. `device` is that of the metrics. Raises UserError if the ranks cannot connect."""
+    alone unless all ranks call this, since torchrun's variables may be inherited from a cluster's shell or a training
+    job. `device` is where the metrics run. Raises UserError if the ranks cannot connect."""
     if os.environ.get("WORLD_SIZE", "1") == "1":
         return ALONE
     if generates:

@@ -104,7 +104,7 @@ class SampleWriter:
             self._thread.shutdown()
 
     def _copied(self, new: NewSample, place: int) -> NewSample:
-        """A copy in the memory of the batch before. Filling new memory takes several times as long."""
+        """Copy a sample into the previous batch's buffer. Filling new memory takes several times as long."""
         if place not in self._buffers or self._buffers[place].shape != new.video.shape:
             self._buffers[place] = np.empty_like(new.video)
         np.copyto(self._buffers[place], new.video)

@@ -18,7 +18,7 @@ ROW_ADJECTIVES = {TYPICAL: "typical ", AT_EQUAL_CONTRAST: "equal-contrast "}
 
 @dataclass(frozen=True)
 class AtLeast(ShareOfBase):
-    """A share whose upper end tells nothing."""
+    """A share that is shown by its lower bound alone, because the upper bound of its interval is uninformative."""
 
     def interval(self, without_width: str = "") -> str:
         lowest = round(100 * self.low)
@@ -52,8 +52,8 @@ def gained_and_kept(comparison: Comparison) -> str:
 
 
 def share_columns(comparisons: Iterable[Comparison]) -> dict[str, set[str]]:
-    """The names of the leading rows by their topic's noun. The table of several models shows these rows, so that it has
-    the figures of the headlines."""
+    """The names of the rows that the gates judged, by topic, such as "motion". The table of several models shows these
+    rows, so that its numbers agree with the headlines."""
     columns: dict[str, set[str]] = {}
     for comparison in comparisons:
         for noun, change in by_noun(comparison, TABLE_NOUNS).items():

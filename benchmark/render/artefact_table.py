@@ -15,8 +15,8 @@ from .visible_artefacts import ArtefactTable, ModelCount, unpaired_table
 
 
 def artefact_table(by_label: Mapping[str, SavedResult], comparisons: Mapping[str, Comparison]) -> ArtefactTable:
-    """The table of these results, of which the first is the base. The counts of the `comparisons`, by the student's
-    label, replace those that a student shows alone, so that the table agrees with the headlines."""
+    """The artefact table of these results, the base first. A student's paired counts from `comparisons`, which are by
+    label, replace its unpaired counts, so that the table agrees with the headlines."""
     unpaired = unpaired_table(by_label)
     columns = {label: dict(column) for label, column in unpaired.columns.items()}
     base = next(iter(by_label.values()))
@@ -59,8 +59,8 @@ def _names(prompts: Sequence[str], comparison: Comparison) -> list[str]:
 
 
 def _merged(judged: ModelCount, unpaired: ModelCount | None) -> ModelCount:
-    """A comparison's count, with the files of the result's own count if both are of the same samples. A blank or noisy
-    sample counts even if the comparison has left it out."""
+    """The comparison's count, with the file names of the `unpaired` count if both counts cover the same samples. A
+    blank or noisy sample counts even if the comparison has left it out."""
     if unpaired is None:
         return judged
     if judged.name in (BLANK, STATIC) and unpaired.affected > judged.affected:

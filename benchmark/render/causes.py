@@ -12,9 +12,9 @@ from .words import each_count_once
 
 
 def ranked_failures(comparison: Comparison) -> list[Check]:
-    """Samples that are missing or show nothing lead, and then artefacts of most samples, which a viewer sees first. The
-    suite's own question follows, then the other artefacts, the sharpness, damage that has no better name, and the other
-    gates."""
+    """The failed checks in order of importance: samples that are missing, show nothing or stand still; artefacts in
+    most samples, which a viewer sees first; the suite's main metrics; other artefacts; sharpness; unspecific damage;
+    and the other gates. Failures since the first baseline come last."""
     failures = each_count_once(check for check in comparison.failed_checks if not check.is_repeat)
     return sorted(failures, key=lambda check: (check.since_first, *_rank(check, comparison.suite)))
 
@@ -28,7 +28,7 @@ def _rank(check: Check, suite: str) -> tuple[int, int]:
 
 
 def is_in_most_samples(check: Check) -> bool:
-    """Whether a check counts one artefact with a name of its own, which over half of the samples have gained."""
+    """Whether a check counts one specific artefact, and over half of the samples have gained that artefact."""
     count = check.evidence
     if not isinstance(count, ArtefactCount) or count.joint or (check.fault and check.fault.is_catch_all):
         return False

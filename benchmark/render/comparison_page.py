@@ -123,9 +123,9 @@ def _rises(change: Change, comparison: Comparison) -> str:
 
 
 def forest(row: tables.TableRow) -> dict[str, float] | None:
-    """Where a change, the ends of its interval, and the range that its gate allows stand on an axis with 0 in the
-    middle, in percent of its width. A far end on the good side is cut off. Without a gate, the axis has room for a
-    large change, so that a small one looks small. None without an interval."""
+    """One row of the forest plot: the positions of a change, its interval and its gate's allowed range, in percent of
+    an axis with 0 in the middle. A far end on the good side is cut off. Without a gate, the axis has room for a large
+    change, so that a small change looks small. None if the row has no interval."""
     if row.interval is None:
         return None
     ends, allowed = (row.interval.low, row.interval.high), row.allowed or 0.0

@@ -1,4 +1,4 @@
-"""What the five formats (render/reporter.py) say of a comparison of prompts."""
+"""Reports a prompt-by-prompt comparison in the five formats of render/reporter.py."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ JSON_KEYS = {"base": "old", "student": "new", "base_file": "old_file", "student_
 
 
 class ComparisonReporter(Reporter[Comparison]):
-    """If the comparison `has_page`, the terminal leaves to it what does not change the answer. A page that is saved in
-    the `folder` of the results may link to large clips; without a folder, it can be sent to others."""
+    """With `has_page`, the terminal omits details that the HTML page shows and that do not change the answer. A page
+    saved in the results' `folder` may link to large clips; without a folder, the page is self-contained."""
 
     template = "comparison.html.j2"
     json_layout: ClassVar = {"indent": 2}
@@ -112,8 +112,8 @@ class ComparisonReporter(Reporter[Comparison]):
 
 
 def _answers_beside_the_table(comparison: Comparison, headline: Headline, is_brief: bool) -> dict[str, bool]:
-    """The lines below the headline, each with whether it is a failure. Each fact stands once, so what the headline or
-    the table has gets no line."""
+    """The lines below the headline, each mapped to whether it reports a failure. Facts that the headline or the table
+    already shows get no line."""
     lines = {remark.text: False for remark in headline.remarks if not remark.is_shown_below}
     in_table = {change.metric for change in comparison.changes if tables.has_row(change)}
     answers = [answer for answer in words.current_answers(comparison) if not answer.is_repeat]
@@ -133,8 +133,9 @@ def _answers_beside_the_table(comparison: Comparison, headline: Headline, is_bri
 
 
 def _line_of_count(check: Check, count: ArtefactCount, headline: Headline, is_brief: bool) -> str:
-    """A count with its first prompts, or only the prompts if the count stands elsewhere. A small rise of what the base
-    has too gets no line. A brief answer also leaves new but rare artefacts to the page, except for blank samples."""
+    """The line for an artefact count: the count and its first prompts, or only the prompts if the headline or table has
+    the count. Empty for a small rise in an artefact that the base has too. With `is_brief`, also empty for new but rare
+    artefacts other than blank samples."""
     examples = listed(count.as_judged.prompts)
     row_says_all = check.holds_up and not (count.joint or (check.fault and check.fault.is_suspicion))
     if count.brief in headline.reason or row_says_all:

@@ -132,7 +132,7 @@ def estimator_for_pictures(result: Result) -> FlowEstimator:
 
 
 def page_media(folder: Path | None, samples: Iterable[tuple[Path, str]]) -> PageMedia:
-    """How a page in `folder` gets these files, each named with its own folder: embedded up to EMBED_LIMIT bytes in all,
+    """How a page in `folder` includes the `samples`, each a folder and a file: embedded up to EMBED_LIMIT bytes in all,
     else linked. A page without a folder can be sent to others, so it gets small copies instead of links."""
     size = 0
     for home, file in set(samples):
@@ -144,7 +144,7 @@ def page_media(folder: Path | None, samples: Iterable[tuple[Path, str]]) -> Page
 
 
 def encode(path: Path, copy: Path, small: bool = False, size: Size | None = None) -> None:
-    """Write a clip as a video that browsers play, at its own size or this `size`, or as a `small` copy of that kind."""
+    """Re-encode a clip for browsers, at `size` if given. A `small` copy is downscaled and compressed harder."""
 
     def frames(clip: Clip) -> Iterator[np.ndarray]:
         for frame in clip:

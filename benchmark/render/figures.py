@@ -26,8 +26,8 @@ class Concern(IntEnum):
 
 @dataclass(frozen=True)
 class Estimate:
-    """What an undecided gate has seen in `n` prompts. The `neutral_words` do not call it fine. Both
-    name the contrast if the loss `is_from_contrast`."""
+    """An undecided gate's estimate from `n` prompts, in `words`. The `neutral_words` never call the estimate fine. Both
+    wordings mention the contrast if the loss `is_from_contrast`."""
 
     metric: str
     n: int

@@ -118,7 +118,7 @@ def _judged(check: Check, comparison: Comparison) -> tuple[Change, Outcome, Comp
 
 
 def _gap(comparison: Comparison, conjunction: str) -> str:
-    """A clause on the frames or prompts that the figures lack, if they are enough to explain them; otherwise empty."""
+    """A clause on missing frames or prompts, if enough are missing to explain the numbers; otherwise empty."""
     gaps = [caveat.claim for caveat in missing_parts(comparison.results) if caveat.share > LARGE_GAP]
     return f", {conjunction} {gaps[0]}" if gaps else ""
 
@@ -157,7 +157,7 @@ def _failure(check: Check, comparison: Comparison) -> str:
 
 
 def _further_failures(failures: Sequence[Check], cause: Check) -> list[Remark]:
-    """A remark for each of the first counts, and one that names the other failures."""
+    """Remarks on the failures other than `cause`: one for each of the first artefact counts, and one for the rest."""
     current = [check for check in failures if not check.since_first]
     counts = [check for check in current if isinstance(check.evidence, ArtefactCount)][:NAMED_COUNTS]
     known = {check.name for check in (cause, *current)}
@@ -169,7 +169,7 @@ def _further_failures(failures: Sequence[Check], cause: Check) -> list[Remark]:
 
 
 def _passed(comparison: Comparison) -> Headline:
-    """Whatever qualifies "passed" has the first claim to the room, and the figure has the second."""
+    """The headline of a comparison that passed. If words are short, the caveats take priority over the figure."""
     after, remarks = _after_round(comparison), _remarks(comparison)
     is_unchanged = comparison.results.is_unchanged
     figure = words.UNCHANGED if is_unchanged else kept_words(comparison)
@@ -217,8 +217,9 @@ def _undecided(comparison: Comparison) -> Headline:
 def _undecided_with_count(
     check: Check, count: ArtefactCount, estimates: Sequence[Estimate], comparison: Comparison
 ) -> Headline:
-    """A count with its own advice needs a look, and no further prompts. A count that has passed shares the headline
-    with a loss that seems to exceed its margin."""
+    """The headline of an undecided comparison with an artefact count. If the artefact has its own advice, the headline
+    asks for a look at the samples, not for more prompts. A count that passed shares the headline with a loss that seems
+    to exceed its margin."""
     seen = count.brief + SINCE_FIRST * check.since_first
     seen += _gap(comparison, "and")
     remarks = [remark for remark in _remarks(comparison) if remark.text != count.brief]

@@ -58,7 +58,7 @@ class Point:
 
     @property
     def label(self) -> str:
-        """What stands under it on an axis."""
+        """The point's label on the time axis."""
         if self.updates is None:
             return self.day
         return f"update {self.updates}" if self.updates else self.model
@@ -118,7 +118,7 @@ def _merged(*duplicates: Point) -> Point:
 
 
 def _points(loaded: Result, file: Path) -> Iterator[Point]:
-    """The result, and the baselines before it whose numbers it knows."""
+    """The points of a result file: the baselines that it replaced, if it stores their metrics, and then the result."""
 
     def point(model: object, origin: Mapping[str, Any], metrics: Iterable[Metric]) -> Point:
         commit = str((origin.get("git") or {}).get("commit", ""))[:8]
@@ -149,7 +149,7 @@ def in_order(points: Sequence[Point]) -> list[Point]:
 
 
 def _with_updates(points: Sequence[Point]) -> list[Point]:
-    """The points with their `updates`, if they have several checkpoints of a single run, each once; otherwise none."""
+    """The points with `updates` filled in. Empty unless they include several checkpoints of one run, each once."""
     matches = [CHECKPOINT.fullmatch(point.model) for point in points]
     checkpoints = [match for match in matches if match]
     runs, steps = {match["run"] for match in checkpoints}, {int(match["updates"]) for match in checkpoints}
@@ -160,8 +160,8 @@ def _with_updates(points: Sequence[Point]) -> list[Point]:
 
 
 def places(points: Sequence[Point]) -> list[float]:
-    """Where each of the ordered points stands on its axis, from 0 to their number less 1. Checkpoints are spaced by
-    their updates, and all else evenly."""
+    """The axis position of each ordered point, from 0 to len(points) - 1. Checkpoints are spaced by their updates, and
+    other points evenly."""
     steps = [point.updates for point in points if point.updates]
     others = len(points) - len(steps)
     of_checkpoints = [others + (len(steps) - 1) * (step - steps[0]) / (steps[-1] - steps[0]) for step in steps]
@@ -275,7 +275,7 @@ def _range(by_label: Mapping[str, Mapping[str, Mapping[str, float]]], names: Seq
 
 
 def _ticks(points: Sequence[Point]) -> dict[float, str]:
-    """The labels of a plot's axis by their places: the last point's, and going back from it those that have room."""
+    """The axis labels by position. The last point always has a label, and earlier points where there is room."""
     ticks: dict[float, str] = {}
     for place, point in reversed(list(zip(places(points), points, strict=True))):
         if not ticks or min(ticks) - place >= len(points) / MAX_TICKS:

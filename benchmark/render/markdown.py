@@ -237,7 +237,7 @@ def facts(result: Result) -> dict[str, str]:
 
 
 def note(suite: str) -> str:
-    """The note about a suite's numbers; motion-i2v has that of motion."""
+    """The note about a suite's numbers; motion-i2v shares the motion suite's note."""
     return NOTES.get(suite.split("-")[0], "")
 
 

@@ -53,8 +53,8 @@ def is_out_of_reach(comparison: Comparison) -> bool:
 
 
 def pace_of(results: Iterable[SavedResult], started: float) -> float:
-    """The seconds in which a benchmark samples and measures one more sample of each of its models. It has just made
-    these `results`, from the time `started` on. 0 if it made no new sample."""
+    """The seconds that a benchmark needs to generate and measure one more sample of each model, estimated from the
+    `results` that it has made since the time `started`. 0 if it made no new sample."""
     sampling, new = [], []
     for saved in results:
         if saved.result.speed and not saved.result.is_baseline:
@@ -95,7 +95,8 @@ def command_for_both(comparison: Comparison, running: str = "") -> str:
 
 
 def _is_found_here(saved: SavedResult) -> bool:
-    """Whether a result and its model are in the working folder. A result does not record the folders of other paths."""
+    """Whether a result is inside the working folder and, for a student, its recorded model path exists from here. A
+    result does not record the folders of other paths."""
     model = saved.result.generation.get("model", {})
     has_model = model.get("kind") != "student" or Path(str(model.get("path"))).exists()
     return has_model and saved.path.resolve().is_relative_to(Path.cwd().resolve())

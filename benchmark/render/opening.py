@@ -34,7 +34,7 @@ class Scene:
 
 @dataclass(frozen=True)
 class Opening:
-    """What a page opens with: the models by their `labels`, and by id the prompts with the `reasons` to show them."""
+    """What a page opens with: the `labels` of the models, and by prompt id the `reasons` to show each prompt."""
 
     labels: Sequence[str]
     reasons: Mapping[str, str]
@@ -43,8 +43,8 @@ class Opening:
 def choose_opening(
     saved: Mapping[str, SavedResult], ordinary: Sequence[str], evidence: Mapping[str, str], failed: str
 ) -> Opening:
-    """The `evidence` against the model with the label `failed`, if there is any, and then the first of the
-    `ordinary` prompts. If none are known, the first prompts are shown."""
+    """Choose the prompts that open a page: any `evidence` against the model labelled `failed`, and then the first
+    `ordinary` prompts. Without ordinary prompts, the base's first prompts are shown."""
     labels = _labels_to_show(saved, failed)
     reasons = {key: f"{reason}, in {failed}" if len(labels) > 2 else reason for key, reason in evidence.items()}
     for key in ordinary or saved[labels[0]].by_prompt:

@@ -80,7 +80,7 @@ class ModelRow:
         return [f"{self.label}: {line}" for line in lines]
 
     def has_false_gain(self, topic: str) -> bool:
-        """Whether the model has more than its base of something that artefacts raise, and fails on quality."""
+        """Whether the model fails on quality, and exceeds its base in a topic that artefacts inflate."""
         is_higher = topic in self.kept and round(self.kept[topic].share, 2) > 1
         return self.fails_on_quality and topic.endswith(RAISED_BY_ARTEFACTS) and is_higher
 
@@ -136,13 +136,13 @@ class Overview:
 
     @property
     def cost_head(self) -> list[str]:
-        """The heads of `Row.cost_cells`; none if no model was timed, as with folders of media."""
+        """The heads of `ModelRow.cost_cells`; none if no model was timed, as with folders of media."""
         return [NFE, SECONDS, SPEEDUP] if any(row.speed for row in self.rows) else []
 
     @property
     def metrics(self) -> dict[str, str]:
-        """The metrics that have a column, by name, with its head: the paper's as far as the base has them or a
-        stand-in, and then those of FURTHER_TOPICS and the user's own."""
+        """The column heads by metric name: the paper's metrics or their stand-ins, as far as the base has them, then
+        the metrics of FURTHER_TOPICS, and the user's own metrics."""
         result = self.base.saved.result
         heads: dict[str, str] = {}
         for name, stand_ins in STAND_INS.items():
@@ -161,7 +161,7 @@ class Overview:
 
     @property
     def shares_head(self) -> list[str]:
-        """Another column may have the typical prompt's motion, so the plain one says that it has the mean."""
+        """The heads of the share columns. Motion is "mean motion", since another column may show typical motion."""
         return [f"{'mean ' * (topic == 'motion')}{topic} kept" for topic in self.topics]
 
     @property

@@ -77,8 +77,8 @@ def against_undistilled(rows: Sequence[ModelRow]) -> list[str]:
 
 
 def keeps_as_much(row: ModelRow, model: ModelRow) -> bool:
-    """Whether a row has each of a model's shares, including sharpness, up to SHARE_TOLERANCE, and fails no gate.
-    What a model has beyond the base's 100 % does not count."""
+    """Whether `row` has not failed, and keeps as much as `model` in every topic, including sharpness, up to
+    SHARE_TOLERANCE. A share of `model` above 100 % counts as 100 %."""
     if row.status == FAILED:
         return False
     for topic, kept in model.kept.items():

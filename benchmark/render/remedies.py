@@ -99,7 +99,8 @@ def _ways(student: Result, training: Training) -> dict[str, dict[str, bool]]:
 
 
 def training_of(student: Result) -> Training:
-    """What the run says in which a result's student lies, if that run can be found from the working folder."""
+    """How a result's student was trained, read from the run folder that contains the student. The fields keep their
+    defaults if the model is not a pdmd student, or if its run folder cannot be read from the working folder."""
     model = student.generation.get("model", {})
     if model.get("kind") != "student":
         return Training()

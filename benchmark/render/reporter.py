@@ -34,7 +34,7 @@ class Medium(Enum):
 
 
 class Reporter(ABC, Generic[Result]):
-    """Writes a `comparison`. With `fail_if_undecided`, the formats for CI say so if that fails the job."""
+    """Writes a `comparison`. With `fail_if_undecided`, Markdown and JUnit XML say that "undecided" fails the job."""
 
     template: ClassVar[str]  # of the page; it extends findings.html.j2
     json_layout: ClassVar[Mapping[str, Any]] = {"indent": 1, "ensure_ascii": False}

@@ -149,8 +149,8 @@ def ordinary_prompts(saved: Mapping[str, SavedResult], by_label: Means, artefact
 
 
 def nearest_to_median(by_label: Means, name: str) -> list[str]:
-    """The prompts that all models have, by how near each student's change is to its median change, or a single model's
-    value to its median. The base's lowest values come last, since a change is hard to see in a slow clip."""
+    """The prompts that all models have, sorted by the distance of each student's change from its median change. With
+    one model, its values replace the changes. The base's lowest quarter comes last: a slow clip hides a change."""
     keys = list(mean_over_models(by_label, name))
     table = np.array([list(map(means[name].get, keys)) for means in by_label.values()])
     if spec(name).scale == Ratio.name:

@@ -1,4 +1,4 @@
-"""Says if two results were sampled in other ways. A change may then come from the sampler, and not from the weights."""
+"""Says if two results were sampled differently. A change may then come from the sampler, and not from the weights."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ SAMPLING = "sampling"
 
 
 def other_sampling(base: Result, student: Result) -> list[str]:
-    """A remark each if the samplers differ, if the time shifts do, and if a seed gave the two other noise. Nothing is
-    known of functions and of other programs' files."""
+    """A remark for each difference in sampler, time shift or the noise of a seed. These settings are unknown for a
+    user's function and for other programs' files."""
     remarks = []
     before, after = base.sampling, student.sampling
     if before.sampler and after.sampler and before.sampler != after.sampler:

@@ -103,7 +103,7 @@ class CheckRow:
 
 
 def check_rows(comparison: Comparison) -> list[CheckRow]:
-    """A row for each check that holds up the verdict and has none among the `table_rows`: a count, the gate on speed, a
+    """A row for each check that blocks a pass and is not among the `table_rows`: an artefact count, the speed gate, a
     gate that cannot be judged, or a loss since the first baseline. The last three have a sentence above the table."""
     in_table = {change.metric for change in comparison.changes if has_row(change)}
     rows = []

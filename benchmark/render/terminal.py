@@ -84,9 +84,9 @@ def show_results(paths: Sequence[Path], overview: Overview | None, out: Path, ad
 def show_overview(
     overview: Overview, console: Console | None = None, hints: Sequence[str] = (), report: Path | None = None
 ) -> None:
-    """Print the verdicts, the table of several models, what to do, and the path of the `report`, with the remarks on
-    them. A terminal only gets one of the `hints` if nothing else is to do. For one student it gets the first remarks
-    that fit into MAX_LINES, and the report has the others."""
+    """Print the verdicts with their remarks, the table of several models, the advice, and the path of the `report`. A
+    terminal shows the first of the `hints` only if there is no advice. With one student, it shows only the remarks that
+    fit into MAX_LINES; the report has the rest."""
     console = console or Console()
     remarks, notes = [list(answer.remarks) for answer in overview.answers], _notes(overview)
     if not console.is_terminal:

@@ -19,10 +19,10 @@ NOT_COUNTED = "–"
 
 @dataclass(frozen=True)
 class ModelCount:
-    """`affected` of one model's `total` samples have the fault with this `name`. `prompts` are their ids, and `files`
-    their names for people. A comparison adds the count `in_base`, whether the rise `stands_out`, and whether it
-    `failed`. If it has left out some of these samples, `in_pairs` is its own count. It `is_part` of a joint count if
-    only that decides."""
+    """`affected` of one model's `total` samples have the artefact `name`. `prompts` are their ids, and `files` their
+    display names. A comparison adds the count `in_base`, whether the rise `stands_out`, and whether it `failed`.
+    `in_pairs` is the comparison's own count, if it left out some affected samples. `is_part` is true if the artefact is
+    judged only as part of a joint count."""
 
     name: str
     affected: int

@@ -180,8 +180,8 @@ def limit(change: Change, margin: float) -> str:
 
 
 def leading(change: Change) -> Change:
-    """The change with the row that headline, table and advice give. That is the worst row of an undecided gate, and
-    otherwise the plain row, unless the other has a worse status."""
+    """The change, set to the row that the headline, the table and the advice quote. That is the worst row if the gate
+    is undecided. Otherwise it is the plain row, unless the metric's other row has a worse status."""
     plain = next(row for row in change.rows if row.name not in ROW_WORDS)
     return change.by_row(plain.name) if plain.status == change.judged.status != UNDECIDED else change
 
@@ -225,8 +225,8 @@ def loss_range(change: Change, margin: float | None = None) -> str:
 
 
 def is_open_ended(change: float, low: float, high: float) -> bool:
-    """Whether the upper end of a relative change tells nothing, as with a few very uneven prompts. That end is then a
-    large gain, so it cannot decide a gate."""
+    """Whether the upper bound of a relative change is uninformative, as with a few very uneven prompts. That bound is
+    then a large gain, so it cannot decide a gate."""
     return low <= 0 and high > LARGE_GAIN and high - change > LOPSIDED * (change - low)
 
 

@@ -160,7 +160,7 @@ def _walk(
 
 
 def _why_unusable(path: Path) -> str | None:
-    """Why a path with the extension of a clip or image cannot be one; None if it can. Only small files are opened."""
+    """Why a path cannot be read as a clip or an image; None if nothing rules that out. Only small files are opened."""
     if not path.exists():
         return "is a link that leads nowhere; copy the file that it should lead to"
     if path.is_dir():

@@ -66,7 +66,7 @@ Formats = Callable[[str], FrameFormat | None]
 
 
 def is_rounded_rate(first: float | None, second: float | None) -> bool:
-    """Whether one of two frame rates is what a GIF makes of the other."""
+    """Whether one frame rate is the other after a GIF has rounded the frame duration to hundredths of a second."""
     if not (first and second) or max(first, second) >= MAX_ROUNDED_FPS:
         return False
     durations = 100 / first, 100 / second  # in 1/100 s

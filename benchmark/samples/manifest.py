@@ -35,9 +35,9 @@ class NotASample(str):
 
 @dataclass(frozen=True)
 class Sample:
-    """One file, its prompt and its seed, and `why` it has them. `file` is relative to its folder, `sha256` is the
-    file's, and `identity` is the hash of everything that determines the sample. Other tools' samples lack the last
-    two."""
+    """One file with its prompt and seed; `why` says how the file was matched to them. `file` is relative to the sample
+    folder, `sha256` is the file's checksum, and `identity` is the hash of everything that determines the sample. Other
+    tools' samples have no identity, and may have no checksum."""
 
     id: str
     prompt: str

@@ -32,14 +32,14 @@ COPY_FOLDER = re.compile(r"thumb(nail)?s?|previews?|resized|upscaled", re.IGNORE
 EARLIER_STAGE = re.compile(r"-before-(highres-fix|face-restoration|color-correction)$", re.IGNORECASE)
 COUNTER = re.compile(r"^\d+-")  # a web UI gives a copy its own number
 WORD = re.compile(r"[^\W\d_]+|\d+")
-MAX_INSERTED_WORDS = 4  # that the name of a copy has before or inside the original's name
+MAX_INSERTED_WORDS = 4  # the words that a copy's name may add before or inside the original's name
 LOSSLESS = (".png", ".tif", ".tiff", ".bmp")
 NEIGHBOURS = 16  # an image of an unusual size is compared with this many samples before it, after it, and at the start
 MIN_USUAL_SHARE = 1 / 3  # if fewer images share a size, as in a data set of photographs, no size is unusual
 MAX_TILES = 512  # a larger image is not searched for samples, which would take seconds
 #: If the tiles were resized, the image is tried at the areas of this many samples, in steps of 6 % in length.
 RESIZED_TILES = np.geomspace(2, 100, 35)
-#: That takes about a second, so images that are not named like grids are no longer tried after this many were none.
+#: A search takes about a second, so after this many failed searches only images named like grids are searched.
 MAX_FRUITLESS_SEARCHES = 4
 TILE_SIDE = 48  # pixels: samples are compared at about this size
 TILE_BLUR = 1.5  # pixels; it hides compression, and that a tile may lie between two pixels of a shrunk grid
@@ -132,8 +132,8 @@ class _Pictures:
 
 
 def _named_copies(pictures: _Pictures) -> dict[File, str]:
-    """The files that show the same image as a file with the same name, or as a file of another size with a shorter
-    name. Of the files with the same name, the largest is the original, and then a lossless one."""
+    """The copies that are found by name: a copy shows the same image as a file with the same stem, or as a file of
+    another size with a shorter name. Among equal stems, the original is the largest file, and lossless in a tie."""
     sizes = pictures.sizes
     by_stem: dict[tuple[File, str], File] = {}
     for file in sorted(sizes, key=lambda file: (-pictures.area(file), file.suffix.lower() not in LOSSLESS)):
@@ -165,8 +165,8 @@ def _words(stem: str) -> str:
 
 
 def _shorter_names(file: File) -> Iterator[tuple[File, str]]:
-    """The folder and the words of each name that the original of a copy may have: outside a folder of copies, or
-    without some consecutive words."""
+    """The names that a copy's original may have, each as a folder and words. The original may be one level above a
+    folder such as thumbnails/, and its name may lack some consecutive words of the copy's name."""
     folders = [file.parent, file.parent.parent] if COPY_FOLDER.fullmatch(file.parent.name) else [file.parent]
     for stem in dict.fromkeys([file.stem, COUNTER.sub("", file.stem)]):
         words = WORD.findall(stem)
@@ -182,7 +182,7 @@ def _shorter_names(file: File) -> Iterator[tuple[File, str]]:
 
 
 def _of_unusual_size(pictures: _Pictures, files: Sequence[File]) -> dict[File, str]:
-    """The grids, and the copies whose names give no hint. Where no size is usual, only a name makes a suspect."""
+    """The grids, and the copies whose names give no hint. If no size is usual, only files named like grids count."""
     sizes = pictures.sizes
     by_length = sorted(files, key=lambda file: len(file.stem))  # in a tie, the samples have the shortest name
     counts = Counter(sizes[file] for file in by_length if not _is_called_grid(file))

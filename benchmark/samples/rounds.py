@@ -69,8 +69,8 @@ def ids_in(round: Round, prompts: PromptSet, suite: Suite, batch_size: int) -> f
 
 
 def _spread(places: Sequence[int], rng: random.Random) -> list[int]:
-    """An order whose first two places come from both halves, whose first four come from all quarters, and so on. Which
-    half leads is random, so that the order cannot fall into step with topics that alternate."""
+    """Reorder `places` so that the first two come from both halves, the first four from all quarters, and so on. The
+    leading half is random, so that the order cannot fall into step with topics that alternate."""
     if len(places) < 2:
         return list(places)
     middle = len(places) // 2

@@ -1,4 +1,4 @@
-"""Two folders or archives of images that are not paired: what can be said of them as sets."""
+"""Compares two folders or archives of unpaired images as sets."""
 
 from __future__ import annotations
 

@@ -38,7 +38,7 @@ ROUNDING = 2.0
 @dataclass(frozen=True)
 class ImageSet:
     """`embeddings` (n, d) have length 1. `shown` are the first images, uint8 (H, W, 3). `shipped` is the provenance of
-    the embeddings that came with pdmd, if any did."""
+    the embeddings if pdmd ships them, and otherwise None."""
 
     name: str
     embeddings: np.ndarray
@@ -91,8 +91,8 @@ def _cache_file(identity: Mapping[str, Any], seeds: range, encoder: Dinov2) -> P
 
 
 def _cached_earlier(model: Model, seeds: range, encoder: Dinov2) -> tuple[np.ndarray, np.ndarray] | None:
-    """What an earlier version has cached, which did not identify a teacher's configuration. It counts if the model
-    still makes the first of these images."""
+    """The images and embeddings that an earlier version of pdmd cached under a key without the teacher's configuration.
+    They are used only if the model still reproduces the first image."""
     identity = {key: value for key, value in model.identity.items() if key != CONFIGURATION}
     cached = _read(_cache_file(identity, seeds, encoder)) if identity != model.identity else None
     if cached is None:
@@ -127,8 +127,8 @@ def _write(path: Path, pixels: np.ndarray, embeddings: np.ndarray) -> None:
 
 @dataclass(frozen=True)
 class ReadSet:
-    """A set that was read. `unread` has a line for each image that could not be read, and `checksums` has that of the
-    pixels of each other image."""
+    """A set read from files. `unread` has an error message for each unreadable image, and `checksums` has the SHA-256
+    of each readable image's pixels."""
 
     images: ImageSet
     unread: list[str]
@@ -138,7 +138,8 @@ class ReadSet:
 def read_set(
     read: Callable[[int], np.ndarray], order: Sequence[int], name: str, encoder: Dinov2, progress: Update
 ) -> ReadSet:
-    """The images that `read` gives for these indices, in this order. They are read in the order of their indices."""
+    """Read and embed the images with the indices in `order`. The set follows `order`, but `read` is called with
+    ascending indices, which is fastest for a compressed archive."""
     embeddings, shown, unread, checksums = dict[int, np.ndarray](), dict[int, np.ndarray](), [], []
     first = set(order[:SHOWN])
     for done, index in enumerate(sorted(order)):

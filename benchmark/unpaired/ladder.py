@@ -14,8 +14,8 @@ from .result import SetScores
 
 
 def rung(teacher: Guided, solver: str, steps: int, shrink: float | None = None) -> Guided:
-    """The teacher with this many steps of one of the SOLVERS. It shares the teacher's networks, and its noise levels
-    unless the predictor-corrector's steps are to `shrink`."""
+    """The teacher with this many steps of one of the SOLVERS. The rung shares the teacher's networks. It also has the
+    teacher's noise levels, unless `shrink` is given for the predictor-corrector's steps."""
     check_known(f"no solver {solver!r}", solver, SOLVERS)
     if solver == EULER:
         return Guided(teacher.teacher, steps, teacher.compute)
@@ -24,9 +24,9 @@ def rung(teacher: Guided, solver: str, steps: int, shrink: float | None = None) 
 
 @dataclass(frozen=True)
 class EquivalentSteps:
-    """A model's place on a ladder. `steps` of the teacher have its kernel distance; None if the fewest are better.
-    The model is significantly better than `beats` steps and significantly worse than `trails` steps; None if no rung
-    is."""
+    """A model's place on a ladder. With `steps` steps, the teacher has the model's kernel distance; None if even the
+    lowest rung is better. The model is significantly better than the rung with `beats` steps, and significantly worse
+    than the rung with `trails` steps; each is None if there is no such rung."""
 
     steps: float | None
     beats: int | None

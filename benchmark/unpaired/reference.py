@@ -32,7 +32,7 @@ class Reference:
     encoder: Dinov2
 
     def as_result(self, scores: SetScores, name: str, identity: Mapping[str, Any], speed: Speed) -> MeasuredSet:
-        """A model's scores as a result. It has one kernel distance, the paired one if there is one."""
+        """A model's scores as a result. The result has one kernel distance: the paired distance, if it was computed."""
         embeddings = scores.images.embeddings
         checksum = json_sha256(sampler_record(self.identity, self.encoder.digest, 0), sort_keys=True)
         estimator = f"DINOv2, {len(embeddings)} images against the {self.images.name} ({checksum[:12]})"
@@ -52,7 +52,8 @@ class Reference:
         )
 
     def _without_one_group(self, scores: SetScores, metric: str) -> np.ndarray:
-        """The replicates that leave out one group each. Those of precision and coverage in `scores` leave out more."""
+        """The jackknife replicates that leave out one group each. Precision and coverage are computed again, because
+        their replicates in `scores` leave out several groups."""
         row = SET_METRICS[metric]
         if row.jackknife == SMOOTH:
             return scores.replicates[metric]

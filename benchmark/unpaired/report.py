@@ -1,4 +1,4 @@
-"""What the five formats (render/reporter.py) say of a comparison of sets, and its sheets of samples."""
+"""Reports a comparison of sets in the five formats of render/reporter.py, with sheets of samples."""
 
 from __future__ import annotations
 

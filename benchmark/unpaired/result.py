@@ -87,7 +87,7 @@ class SetScores:
         return [name for name in self.metrics if name != KERNEL or name == self.kernel]
 
     def minus(self, other: SetScores) -> Estimate:
-        """How much larger the kernel distance is than that of another set from the same seeds."""
+        """This set's kernel distance minus the `other` set's, with an interval. Both sets have the same seeds."""
         name = self.kernel
         difference = self.metrics[name].value - other.metrics[name].value
         return SET_METRICS[name].jackknife.interval(difference, self.replicates[name] - other.replicates[name])
@@ -95,7 +95,7 @@ class SetScores:
 
 def score_set(reference: np.ndarray, images: ImageSet, twins: np.ndarray | None = None) -> SetScores:
     """All metrics of a set against the reference's embeddings. The paired kernel distance needs `twins`: the embeddings
-    of what the reference's model makes of the set's own noises."""
+    of the reference model's images from the same noise as this set."""
     metrics, replicates = {}, {}
     for name, metric in SET_METRICS.items():
         against = twins if name == PAIRED_KERNEL else reference

@@ -52,8 +52,8 @@ class GroupedMetric:
 
 @dataclass(frozen=True)
 class MeasuredSet:
-    """One model's samples for these `seeds`. `images` are the first of them, uint8 (H, W, 3), and `columns` have a
-    value for each. `provenance` adds to what every result records."""
+    """One model's samples for these `seeds`. `images` are the first samples, uint8 (H, W, 3). `columns` are further
+    columns of items.csv, with a value for each sample. `provenance` adds to what every result records."""
 
     suite: str
     name: str
@@ -131,7 +131,7 @@ def _has_other_images(folder: Path, measured: MeasuredSet) -> bool:
 
 
 def _remove_earlier_copy(folder: Path) -> None:
-    """The images only illustrate a result, so one earlier set of them is enough. A set with other files stays."""
+    """Delete the image sets in earlier/: they only illustrate a result. A set with edited or foreign files is kept."""
     for place in (folder / EARLIER).glob("samples*"):
         has_only_own_images = {owned(file).kind for file in place.glob("media/*")} == {SAMPLE}
         has_only_own_files = all(any(map(file.match, FILES)) and not owned(file).is_edited for file in place.iterdir())

@@ -31,7 +31,7 @@ OF_THE_MACHINE = ("path", "dtype", "device")
 
 @dataclass(frozen=True)
 class ShippedSet:
-    """`embeddings` (n, d) belong to consecutive seeds, and `pixels`, uint8 (IMAGES, H, W, 3), to the first of them."""
+    """`embeddings` (n, d) belong to consecutive seeds. `pixels`, uint8 (IMAGES, H, W, 3), are the first images."""
 
     embeddings: np.ndarray
     pixels: np.ndarray

@@ -69,8 +69,8 @@ def _through_pillow(frames: Frames, **options: Any) -> np.ndarray:
 
 
 def _through_gif(model: Clip, frames: Frames) -> np.ndarray:
-    """A GIF does not say how it was dithered. So this takes the way that changes the first frame as much as the `model`
-    differs from it."""
+    """Compress frames like the GIF clip `model`. A GIF does not record its dithering, so three methods are tried on the
+    first frame. The method whose error is closest to that frame's distance from the GIF's first frame is used."""
     target, first = model.pick([0])[0], next(iter(frames))
     palette = Image.fromarray(np.concatenate(model.pick(sorted({0, len(model) // 2, len(model) - 1})))).quantize()
     ways: list[Compression] = [partial(_through_pillow, format="GIF"), partial(_dithered, palette), _in_fixed_palette]
@@ -91,7 +91,7 @@ def _in_fixed_palette(frames: Frames) -> np.ndarray:
 
 
 def _through_webp(model: Clip, frames: Frames) -> np.ndarray:
-    """With the quality that brings the first frame closest to that of the `model`."""
+    """Compress frames like the WebP clip `model`, at the quality that best reproduces that clip's first frame."""
     target, beginning = model.pick([0])[0], list(islice(frames, 2))
 
     def save(frames: Frames, quality: int) -> np.ndarray:
@@ -117,7 +117,7 @@ def _through_file(name: str, write: Callable[[Path], object]) -> np.ndarray:
 
 
 def _of_video(sample: Clip) -> Compression | None:
-    """With the settings that x264 has noted, and for any other encoder with the file's bit rate."""
+    """A video's compression: with the settings that x264 wrote into the file, or else at the file's bit rate."""
     with opened_video(sample.path) as (container, stream):
         codec, pix_fmt = stream.codec_context.name, stream.codec_context.pix_fmt or ""
         if codec not in ENCODERS or not pix_fmt.startswith("yuv"):

@@ -1,4 +1,4 @@
-"""Images as a viewer shows them, and the clips that files of images hold: animated GIF, PNG and WebP."""
+"""Reads images as a viewer shows them, and animated GIF, PNG and WebP files as clips."""
 
 from __future__ import annotations
 
@@ -38,8 +38,8 @@ T = TypeVar("T")
 
 
 def image_times(path: Path) -> Times:
-    """When the frames of an animation appear; an image is a single frame without a time. Raises UserError if the file
-    cannot be read, exceeds the limits or is cut short."""
+    """The timestamps of an animation's frames; a still image is one frame without a timestamp. Raises UserError if the
+    file cannot be read, exceeds the limits or is cut short."""
     with opened_image(path) as image:
         check_picture(path, *image.size)
         if image.format in ("PNG", "AVIF") and _is_hdr(path):
@@ -108,7 +108,7 @@ def opened_image(path: Path) -> Iterator[Image.Image]:
 
 @contextmanager
 def _our_settings() -> Iterator[None]:
-    """Pillow without warnings and with our limit of notes. The program around pdmd keeps its own settings."""
+    """Silence Pillow's warnings and set its limit on PNG text chunks, then restore the calling program's settings."""
     with SETTINGS_LOCK, warnings.catch_warnings():
         warnings.simplefilter("ignore")
         limit, PngImagePlugin.MAX_TEXT_CHUNK = PngImagePlugin.MAX_TEXT_CHUNK, MAX_NOTE_BYTES
@@ -132,7 +132,7 @@ def _map_frames(image: Image.Image, function: Callable[[Image.Image], T]) -> Ite
 
 
 def _duration(frame: Image.Image) -> float:
-    """How long a frame stays, in ms. WebP states it with the pixels."""
+    """A frame's duration in ms. A WebP frame reports its duration only once its pixels are loaded."""
     frame.load()
     return frame.info.get("duration") or 0
 

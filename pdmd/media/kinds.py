@@ -56,7 +56,7 @@ def holds_images(path: Path) -> bool:
 
 
 def holds_tensors(path: Path) -> bool:
-    """Whether a file is named like saved tensors, and is no image or video under such a name."""
+    """Whether a file has the extension of a tensor file, and its content is not an image or a video."""
     if path.suffix.lower() not in TENSORS or kind_of(path) in ("image", "video"):
         return False
     return not _is_raw_stream(path)

@@ -79,7 +79,7 @@ def _linear_light(transfer: int) -> np.ndarray:
 
 @lru_cache
 def _screen_codes() -> np.ndarray:
-    """The screen's code, uint8, for each of 65536 square roots of linear light, which are finer in the dark."""
+    """A lookup table of 65536 screen codes, uint8. Its index is the square root of linear light, for finer darks."""
     return (255 * CODES ** (2 / GAMMA)).round().astype(np.uint8)
 
 

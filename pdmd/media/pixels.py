@@ -55,7 +55,7 @@ def samples_of(output: Any) -> Any:
 
 
 def as_array(output: Any, strict: bool = False) -> np.ndarray:
-    """What `as_pixels` takes, as an array in its own layout and range. Raises ValueError for anything else."""
+    """Any input of `as_pixels` as an array, with its layout and range unchanged. Raises ValueError for other input."""
     torch = sys.modules.get("torch")  # whoever has a tensor has imported it
     if torch and isinstance(output, torch.Tensor):
         tensor = output.detach().cpu()

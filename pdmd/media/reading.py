@@ -19,7 +19,7 @@ from .kinds import check_file, frame_files, holds_images, holds_tensors
 from .timing import STILL_FPS, Times, even
 from .video_file import OtherTimesError, seen_times, stated_times, video_frames
 
-STILL_CLIPS = ".webp"  # what encoders leave of a clip whose frames are all the same: an image without a time
+STILL_CLIPS = ".webp"  # WebP encoders save a clip of identical frames as one image without a duration
 STILL_FRAMES = 16  # of such a clip
 FOLDER_FPS = Fraction(8)  # a folder of frames states no rate; VBench looks at 8 frames a second
 MAX_ARRAY = 8 * 10**8  # bytes of all frames, where they are needed at once

@@ -20,8 +20,8 @@ STILL_FPS = Fraction(10)  # such a clip states no rate, and fits every other
 
 @dataclass(frozen=True)
 class Times:
-    """When each of a file's `count` frames appears: `starts`, and the `end` of the last, in units of `unit` seconds.
-    Without `starts`, the frames are even. `fps` is the rate that the file states, if it does."""
+    """The timestamps of a file's `count` frames, in units of `unit` seconds: all `starts`, and the last frame's `end`.
+    Without `starts`, the frames are evenly spaced. `fps` is the frame rate that the file states, if any."""
 
     count: int
     starts: Sequence[int] = ()
@@ -56,7 +56,7 @@ def even(times: Times, most: int) -> tuple[np.ndarray, Fraction | None]:
 
 
 def _step(gaps: np.ndarray, unit: Fraction) -> tuple[Fraction, Fraction]:
-    """The time from one even frame to the next, in units, and the frame rate. `gaps` lie between the frames shown."""
+    """The frame duration after resampling, in time units, and the frame rate, from the `gaps` between timestamps."""
     usable = gaps[gaps * float(unit) * MAX_FPS >= 1]
     gaps = usable if len(usable) else gaps
     shortest = int(gaps.min())
@@ -77,7 +77,7 @@ def _step(gaps: np.ndarray, unit: Fraction) -> tuple[Fraction, Fraction]:
 
 
 def _are_whole(gaps: np.ndarray, step: float) -> bool:
-    """Whether the shorter gaps are whole numbers of steps, as far as files are exact."""
+    """Whether the shorter gaps are whole multiples of `step`, within GAP_TOLERANCE."""
     steps = gaps[gaps < 3 * gaps.min()] / step
     return bool((np.abs(steps - steps.round()) <= GAP_TOLERANCE).all())
 

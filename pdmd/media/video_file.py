@@ -46,12 +46,12 @@ Appearance = tuple[int | None, int]  # when a frame appears, and how long it sta
 
 
 class OtherTimesError(Exception):
-    """The frames of a video appear at other times than its packets state."""
+    """The timestamps of a video's decoded frames differ from the timestamps of its packets."""
 
 
 def stated_times(path: Path) -> Times:
-    """When the frames of a video appear by its packets, which is quick to read. The frames may appear otherwise: an AVI
-    states the times of decoding, and some packets hold no frame.
+    """A video's presentation timestamps, read quickly from its packets without decoding. The decoded frames may have
+    other timestamps: an AVI stores decoding timestamps, and some packets hold no frame.
 
     Raises UserError if the file cannot be read, is damaged or cut short.
     """
@@ -75,7 +75,7 @@ def stated_times(path: Path) -> Times:
 
 
 def seen_times(path: Path) -> Times:
-    """When a video's frames appear, found by decoding it. Raises UserError if a frame is unreadable or damaged."""
+    """The timestamps of a video's decoded frames. Raises UserError if a frame is unreadable or damaged."""
     with opened_video(path) as (container, stream):
         frames = _decoded(path, container, stream)
         appearances = [(frame.pts, getattr(frame, "duration", 0) or 0) for frame in frames]  # none in PyAV 14
@@ -83,8 +83,8 @@ def seen_times(path: Path) -> Times:
 
 
 def video_frames(path: Path, times: Times, wanted: Collection[int]) -> Iterator[np.ndarray]:
-    """The frames of a video that have the `wanted` numbers. Raises UserError if any frame cannot be read or is
-    damaged, and OtherTimesError as soon as one appears at another time than in `times`."""
+    """The frames of a video that have the `wanted` indices. Raises UserError if any frame cannot be read or is damaged,
+    and OtherTimesError as soon as a frame's timestamp or the frame count differs from `times`."""
     import av
 
     matrix: np.ndarray | None = None
@@ -121,7 +121,7 @@ def _decoded(path: Path, container: InputContainer, stream: VideoStream) -> Iter
 
 
 def _exact(rate: Fraction | None) -> Fraction | None:
-    """A number of PyAV's as a fraction: PyAV 19 has a type of its own. None if it is not stated."""
+    """A PyAV rational as a Fraction, since PyAV 19 has its own type. None if the value is missing or 0."""
     return Fraction(rate.numerator, rate.denominator) if rate else None
 
 
@@ -221,10 +221,10 @@ def _ends_in_zeros(path: Path, size: int) -> bool:
 
 
 def _matroska_end(path: Path, size: int) -> int:
-    """Where the last element that begins in the file ends, in bytes.
+    """The byte offset at which the file's last element should end; beyond `size` if the file is cut short.
 
-    An element is an identifier, its length and its content. Both numbers take as many bytes as their first one has
-    leading zero bits, plus one. In a live stream, the length of what holds others is all ones: "unknown".
+    An element is an identifier, a length and the content. Identifier and length each take one byte, plus one for each
+    leading zero bit of their first byte. In a live stream, a parent element's length is all ones: "unknown".
     """
     offset = 0
     with path.open("rb") as file:
@@ -256,8 +256,8 @@ def _with_square_pixels(path: Path, frame: VideoFrame, aspect: Fraction) -> Vide
 
 
 def _rgb_pixels(frame: VideoFrame, stream: VideoStream, converter: VideoReformatter) -> np.ndarray:
-    """The pixels of a frame, uint8 (H, W, 3), RGB, on white. One converter for all frames of a video saves much of its
-    time."""
+    """The pixels of a frame, uint8 (H, W, 3), RGB, on white. Reusing one `converter` for all frames of a video is much
+    faster."""
 
     def converted(layout: str) -> np.ndarray:
         return converter.reformat(frame, format=layout, **colour_options(frame)).to_ndarray()

@@ -30,7 +30,7 @@ class Encoder:
 
 @dataclass(frozen=True)
 class Codec:
-    """How videos are written. The bytes depend on the number of threads, so there is always one."""
+    """How videos are written. The encoder uses one thread, because its bytes depend on the number of threads."""
 
     codec: str = "libx264"
     crf: int | None = 12

@@ -56,7 +56,7 @@ def words(text: str) -> tuple[str, ...]:
 
 
 def compact(parts: Iterable[str]) -> str:
-    """Words as one text that is the same however a tool separates them, and with or without zeros before numbers."""
+    """Join words into a key that does not depend on a tool's separators, or on leading zeros in numbers."""
     apart = re.sub(r"(?<=\d) (?=\d)", "_", " ".join(parts)).replace(" ", "")
     return re.sub(r"(?<!\d)0+(?=\d)", "", apart)
 
@@ -131,8 +131,8 @@ def name_of(file: str, signed: bool = False) -> Name:
 
 
 def names_of(files: Sequence[str], signed: bool = False, others: Iterable[str] = ()) -> list[Name]:
-    """The names of a folder's files. Only together do they show whether a long number is a Unix time. If the `others`,
-    which are the files that they are compared with, have the same numbers, these are seeds or ids."""
+    """Parse a folder's file names together, since one name cannot show whether a long number is a Unix time. `others`
+    are the files of the folder to compare with; if they have the same long numbers, the numbers are seeds or ids."""
     names = [name_of(file, signed) for file in files]
     times = {}
     for row, name in enumerate(names):
@@ -158,7 +158,7 @@ def _are_of_one_run(times: Sequence[re.Match[str]]) -> bool:
 
 
 def _are_shared(times: Sequence[re.Match[str]], others: Iterable[str]) -> bool:
-    """Whether most such numbers of the smaller side are on the other side too. Two runs may share a few by chance."""
+    """Whether the folders share most time-like numbers of the folder that has fewer. A few may agree by chance."""
     own = {time[0] for time in times}
     of_others = {time[0] for time in UNIX_TIME.finditer(" ".join(others))}
     return 2 * len(own & of_others) > min(len(own), len(of_others))

@@ -33,8 +33,8 @@ PROMPT_WORDS = 3
 
 @dataclass(frozen=True, eq=False)
 class NameColumn:
-    """`place` names the column. For each name, `indices` has the words that belong to it, and `values` their text, or
-    an empty one. `last` is true if no other number follows in the file's base name, except a time or an id."""
+    """`place` names the column. For each file name, `indices` has the indices of the column's words, and `values` their
+    text, which may be empty. `last` is true if no other number follows in the base name, except a time or an id."""
 
     place: str
     kind: Kind
@@ -64,7 +64,7 @@ class NameColumn:
 
     @property
     def follows_order(self) -> bool:
-        """Whether it may only say when or where a file was written."""
+        """Whether the column may only reflect when, or by which process, a file was written."""
         return self.kind in ("time", "process") or self.counts_files
 
 
@@ -140,8 +140,8 @@ def _seed_column(names: Sequence[Name]) -> NameColumn | None:
 
 
 def _short_seeds(names: Sequence[Name]) -> list[dict[int, int]]:
-    """The seeds in names like p3_s1, by the index of their word. An "s" may also stand for a scene or for steps, so it
-    counts only if every name has one, and if each of several such numbers occurs in several names."""
+    """The seeds in names like p3_s1, by word index. "s" may also mean scene or steps, so it marks a seed only if it is
+    every name's last number, if the numbers vary, and if each number occurs in several names."""
     marked, counts = [], Counter[int]()
     for name in names:
         seeds = {i: int(word.text[1:]) for i, word in enumerate(name.words) if SHORT_SEED.fullmatch(word.text)}
@@ -175,8 +175,8 @@ def _indices_of_kind(name: Name, kind: str) -> tuple[int, ...]:
 
 
 def _columns_by_position(names: Sequence[Name], free: Sequence[Sequence[int]], part: str) -> list[NameColumn]:
-    """The columns among the `free` words of each name. Positions are tried from both ends inwards, but those at which
-    more names have a number come first: if most prompts are equally long, the wrong end fits most names too."""
+    """The columns among the `free` words of each name. Positions count from both ends of a name. The position where
+    most names have a number is taken first: if most prompts are equally long, the wrong end fits most names too."""
     usual_length = sorted(map(len, free))[len(free) // 2] if free else 0
     numbers = {}
     for distance in range(usual_length):

@@ -169,8 +169,8 @@ def samples_by_pattern(matches: dict[str, PatternMatch]) -> list[Sample]:
 
 
 def other_reading(pattern: NamePattern, matches: dict[str, PatternMatch]) -> str:
-    """A warning if a * may stand for several parts of the names, such as a date and a time, some of which the prompts
-    have taken. Otherwise empty."""
+    """A warning if the pattern is ambiguous: a * may stand for several parts of a name, such as a date and a time, and
+    {prompt} has absorbed some of these parts. Otherwise empty."""
     prompts = {match.prompt for match in matches.values()}
     fewest, warning = len(prompts), ""
     for wider in _with_more_stars(pattern.written):
@@ -197,8 +197,8 @@ def _with_more_stars(written: str) -> Iterator[NamePattern]:
 
 
 def _plausible_matches(pattern: NamePattern, matches: dict[str, PatternMatch]) -> dict[str, PatternMatch]:
-    """What the files of `matches` say by another pattern. Empty if one does not fit, if two become the same sample, or
-    if a prompt loses words where no seed marks its end."""
+    """Match the files of `matches` against another pattern. Empty if a file does not fit, if two files become the same
+    sample, or if a prompt loses words where no seed marks its end."""
     others = {}
     for file, match in matches.items():
         other = pattern.read(file)

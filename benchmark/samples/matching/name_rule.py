@@ -90,8 +90,9 @@ def _all_words(name: Name) -> tuple[str, ...]:
 
 
 def shared_words(texts: Sequence[Collection[str]], other_texts: Sequence[Collection[str]]) -> set[str]:
-    """The words that all `texts` have more often than all the others do, such as "student". If the texts differ only
-    in numbers, all their words are shared; then the words of the most similar other text are excluded."""
+    """The words that one folder adds to all its `texts`, such as "student": the words common to the `texts`, minus the
+    words common to the `other_texts`. If the `texts` differ only in numbers, all their words are common, so the words
+    of the most similar other text are subtracted instead."""
     if not texts or not other_texts:
         return set()
     shared = _in_all(texts)
@@ -133,8 +134,8 @@ def _vocabulary(side: Side) -> set[str]:
 
 
 def _only_counted(base: Side, student: Side) -> bool:
-    """Whether nothing but a time or ComfyUI's counter tells files apart, and the second folder has later ones. Equal
-    numbers then mean nothing, and only the order is left."""
+    """Whether only a timestamp or ComfyUI's counter tells files apart, and the folders have different ranges of these
+    numbers. Equal numbers then mean nothing, so files can only be paired by their order."""
     counted = []
     for side in base, student:
         varying = [column for column in side.folder.columns if not column.constant]
@@ -196,7 +197,7 @@ def _ignore_disagreeing(base: Side, student: Side) -> str:
 
 
 def _unexplained(side: Side, ignored: Set[NameColumn]) -> str:
-    """A warning if a number was ignored only because the folders disagree on it, and others decided instead."""
+    """A warning if a column was ignored only because the folders disagree on it, and other columns decided instead."""
     varying = [column for column in side.folder.columns if not column.constant and column.kind not in INCIDENTAL]
     for column in varying if len(varying) > 1 else ():
         if column in ignored and not column.follows_order and column.kind != "counter":
@@ -245,7 +246,7 @@ def _option(base: Side, student: Side, in_base: frozenset[NameColumn], in_studen
 
 
 def _candidate_columns(side: Side, other: Side) -> list[NameColumn]:
-    """The columns that may disagree. A number that all names of both folders have cannot."""
+    """The columns on which the folders may disagree: not a constant that both folders have in all their names."""
     constants = [column.distinct for column in other.folder.columns if column.constant]
     columns = [column for column in side.prompt_columns if column.distinct not in constants]
     return sorted(columns, key=lambda column: column.constant)[:MAX_TRIED_COLUMNS]
@@ -350,7 +351,7 @@ def _look_like_samples(side: Side, columns: Set[NameColumn]) -> bool:
 
 
 def _with_counterpart(sides: Sequence[Side], side: Side, column: NameColumn) -> list[set[NameColumn]]:
-    """For each side the columns to ignore: this one, and on the other side the one that shares most of its values."""
+    """The columns to ignore on each side: `column`, and on the other side its best match by place and values."""
     columns = []
     for other in sides:
         shared = {candidate: len(candidate.distinct & column.distinct) for candidate in other.prompt_columns}

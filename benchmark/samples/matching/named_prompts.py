@@ -99,8 +99,9 @@ def _path_end(file: str, depth: int) -> tuple[str, ...]:
 
 
 def prompts_named(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> dict[str, Prompt]:
-    """The prompt that each of the `texts` is the id, the number or the text of, or the beginning of a long text, by the
-    text's key. A prompt that several keys would get is left out, because their categories tell them apart."""
+    """Look up the prompt for each of the `texts`, and return the prompts under the same keys. A text may be a prompt's
+    id, its number, its text, or the beginning of a long text. A prompt that several keys match is left out, because
+    those keys belong to different categories."""
     by_id = {prompt: words(prompt.id) for prompt in prompts}
     by_text = {prompt: words(prompt.text) for prompt in prompts}
     index = _index([by_id, by_text], set())
@@ -116,9 +117,9 @@ def prompts_named(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> dict[s
 
 
 def prompts_by_line(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> tuple[int, dict[str, Prompt]]:
-    """The number of a list's first prompt, and the prompt at the place that each of the `texts` states, by the text's
-    key. The count begins at 0 if that number occurs, and otherwise at 1. Nothing matches unless all texts are numbers.
-    Nothing matches either if the numbers fit the prompts' texts at least as well, as in a list of classes."""
+    """Read the `texts` as line numbers in the prompt list. Returns the number of the first line (0 if a text is 0,
+    otherwise 1), and the prompts under the keys of `texts`. No prompt is returned unless all texts are numbers, or if
+    the numbers match the prompts' own texts at least as well, as in a list of class labels."""
     if not all(map(is_number, texts.values())):
         return 1, {}
     numbers = {key: int(text) for key, text in texts.items()}
@@ -198,7 +199,7 @@ def _parts(name: Name, added: Set[str] = frozenset()) -> _Parts:
 
 
 def _by_punctuation(name: Name, named: Named) -> Named:
-    """Of several prompts that a name fits, the one whose punctuation it has too, if there is exactly one."""
+    """If a name fits several prompts, narrow them to the prompt whose punctuation matches too, if exactly one does."""
     if len(named.prompts) == 1:
         return named
     incidental = {i for i, word in enumerate(name.words) if word.kind in ("time", "id")} | set(name.marked_seeds())

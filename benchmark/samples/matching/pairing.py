@@ -209,8 +209,8 @@ def _keys(id: str, sample: Sample, label: Label, reading: NameLabels) -> dict[st
 
 
 def _pair_by_keys(base: Sequence[Unit], student: Sequence[Unit]) -> dict[Pair, str]:
-    """The units that fit only each other, each pair with the way that the comparison should mention, or an empty
-    text."""
+    """Pair the units that match only each other. Each pair maps to the phrase that tells the user how it was paired;
+    the phrase is empty if that needs no mention."""
     pairs: dict[Pair, str] = {}
     for ways, cut, mention in (WHOLE_WAYS, False, ""), (SHORT_NAMES, False, WITHOUT_ADDED), (WAYS, True, CUT):
         paired = {unit for pair in pairs for unit in pair}
@@ -247,8 +247,8 @@ def _pair_twins(base: Sequence[Unit], student: Sequence[Unit], pairs: dict[Pair,
 
 
 def _twins(units: Sequence[Unit], paired: Set[Unit], way: str) -> dict[frozenset[str], list[Unit]]:
-    """The unpaired units by their keys for this way, if all units with these keys spell one name in different ways.
-    Each list is in an order that does not change if the same words are added to all names."""
+    """The unpaired units, grouped by their keys for this `way`. A group counts only if its units are different
+    spellings of one name. The order within a group does not change if the same words are added to all names."""
     twins = {}
     named = [unit for unit in units if unit.keys["spelling"] and not unit.samples[0].by_pattern]
     for key, group in grouped(named, lambda unit: frozenset(unit.keys[way])).items():

@@ -257,8 +257,8 @@ def _match_pattern(
 
 
 def _largest(matches: Sequence[Match], limit: int | None) -> Match | None:
-    """The match with the most samples of the first `limit` prompts, without those of later ones; None if none has
-    any."""
+    """Cut each match to the first `limit` prompts, and return the match with the most samples left; None if no match
+    has any."""
     limited = []
     for match in matches:
         assert match.prompts
