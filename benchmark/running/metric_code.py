@@ -116,6 +116,7 @@ def _named_weights(statements: Sequence[ast.stmt], folders: Sequence[Path]) -> d
 def _statements(tree: ast.Module) -> list[ast.stmt]:
     """The statements that run when a module is imported, with one for each imported name. Docstrings, the type hints of
     functions and the descriptive fields of each MetricSpec are left out."""
+    specs = _spec_names(tree)
     for node in ast.walk(tree):
         if isinstance(node, ast.Module | Definition) and ast.get_docstring(node) is not None:
             del node.body[0]
@@ -123,7 +124,7 @@ def _statements(tree: ast.Module) -> list[ast.stmt]:
             node.returns = None
         elif isinstance(node, ast.arg):
             node.annotation = None
-        elif isinstance(node, ast.Call) and _makes_a_spec(node):
+        elif isinstance(node, ast.Call) and _is_spec(node, specs):
             node.keywords = [keyword for keyword in node.keywords if keyword.arg not in DESCRIPTIVE_FIELDS]
     statements: list[ast.stmt] = []
     for statement in without_main_block(tree):
@@ -134,11 +135,25 @@ def _statements(tree: ast.Module) -> list[ast.stmt]:
     return statements
 
 
-def _makes_a_spec(node: ast.expr) -> bool:
-    return isinstance(node, ast.Call) and ast.unparse(node.func).removeprefix("dataclasses.") in (
-        "MetricSpec",
-        "replace",
-    )
+def _function_called(node: ast.expr) -> str:
+    """The name of the function if the node is a call; empty otherwise."""
+    return ast.unparse(node.func).removeprefix("dataclasses.") if isinstance(node, ast.Call) else ""
+
+
+def _is_spec(node: ast.expr, specs: set[str]) -> bool:
+    """Whether an expression surely is a MetricSpec. `replace` also copies other dataclasses, whose `scale` is code."""
+    if isinstance(node, ast.Call) and _function_called(node) == "replace":
+        return bool(node.args) and _is_spec(node.args[0], specs)
+    return _function_called(node) == "MetricSpec" or (isinstance(node, ast.Name) and node.id in specs)
+
+
+def _spec_names(tree: ast.Module) -> set[str]:
+    """The names to which a module assigns a MetricSpec at its top level."""
+    specs: set[str] = set()
+    for statement in tree.body:
+        if isinstance(statement, ast.Assign) and _is_spec(statement.value, specs):
+            specs |= _names_in(statement.targets)
+    return specs
 
 
 def _without_unused(statements: Sequence[ast.stmt], metric: str) -> list[ast.stmt]:
@@ -168,7 +183,7 @@ def _names_defined_by(statement: ast.stmt) -> set[str]:
         isinstance(target, ast.Name | ast.Tuple) for target in statement.targets
     ):
         has_calls = any(isinstance(node, ast.Call) for node in ast.walk(statement.value))
-        if _makes_a_spec(statement.value) or not has_calls:
+        if _function_called(statement.value) in ("MetricSpec", "replace") or not has_calls:
             return _names_in(statement.targets)
     return set()
 

@@ -15,7 +15,8 @@ from pdmd.benchmark.metrics.common.spec import MetricSpec
 
 MARGIN, UNUSED = 0.03, 1
 POWER = 2
-net = Net()
+settings = replace(Settings(), scale=10)
+net = Net(settings)
 net.load("head.npy")
 tune(net, 0.5)
 net.resize(SIZE, trunk=Path(__file__).parent / "checkpoints" / "trunk.npy")
@@ -23,7 +24,8 @@ net.resize(SIZE, trunk=Path(__file__).parent / "checkpoints" / "trunk.npy")
 def red(sample):
     return net(np.mean(sample.frames[..., 0]) / WHITE) ** POWER
 
-warmth = MetricSpec("share", "higher", of_sample=red, margin=MARGIN)
+plain = MetricSpec("share", "higher", of_sample=red, title="red")
+warmth = replace(plain, margin=MARGIN)
 """
 
 
@@ -57,6 +59,7 @@ def difference(tmp_path: Path):
     ("file", "old", "new"),
     [
         ("mine.py", "0.03", "0.02"),
+        ("mine.py", 'title="red"', 'title="warm"'),
         ("mine.py", "margin=MARGIN", "margin=0.1, diagnosis='too cold'"),
         ("mine.py", "(sample):\n", '(\n    sample,\n):\n    """The red channel."""\n    # a comment\n'),
         ("mine.py", '"head.npy"', "'head.npy'"),
@@ -83,7 +86,8 @@ def test_an_edit_that_changes_no_value_is_the_same_code(file: str, old: str, new
         ("mine.py", "POWER = 2", "POWER = 2\nif True:\n    POWER += 1", "other code"),
         ("mine.py", "0.5)", "0.6)", "other code"),
         ("mine.py", "head.npy", "other.npy", "other code"),
-        ("mine.py", "net = Net()", "net = Net()\nnet.scale = 100", "other code"),
+        ("mine.py", "Net(settings)", "Net(settings)\nnet.scale = 100", "other code"),
+        ("mine.py", "scale=10", "scale=100", "other code"),
         ("mine.py", "import numpy as np", "import cupy as np", "other code"),
         ("mine.py", "POWER = 2", "POWER = 2\nimport units\nunits.WHITE = 1", "other code"),
         ("mine.py", "POWER = 2", "POWER = 2\nmissing = load(model=net)", "other code"),
