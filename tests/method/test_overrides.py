@@ -1,12 +1,17 @@
 """The user's code trains as it is written, in the user's mode, or the Trainer says why not."""
 
+import copy
+import gc
+import pickle
 import re
+import weakref
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 import torch
 
+from pdmd.errors import UserError
 from pdmd.plan import METHODS, WarmStart, path, phased, sgts
 from pdmd.step import dmd_loss
 from pdmd.trainer import Trainer
@@ -136,3 +141,52 @@ def test_float16_gets_a_warning_only_if_the_users_code_computes_in_it(capsys):
         finish(Trainer(Gaussians(), sgts(), updates=2))
         trained(class_in_the_manual("Rewarded"))
     assert capsys.readouterr().err.count("float16 autocast") == 2
+
+
+def test_a_method_that_is_set_on_the_object_is_called_and_checked():
+    trainer = Trainer(MIXTURE, sgts(shift=1.0), updates=2, batch=4)
+    trainer.draw_batch = lambda plan, phase, rng: Trainer.draw_batch(trainer, plan, phase, rng)[:2]
+    with pytest.raises(UserError, match="draw_batch must return 4 rows"):
+        trainer.step()
+
+
+def test_the_users_code_sees_its_own_attributes_during_an_update():
+    seen = []
+
+    class Mine(Trainer):
+        @property
+        def student_gradient(self):
+            return "the last gradient"
+
+        def update_ema(self, decay):
+            seen.append((type(self), self.student_gradient))
+            super().update_ema(decay)
+
+    assert weights(trained(Mine).experts) == weights(trained().experts)
+    assert set(seen) == {(Mine, "the last gradient")}
+
+
+class Doubled(Trainer):
+    def loss(self, *inputs):
+        return 2 * super().loss(*inputs) + inputs[2].mean()
+
+
+@pytest.mark.parametrize("copied", [copy.deepcopy, lambda trainer: pickle.loads(pickle.dumps(trainer))])
+def test_a_copy_of_a_subclass_continues_as_the_original(copied):
+    trainer = Doubled(Gaussians(), sgts(), updates=3, batch=4)
+    trainer.step()
+    twin = copied(trainer)
+    assert finish(twin) == finish(trainer)
+    assert weights(twin.experts) == weights(trainer.experts)
+
+
+def test_the_networks_are_freed_without_the_garbage_collector():
+    trainer = trained(Doubled)
+    student = weakref.ref(trainer.experts[0])
+    assert student() is trainer.experts[0]
+    gc.disable()
+    try:
+        del trainer
+        assert student() is None
+    finally:
+        gc.enable()
