@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -29,10 +30,10 @@ from pdmd.teachers.sources.names import FUNCTION
 from .generating.calls import call_model, check_length, print_outlook, texts_of
 from .generating.earlier import FILES, set_aside
 from .generating.generation import Generation, record_schedule
-from .generating.resume import check_same_model, finish, look_alike, merge_manifests, resume
+from .generating.resume import finish_on_all_ranks, look_alike, merge_manifests, resume_on_all_ranks
 from .generating.shard import ALONE, Shard
 from .generating.writer import NewSample, SampleWriter, save_sample
-from .samples.manifest import Sample, read_manifest
+from .samples.manifest import Sample
 
 #: How many batches have their prompts encoded together.
 BATCHES_ENCODED_AHEAD = 16
@@ -64,24 +65,17 @@ def generate(
     # What is missing?
     planned = {generation.identity(prompt, seed): (prompt, seed) for prompt, seed in generation.samples()}
     wanted = {key: sample for key, sample in planned.items() if generation.is_in_round(sample[0])}
-    if shard.rank == 0:
-        old = resume(generation, out, planned)
-        if old and is_function and not continues:
-            check_old_samples(generation, out, old, planned, log)
-    shard.wait()
-    if shard.rank > 0:
-        check_same_model(generation, out, shard.rank)
-    samples = {str(sample.identity): sample for sample in read_manifest(out / "manifest.jsonl")}
-    keys, missing, size = [*planned], wanted.keys() - samples.keys(), generation.batch_size
-    all_batches = [keys[start : start + size] for start in range(0, len(keys), size)]
-    batches = [batch for batch in all_batches if missing.intersection(batch)][shard.rank :: shard.count]
+    check_old = partial(check_old_samples, generation, out, planned, log) if is_function and not continues else None
+    samples = resume_on_all_ranks(generation, out, planned, shard, check_old)
+    missing = wanted.keys() - samples.keys()
+    batches = shard.own_batches(list(planned), missing, generation.batch_size)
 
     # Make it, and save it.
     total = len(wanted.keys() & {*samples}.union(*batches))
     done = len(wanted.keys() & samples.keys())
     progress(done, total)
     if shard.rank == 0 and batches:
-        print_outlook(generation, size * len(batches))
+        print_outlook(generation, generation.batch_size * len(batches))
     inputs = []
     for batch in batches:
         inputs.append([planned[key] for key in batch])
@@ -100,11 +94,7 @@ def generate(
                 trial = None
             done += len(missing.intersection(batch))
             progress(done, total)
-    samples |= writer.saved
-
-    shard.wait()
-    if shard.rank == 0:
-        samples = finish(out, wanted)
+    samples = finish_on_all_ranks(out, wanted, shard, samples | writer.saved)
     return [samples[key] for key in wanted if key in samples]
 
 
@@ -136,9 +126,9 @@ def generate_batches(
 def check_old_samples(
     generation: Generation,
     out: Path,
-    old: Mapping[str, Sample],
     wanted: Mapping[str, tuple[Prompt, int]],
     log: Callable[[str], object],
+    old: Mapping[str, Sample],
 ) -> None:
     """Make the first few of a function's old samples again, and set all of them aside if these differ.
 

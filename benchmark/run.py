@@ -28,7 +28,8 @@ from .judging.base import with_base_first
 from .judging.gate_files import Gates, read_gates
 from .render.overview import Overview
 from .report import overview_of, write_joint_report, write_report
-from .result import delete_reports, make_result, write_result
+from .result import make_result, write_result
+from .results.stale import delete_reports
 from .running.networks import same_seed_rule
 from .running.request import Request
 from .running.session import started

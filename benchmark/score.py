@@ -1,6 +1,6 @@
 """Step 3, score: frames become features, features become a value for each sample, and values become means.
 
-No step here depends on a metric's name. A metric is a row of metrics/table.py, whose formula asks for one feature:
+A metric is a row of metrics/table.py, whose formula asks for one feature:
 
     of_flow      a clip's optical flow, pair by pair          optical_flow, dynamic_degree
     of_sample    the frames of one clip or image              sharpness, prompt_match, most users' metrics

@@ -19,6 +19,9 @@ from pdmd.io.outputs import EARLIER, free_place, move_aside
 from pdmd.libraries.installed import SAMPLING, version_of
 from pdmd.teachers.sources.model_files import PIN
 
+from ..results.result import Result, load
+from ..results.saved import has_own_items
+
 RECORD = "generation.json"
 #: The record's key for the timesteps and the guidance with which the network was called.
 SCHEDULE = "schedule"
@@ -128,3 +131,20 @@ def _move(folder: Path, to: Path) -> None:
         shutil.copyfile(folder / RECORD, to / RECORD)
     move_aside({entry: to / entry.name for entry in _entries(folder, FILES)})
     (folder / RECORD).unlink(missing_ok=True)
+
+
+def make_room_for_result(out: Path) -> None:
+    """Set aside what a new result must not overwrite: a baseline, or a user's files with the same names."""
+    earlier = earlier_result(out)
+    if earlier and earlier.is_baseline:
+        set_aside(out, RESULT_FILES, "baseline", "a baseline")
+    elif not earlier and not has_own_items(out):
+        set_aside(out, RESULT_FILES, "files", "files that are named like those of a result")
+
+
+def earlier_result(out: Path) -> Result | None:
+    """The result that a folder holds; None if it holds no readable one."""
+    try:
+        return load(out / "result.json")
+    except UserError:
+        return None

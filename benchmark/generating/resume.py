@@ -32,10 +32,30 @@ from .earlier import (
     warn_of_other_libraries,
 )
 from .generation import Generation, write_record
+from .shard import Shard
 
 #: The mean difference in grey levels that `look_alike` allows, because another kernel rounds differently.
 MAX_REDRAW_DIFFERENCE = 4
 MANIFEST_SHARDS, OTHER_SAMPLES = "manifest-[0-9]*.jsonl", "others.jsonl"
+
+
+def resume_on_all_ranks(
+    generation: Generation,
+    out: Path,
+    wanted: Mapping[str, tuple[Prompt, int]],
+    shard: Shard,
+    check_old: Callable[[dict[str, Sample]], None] | None,
+) -> dict[str, Sample]:
+    """The `wanted` samples that a folder already holds, by their identities. Rank 0 prepares the folder and passes its
+    old samples to `check_old`, while the other ranks wait."""
+    if shard.rank == 0:
+        old = resume(generation, out, wanted)
+        if old and check_old:
+            check_old(old)
+    shard.wait()
+    if shard.rank > 0:
+        check_same_model(generation, out, shard.rank)
+    return {str(sample.identity): sample for sample in read_manifest(out / "manifest.jsonl")}
 
 
 def resume(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt, int]]) -> dict[str, Sample]:
@@ -66,8 +86,14 @@ def note_finished(out: Path, sample: Sample, rank: int) -> None:
         raise UserError(f"cannot write {path}: {error.strerror or error}") from error
 
 
-def finish(out: Path, wanted: Mapping[str, tuple[Prompt, int]]) -> dict[str, Sample]:
-    """Write the manifest of all ranks' samples, and return them. Raises UserError if a `wanted` sample is missing."""
+def finish_on_all_ranks(
+    out: Path, wanted: Mapping[str, tuple[Prompt, int]], shard: Shard, own_samples: dict[str, Sample]
+) -> dict[str, Sample]:
+    """Wait for all ranks. Rank 0 then writes the manifest and returns all samples, and any other rank returns its
+    `own_samples`. Raises UserError if a `wanted` sample is missing."""
+    shard.wait()
+    if shard.rank > 0:
+        return own_samples
     samples = merge_manifests(out, wanted)
     for key, (prompt, seed) in wanted.items():
         if key not in samples:

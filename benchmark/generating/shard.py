@@ -7,12 +7,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pdmd.errors import UserError, warn
-
-if TYPE_CHECKING:
-    pass
 
 BARRIER_TIMEOUT = timedelta(days=30)  # other ranks may have hours of clips left to make
 
@@ -26,6 +23,12 @@ class Shard:
     count: int = 1
     wait: Callable[[], object] = lambda: None
     gather: Callable[[Any], list[Any]] = lambda value: [value]
+
+    def own_batches(self, keys: list[str], missing: set[str], size: int) -> list[list[str]]:
+        """This rank's share of the batches that have a `missing` sample. A batch is a fixed slice of all `keys`."""
+        batches = [keys[start : start + size] for start in range(0, len(keys), size)]
+        unfinished = [batch for batch in batches if missing.intersection(batch)]
+        return unfinished[self.rank :: self.count]
 
 
 ALONE = Shard()

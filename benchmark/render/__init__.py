@@ -3,7 +3,7 @@
 One result, or several:
 
 summary.py              the sentence that the report of a single result begins with
-overview.py             the table of several models; overview_notes.py has the lines around it
+overview.py             the table of several models; overview_rows.py fills it, and overview_notes.py has its notes
 terminal.py             results in the terminal
 markdown.py             report.md; pictures.py draws its picture
 results_page.py         report.html; opening.py chooses the samples on its first screen

@@ -54,6 +54,12 @@ def marking_stale(folders: Sequence[tuple[Path, str]], json: Path | None, is_joi
         raise
 
 
+def delete_reports(out: Path) -> None:
+    """Delete report.md and report.html, if pdmd wrote them."""
+    for name in ("report.md", "report.html"):
+        remove_output(out / name)
+
+
 def why_stale(file: Path) -> str:
     """The error of the benchmark that should have replaced this result.json; empty if there was none."""
     marker = file.with_name(STALE)

@@ -21,9 +21,9 @@ from pdmd.io.progress import Update, add_bar, add_joint_bar, no_progress, progre
 from pdmd.io.terminal import log
 
 from ..features.optional import failures_in
+from ..generating.earlier import earlier_result, make_room_for_result
 from ..generating.generation import Generation
 from ..judging.gate_files import Gates
-from ..result import earlier_result, make_room_for_result
 from ..results.result import Result
 from ..results.saved import read_saved
 from ..results.stale import working_on

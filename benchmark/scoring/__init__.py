@@ -6,6 +6,7 @@ items.py            samples and prompts with their values, and their CSV files
 passes.py           the cache (cache.py) and the threads (workers.py) around the scoring of a sample
 images.py           reads images, and says which of them count
 prompts.py          which prompts go into the means
+failures.py         the error if nothing could be measured, and the warning if a network has failed
 details.py          what a result says beside a mean
 blank_frames.py     finds frames in which RAFT's flow is only a guess
 raft_time.py        estimates how long RAFT takes

@@ -24,11 +24,10 @@ from pdmd.io.outputs import EARLIER
 from pdmd.io.terminal import log
 from pdmd.media import read_video, write_png
 
-from ..generating.earlier import FILES, set_aside
+from ..generating.earlier import FILES, make_room_for_result, set_aside
 from ..metrics.sets.jackknife import GROUPS, Estimate
 from ..metrics.table import spec
 from ..report import write_report
-from ..result import make_room_for_result
 from ..results import provenance, result
 from ..results.judging import judging_record
 from ..results.result import Metric, Result

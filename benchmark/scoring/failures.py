@@ -1,0 +1,49 @@
+"""The error for a folder in which nothing could be measured, and the warning for a network that has failed."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from pdmd.errors import UserError, warn
+from pdmd.io.files import write_text
+
+from ..features.weights import can_run
+from ..samples.sample_folder import SampleFolder
+from .items import NetworkProblem, Scored, items_csv
+from .scorer import Scorer
+
+
+def check_anything_measured(folder: SampleFolder, scorer: Scorer, scored: Scored, out: Path) -> None:
+    """Raises UserError unless a metric has a mean. Metrics of key frames, such as sharpness, do not count, because any
+    readable file has them. Only a folder with a single image needs no more."""
+    metrics = {metric.name: metric.spec for metric in scorer.metrics_for(folder)}
+    is_one_image = len(scored.items) == 1 and any(spec.of_folder for spec in metrics.values())
+    if any(is_one_image or not metrics[metric.name].key_frames for metric in scored.metrics):
+        return
+    if not (out / "result.json").exists():  # else items.csv belongs to it
+        write_text(out / "items.csv", items_csv(scored.items))
+    raise UserError(f"{folder.path}: {_why_nothing(scored, [*metrics], scorer, is_generated=folder.path == out)}")
+
+
+def _why_nothing(scored: Scored, tried: Sequence[str], scorer: Scorer, is_generated: bool) -> str:
+    """Why a folder has no value of any metric, and what to do. `tried` are the metrics whose networks are there."""
+    for metric in scored.missing:
+        if metric.metric in tried:
+            if is_generated:
+                return f"{metric.reason}; check the model and the size of its samples"
+            return f"{metric.reason}; correct the files, or leave them out"
+    reasons = dict.fromkeys(metric.reason for metric in scored.missing if not scorer.table[metric.metric].is_guard)
+    advice = "add --fetch to download them" if can_run() else "install torch, which these networks need"
+    return f"nothing could be measured: {', '.join(reasons)}; {advice}"
+
+
+def warn_of_failures(folder: SampleFolder, scored: Scored) -> None:
+    """Name each metric whose optional network has failed on some samples, with the first cause."""
+    reasons: dict[str, list[str]] = {}
+    for item in scored.items:
+        for metric, reason in item.problems.items():
+            if isinstance(reason, NetworkProblem):
+                reasons.setdefault(metric, []).append(reason)
+    for metric, failed in reasons.items():
+        warn(f"{failed[0]}; {folder.name} lacks {metric} in {len(failed)} of {len(scored.items)} samples")
