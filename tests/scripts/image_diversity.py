@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import argparse
 import json
+from copy import deepcopy
 from dataclasses import replace
 from itertools import product
 from pathlib import Path
@@ -27,15 +28,44 @@ from pdmd.pans import decoder, teacher
 from pdmd.pans.grammar import SCENE_FACTORS
 from pdmd.pans.world import CELLS, CODE_HEIGHT, FRAMES, SCENE_SIZES, path_and_blur, spot
 from pdmd.sample import load_model
+from pdmd.trainer import Trainer
 
 SHAPE = (2, CELLS)  # the camera's position, and the scene's code
 HEIGHT = 2.0  # of the code
 PROMPTS = [f"{season} {time}" for season, time in product(SCENE_FACTORS["season"], SCENE_FACTORS["time"])]
 TYPICAL_SHARE = 0.4
+
+
+class Adapted(nn.Module):
+    """A linear layer with a LoRA adapter of rank 2, which pdmd does not add to a user's module."""
+
+    def __init__(self, layer: nn.Linear) -> None:
+        super().__init__()
+        self.layer = layer
+        self.lora_down = nn.Parameter(torch.randn(layer.in_features, 2) / layer.in_features**0.5)
+        self.lora_up = nn.Parameter(torch.zeros(2, layer.out_features))
+
+    def forward(self, x: Tensor) -> Tensor:
+        return self.layer(x) + x @ self.lora_down @ self.lora_up
+
+
+def with_adapters(net: nn.Module) -> nn.Module:
+    for name, child in net.named_children():
+        setattr(net, name, Adapted(child) if isinstance(child, nn.Linear) else with_adapters(child))
+    return net
+
+
+class OnlyAdapters(Trainer):
+    def make_optimizer(self, role, net, lr):
+        if role == "student":
+            net = nn.ParameterList(weights for name, weights in net.named_parameters() if "lora_" in name)
+        return super().make_optimizer(role, net, lr)
+
+
 SETTINGS = {
     "recipe": {},
     "cfg-8": {"guidance": 8.0},
-    "lora": {"student": "lora", "student_rank": 2, "student_alpha": 2.0, "lr": 2e-3},
+    "lora": {"trainer": OnlyAdapters, "lr": 2e-3},
     "paper-weight": {"weight": "paper"},
     "long": {"length": 4},
 }
@@ -132,6 +162,9 @@ if __name__ == "__main__":
     for name, settings in SETTINGS.items():
         settings = dict(settings)
         guided, length = replace(stills, guidance=settings.pop("guidance", 3.0)), settings.pop("length", 1)
+        if name == "lora":
+            torch.manual_seed(0)
+            guided = replace(guided, net=with_adapters(deepcopy(guided.net)))
         if name in ("recipe", "cfg-8"):
             print(name, "teacher", json.dumps(measure(load_model(guided), lpips, chosen.runs / f"{name}-teacher.png")))
         for method in "few-step", "sgts":
