@@ -160,10 +160,11 @@ def verdicts(teacher: Values, rows: Rows, true_measure: str) -> str:
     return grid(["measure", "Phased DMD against", "test", "difference", "p after Holm", "ratio of blur"], lines)
 
 
-def values_table(teacher: Values, rows: Rows) -> str:
-    """Each measure of the teacher and of each row."""
+def values_table(teacher: Values, rows: Rows, measures: Sequence[str] = tuple(MEASURES)) -> str:
+    """These measures of the teacher and of each row."""
     lines, note = [], ""
-    for measure, (label, shown_as) in MEASURES.items():
+    for measure in measures:
+        label, shown_as = MEASURES[measure]
         if not has_measure(teacher, rows, measure):
             note += f"\n\nThe {label} is not measured for all models. {HOW_TO_COMPLETE}"
             continue
@@ -174,7 +175,7 @@ def values_table(teacher: Values, rows: Rows) -> str:
     return grid(["", "teacher's value", *(row.label for row in rows)], lines) + note
 
 
-if __name__ == "__main__":
+def options_from_arguments(command: str) -> ReproduceOptions:
     parser = argparse.ArgumentParser()
     parser.add_argument("--runs", type=Path, default=ReproduceOptions.runs)
     parser.add_argument("--out", type=Path, default=ReproduceOptions.out)
@@ -182,4 +183,8 @@ if __name__ == "__main__":
     parser.add_argument("--fetch", action="store_true")
     chosen = vars(parser.parse_args())
     chosen["weights"] = named_files("--weights", chosen["weights"])
-    print(make(ReproduceOptions(command=COMMAND, **chosen)))
+    return ReproduceOptions(command=command, **chosen)
+
+
+if __name__ == "__main__":
+    print(make(options_from_arguments(COMMAND)))
