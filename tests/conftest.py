@@ -16,6 +16,10 @@ from pdmd.libraries.requirements import FEATURES, LibraryError, unmet
 from tests.support import installation, sandbox
 from tests.support.preloaded import preloaded_python
 
+# pytest shows the values in a failed assertion only in the modules that it rewrites.
+for helpers in "github_action", "html_pages", "overviews", "parallel_runs", "stand_in_network", "stock_outputs":
+    pytest.register_assert_rewrite(f"tests.support.{helpers}")
+
 collect_ignore = ["acceptance"] if sys.platform == "win32" else []  # they need a pseudo-terminal
 #: The new objects after which garbage is collected. Building even a tiny pipeline exceeds Python's 700 many times.
 YOUNG_OBJECTS = 20_000

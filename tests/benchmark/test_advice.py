@@ -17,10 +17,9 @@ from pdmd.benchmark.suites import DIVERSITY, MOTION
 from pdmd.errors import UserError
 from pdmd.media import read_video, write_png, write_video
 from pdmd.sample import Guided
-from tests.commands.test_advice import MIXTURE
 from tests.support.hub import serving
+from tests.support.short_settings import FOUR_UPDATE_RUN, TINY_OPTIONS
 from tests.support.two_folders import write_clips
-from tests.train.test_resume import TINY_OPTIONS
 
 ONE_CLIP = "bench", "--suite", "motion", "--limit", "1", "--model"
 
@@ -165,7 +164,7 @@ def test_a_blind_vote_on_sets_is_told_to_leave_out_as_sets(cli, refused, tmp_pat
 @pytest.mark.integration
 def test_checkpoints_are_called_models(cli, refused, tmp_path):
     write_clips(tmp_path)
-    assert cli(*MIXTURE.split(), "--set", "checkpoint_every=2") == 0
+    assert cli(*FOUR_UPDATE_RUN.split(), "--set", "checkpoint_every=2") == 0
     for folder in "run/checkpoints", "run/checkpoints/step-000002":
         assert refused("compare", "base", folder).endswith("has no video; measure it with pdmd bench --model")
     assert cli("bench", "--model", folder) == 0

@@ -28,7 +28,7 @@ from pdmd.benchmark.run import Request
 from pdmd.benchmark.running.settings import CONVERTERS
 from pdmd.errors import UserError
 from pdmd.media import write_png
-from tests.benchmark.test_metric_functions import as_tensor, pan
+from tests.support.panning_clips import as_tensor, pan
 from tests.support.renderer import Renderer
 from tests.support.tiny_judge import write_judge
 from tests.support.two_folders import write_clips

@@ -23,6 +23,7 @@ from pdmd.prompt_files.prompt_set import PromptSet
 from pdmd.sample import Model, load_model
 from pdmd.teachers import Compute
 from pdmd.teachers.interface import CONFIGURATION
+from tests.support.folder_contents import contents
 from tests.support.moves import recorded_moves
 from tests.support.simulation.card import card
 from tests.support.tiny_pipelines import wan
@@ -34,10 +35,6 @@ SUITE = get_suite("motion")
 def prompts() -> PromptSet:
     read = load_prompts(SUITE, "sprites")
     return replace(read, prompts=read.prompts[:5])
-
-
-def contents(folder: Path) -> dict[str, bytes]:
-    return {str(p.relative_to(folder)): p.read_bytes() for p in sorted(folder.rglob("*")) if p.is_file()}
 
 
 def test_a_second_run_makes_nothing(prompts, renderer, tmp_path) -> None:

@@ -9,7 +9,6 @@ from fractions import Fraction
 from pathlib import Path
 from types import SimpleNamespace
 
-import cv2
 import numpy as np
 import pandas as pd
 import pytest
@@ -29,23 +28,10 @@ from pdmd.benchmark.scoring.flow_pass import dynamic_verdict
 from pdmd.benchmark.scoring.python_inputs import measure_clip, middle_frames
 from pdmd.errors import UserError
 from pdmd.media import LOSSLESS, write_png, write_video
+from tests.support.panning_clips import as_tensor, pan, picture
 from tests.support.tiny_judge import write_judge
 
 OUTPUT_TYPES = "pil", "np", "pt"
-
-
-def picture(seed: int) -> np.ndarray:
-    coarse = np.random.default_rng(seed).integers(0, 256, (8, 9, 3), np.uint8)
-    return cv2.resize(coarse, (72, 64), interpolation=cv2.INTER_CUBIC)
-
-
-def pan(seed: int, frames: int = 4) -> np.ndarray:
-    return np.stack([np.roll(picture(seed), 2 * frame, axis=1) for frame in range(frames)])
-
-
-def as_tensor(pixels: np.ndarray) -> torch.Tensor:
-    """From 0 to 1, with the channels before height and width."""
-    return torch.from_numpy(pixels).movedim(-1, -3) / 255
 
 
 def image_output(images: np.ndarray, output_type: str) -> ImagePipelineOutput:

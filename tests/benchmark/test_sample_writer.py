@@ -26,7 +26,7 @@ from pdmd.io.progress import no_progress
 from pdmd.media import LOSSLESS, read_video
 from pdmd.sample.foreign.function_model import FunctionModel
 from pdmd.teachers import Compute
-from tests.benchmark.test_generate import contents
+from tests.support.folder_contents import contents
 from tests.support.forks import DONE, KILLED, Process
 
 SUITE, SAMPLES = get_suite("motion"), 4

@@ -22,9 +22,7 @@ from pdmd.train.advice import _next_saving
 from pdmd.train.run import Run
 from pdmd.train.validation_metrics import CriticMonitor
 from tests.support import stock_pipelines
-from tests.train.test_resume import TINY_OPTIONS
-
-MIXTURE = "train --teacher mixture --set batch=8 --set pool=16 --set probe_every=0 --set generator_steps=4 --out run"
+from tests.support.short_settings import FOUR_UPDATE_RUN, TINY_OPTIONS
 
 
 @pytest.fixture
@@ -44,7 +42,7 @@ def printed_command(message: str) -> str:
 
 def test_a_checkpoint_that_has_diverged_is_left_behind(type_in, tmp_path):
     """Its weights are finite, but so large that no learning rate helps."""
-    code, message = type_in(f"{MIXTURE} --set lr=1e4 --set checkpoint_every=1")
+    code, message = type_in(f"{FOUR_UPDATE_RUN} --set lr=1e4 --set checkpoint_every=1")
     assert (code, "the last good checkpoint is run/checkpoints/step-000001" in message) == (2, True)
     code, message = type_in(printed_command(message))
     assert (code, "step-000001 may have diverged already; delete it" in message) == (2, True)
@@ -57,14 +55,14 @@ def test_a_checkpoint_that_has_diverged_is_left_behind(type_in, tmp_path):
     [("--method path --set lr=1e9", ["lr"]), ("--set warm_start=2 --set warm_start_lr=1e9", ["warm_start_lr"])],
 )
 def test_only_the_learning_rates_in_use_are_lowered(type_in, options, lowered):
-    command = printed_command(type_in(f"{MIXTURE} {options}")[1])
+    command = printed_command(type_in(f"{FOUR_UPDATE_RUN} {options}")[1])
     assert re.findall(r"--set (\w+)=", command) == lowered
     assert type_in(command)[0] == 0
 
 
 def test_the_command_for_a_diverging_critic_lowers_its_learning_rate(type_in, monkeypatch):
     monkeypatch.setattr(CriticMonitor, "diverges", lambda *_: True)
-    command = printed_command(type_in(f"{MIXTURE} --set fake_lr=1e-3")[1])
+    command = printed_command(type_in(f"{FOUR_UPDATE_RUN} --set fake_lr=1e-3")[1])
     assert command == "train --resume --out run --set fake_lr=0.0005"
     assert type_in(f"{command} --set generator_steps=5")[0] == 0
 
@@ -108,10 +106,10 @@ def test_a_printed_command_keeps_the_processes(tmp_path, monkeypatch, local, com
 @pytest.mark.integration
 def test_a_setting_that_cannot_change_leads_to_a_new_run(type_in, tmp_path):
     """It starts from the stopped run, unless that has no checkpoint."""
-    assert type_in(MIXTURE)[0] == 0
+    assert type_in(FOUR_UPDATE_RUN)[0] == 0
     shutil.rmtree(tmp_path / "run/student")
     assert "another --out and --set start_from=run" in type_in("train --resume --out run --set seed=1")[1]
-    assert type_in(f"{MIXTURE} --set seed=1 --out again --set start_from=run")[0] == 0
+    assert type_in(f"{FOUR_UPDATE_RUN} --set seed=1 --out again --set start_from=run")[0] == 0
     assert json.loads((tmp_path / "again/config.json").read_text())["config"]["seed"] == 1
     shutil.rmtree(tmp_path / "run/checkpoints")
     assert "start_from" not in type_in("train --resume --out run --set seed=1")[1]
@@ -120,7 +118,7 @@ def test_a_setting_that_cannot_change_leads_to_a_new_run(type_in, tmp_path):
 @pytest.mark.integration
 def test_a_damaged_log_is_moved_out_of_the_run(type_in, tmp_path):
     """Under another name in the run, such as metrics-2.jsonl, it would still be read."""
-    assert type_in(MIXTURE)[0] == 0
+    assert type_in(FOUR_UPDATE_RUN)[0] == 0
     (tmp_path / "run/metrics.jsonl").write_text("damaged\n")
     assert "move it out of the run" in type_in("train --resume --out run --set generator_steps=5")[1]
     shutil.move(tmp_path / "run/metrics.jsonl", tmp_path)
@@ -130,9 +128,9 @@ def test_a_damaged_log_is_moved_out_of_the_run(type_in, tmp_path):
 @pytest.mark.integration
 def test_the_mixture_says_that_it_takes_no_prompts(type_in, tmp_path):
     (tmp_path / "p.txt").write_text("a cat\n")
-    code, message = type_in(f"{MIXTURE} --set prompts=p.txt")
+    code, message = type_in(f"{FOUR_UPDATE_RUN} --set prompts=p.txt")
     assert (code, "takes no prompts: leave out --set prompts" in message) == (0, True)
-    code, message = type_in(f"{MIXTURE} --out again")
+    code, message = type_in(f"{FOUR_UPDATE_RUN} --out again")
     assert (code, "prompts" in message) == (0, False)
 
 
@@ -160,10 +158,10 @@ def test_the_dry_run_of_a_resumed_run_offers_what_it_accepts(cli, capfd, wan_fol
 @pytest.mark.integration
 def test_a_checkpoint_given_as_the_teacher_leads_to_start_from(type_in):
     """Its export would be refused as a teacher too."""
-    assert type_in(f"{MIXTURE} --set checkpoint_every=2")[0] == 0
+    assert type_in(f"{FOUR_UPDATE_RUN} --set checkpoint_every=2")[0] == 0
     code, message = type_in("train --teacher run/checkpoints/step-000002")
     (option,) = re.findall("name its teacher and add ([^;]*)", message)
-    assert (code, type_in(f"{MIXTURE} --out further {option}")[0]) == (2, 0)
+    assert (code, type_in(f"{FOUR_UPDATE_RUN} --out further {option}")[0]) == (2, 0)
 
 
 @pytest.mark.integration

@@ -17,7 +17,9 @@ COMMANDS = typer.main.get_command(app).commands  # type: ignore[attr-defined]
 
 def help_of(name: str) -> str:
     """The help in a terminal of 80 columns, of which typer uses 78."""
-    return CliRunner().invoke(app, [name, "--help"], prog_name="pdmd", terminal_width=78).stdout
+    result = CliRunner().invoke(app, [name, "--help"], prog_name="pdmd", terminal_width=78)
+    assert result.exit_code == 0, result.output
+    return result.stdout
 
 
 @pytest.mark.parametrize("name", COMMANDS)

@@ -20,7 +20,6 @@ from safetensors.torch import load_file, save_file
 from torch import Tensor
 from torch.utils._python_dispatch import TorchDispatchMode
 
-from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.export.formats import export
 from pdmd.export.lora import as_lora
@@ -28,32 +27,17 @@ from pdmd.export.pipeline import as_pipeline
 from pdmd.flow import shift_time, time_grid
 from pdmd.sample import load_model, noise
 from pdmd.teachers import Compute
-from pdmd.teachers.load import load_teacher, save_student
+from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.model_files import BOUNDARY_MARGIN, StudentFile, read_student
 from pdmd.teachers.sources.names import find_model
 from pdmd.teachers.students import pipeline_students
 from pdmd.teachers.students.other_programs import workflow
 from tests.support import tiny_pipelines
+from tests.support.random_students import write_student
 from tests.support.simulation.meter import Meter
 from tests.support.tiny_pipelines import stock_latents, stock_noise
-from tests.support.trainers import trainer_at
 
 PROMPTS = ["a red circle", "two small blue squares moving left"]
-
-
-def write_student(folder: Path, phases: int, to: Path, kind: str = "lora", change: float = 0.1) -> Path:
-    """A student's folder as a finished run writes it: adapters of another random B each, or full networks."""
-    settings = (f"phases={phases}", f"student={kind}", "student_rank=2", "fake=lora")
-    teacher, config = load_teacher(str(folder)), make_config("phased", str(folder), None, settings)
-    plan = config.plan()
-    experts = trainer_at(teacher, config).experts
-    g = torch.Generator().manual_seed(0)
-    for net in experts:
-        for p in net.parameters():
-            p.data.add_(change * torch.randn(p.shape, generator=g))
-    to.mkdir(parents=True)
-    save_student(teacher, experts, plan.grid, plan.experts, to)
-    return to
 
 
 @pytest.fixture(scope="module")
@@ -257,7 +241,7 @@ def test_an_image_to_video_student_leaves_in_both_forms(tiny, student, tmp_path,
 
 
 def test_an_export_in_bfloat16_has_the_weights_that_pdmd_merges(wan_folder, tmp_path):
-    """For each of two experts on one base. tests/foreign/test_routes.py shows that a small change arrives whole."""
+    """For each of two experts on one base. tests/sample/test_routes.py shows that a small change arrives whole."""
     run = write_student(wan_folder, 2, tmp_path / "student", change=1e-3)
     export(str(run), tmp_path / "export", compute=Compute("bfloat16"))
     as_teacher = load_teacher(str(run), compute=Compute("bfloat16"))

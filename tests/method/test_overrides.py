@@ -2,7 +2,6 @@
 
 import re
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 import torch
@@ -10,14 +9,9 @@ import torch
 from pdmd.plan import METHODS, WarmStart, path, phased, sgts
 from pdmd.step import dmd_loss
 from pdmd.trainer import Trainer
-from tests.method.test_trainer import MIXTURE, Gaussians, finish, weights
-
-
-def class_in_the_manual(name: str) -> type[Trainer]:
-    page = (Path(__file__).parents[2] / "docs/extend.md").read_text(encoding="utf-8")
-    names = {"torch": torch, "Trainer": Trainer}
-    exec(re.search(rf"class {name}\(.*?(?=```)", page, re.DOTALL)[0], names)
-    return names[name]
+from tests.support.exact_teachers import MIXTURE, Gaussians
+from tests.support.own_trainers import class_in_the_manual
+from tests.support.trainers import finish, weights
 
 
 def trained(cls=Trainer, plan=None, **arguments) -> Trainer:

@@ -39,7 +39,7 @@ def test_captions_are_long_and_none_comes_twice():
     assert len({*compose(10_000, 0, clips=True)}) == 10_000 < len(compose(10**6, 0, clips=True))
 
 
-def test_scenes_are_whole():
+def test_every_scene_has_its_parts_full_sentences_and_well_formed_choices():
     for scene in read_scenes():
         assert {"main", "light", "view", "short"} <= scene.keys() <= PARTS
         for line in (line for part in PARTS - {"short", "together", "drawn"} for line in scene.get(part, ())):

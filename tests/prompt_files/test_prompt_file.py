@@ -167,7 +167,7 @@ def test_a_dash_in_a_sentence_is_part_of_it(tmp_path: Path, text: str) -> None:
 @pytest.mark.parametrize(
     ("start", "says"), [(b"PK\3\4", "workbook"), (b"\x1f\x8b", "gunzip"), (b"PAR1", "pyarrow|Parquet|parquet")]
 )
-def test_what_is_no_text_is_called_by_its_name(tmp_path: Path, start: bytes, says: str) -> None:
+def test_the_error_for_a_binary_file_names_its_format(tmp_path: Path, start: bytes, says: str) -> None:
     (tmp_path / "prompts").write_bytes(start + b"\0\xff" * 20)
     with pytest.raises(UserError, match=says):
         read_rows(tmp_path / "prompts")

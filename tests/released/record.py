@@ -23,11 +23,13 @@ from xml.etree import ElementTree
 import numpy as np
 from safetensors import safe_open
 
-from pdmd.version import __version__
+from pdmd.version import __version__, version_numbers
 from tests.released import offered, store
 
 COMMAND = "python -m tests.released.record"
 RECORD, ARCHIVE = (Path(__file__).with_name(f"{__version__}.{ending}") for ending in ("txt", "tar.gz"))
+#: The archives of all releases, the oldest first.
+ARCHIVES = sorted(ARCHIVE.parent.glob("*.tar.gz"), key=lambda path: version_numbers(path.name))
 #: The keys whose values are the numbers of formats.
 FORMAT_KEYS = ("version", "schema_version", "format")
 #: The keys whose content depends on the installation: `git` is null outside a checkout.

@@ -9,9 +9,8 @@ import diffusers
 import pytest
 
 from pdmd.io.files import without_path
-from tests.foreign.conftest import write_lora, write_settings
-from tests.foreign.test_public_students import tiny_wan
 from tests.support import stock_pipelines, tiny_pipelines
+from tests.support.foreign_models import tiny_wan, write_lora, write_settings
 
 FROZEN = Path(__file__).with_name("identities.json")
 SHORT = "generator_steps=1 batch=1 prompt_count=2 probe_every=0 ema=0 dtype=float32 student_rank=2"

@@ -26,14 +26,13 @@ from pdmd.benchmark.running.first_frames import attach
 from pdmd.benchmark.suites import SUITES, load_prompts
 from pdmd.config import Config, make_config
 from pdmd.media import read_video
-from pdmd.version import version_numbers
+from tests.released.record import ARCHIVES
 from tests.released.store import counting_trainer, module_teacher
 
 pytestmark = pytest.mark.integration
 
 HERE = Path(__file__).parent
 SAFELY = {"filter": "data"} if hasattr(tarfile, "data_filter") else {}  # Python has it from 3.11.4 on
-ARCHIVES = sorted(HERE.glob("*.tar.gz"), key=lambda path: version_numbers(path.name))
 WITH_A_UNET = ARCHIVES[2:]  # from version 0.3.0 on
 WITH_A_MODULE = ARCHIVES[4:]  # from version 0.5.0 on
 WITH_PANS = ARCHIVES[5:]  # from version 0.6.0 on

@@ -7,7 +7,6 @@ import re
 from pdmd.benchmark.results.compat import has_unescaped_cells
 from pdmd.version import __version__
 from tests.released import record
-from tests.released.test_stored import ARCHIVES
 from tests.support.added_metrics import added_since
 
 ADVICE = f"""pdmd offers or stores something else than version {__version__} did. Raise the version in pdmd/version.py,
@@ -61,7 +60,7 @@ def test_keys_and_format_numbers_count_and_measured_values_do_not(tmp_path):
 
 def test_the_archives_are_in_the_order_of_their_releases() -> None:
     """Tests choose archives by position, and as text 0.10.0 sorts before 0.2.0."""
-    assert [archive.name for archive in ARCHIVES[8:10]] == ["0.9.0.tar.gz", "0.10.0.tar.gz"]
+    assert [archive.name for archive in record.ARCHIVES[8:10]] == ["0.9.0.tar.gz", "0.10.0.tar.gz"]
 
 
 def test_a_result_of_version_0_10_is_not_read_as_one_of_version_0_1() -> None:

@@ -24,9 +24,9 @@ from unittest.mock import patch
 import diffusers
 
 from pdmd.io.files import without_path
-from tests.foreign.conftest import write_lora, write_settings
 from tests.released.store import pdmd
 from tests.support import stock_pipelines, tiny_pipelines
+from tests.support.foreign_models import write_lora, write_settings
 
 SHORT = "generator_steps=1 batch=1 prompt_count=2 probe_every=0 ema=0 dtype=float32 student_rank=2"
 #: A source is an option, a key in the pdmd.json of the model's `own` folder, or one in a `file` that names it as base.

@@ -4,9 +4,12 @@ import re
 from typing import Any
 
 import torch
+from diffusers import FluxPipeline, StableDiffusionPipeline, StableDiffusionXLPipeline
 from torch import Tensor
 
 from pdmd.teachers.original_names import original_name
+
+CLASSES = {"sd15": StableDiffusionPipeline, "sdxl": StableDiffusionXLPipeline, "flux1": FluxPipeline}
 
 #: From diffusers' names of the autoencoder's layers to the original ones, in this order.
 AUTOENCODER = {

@@ -6,8 +6,7 @@ from pathlib import Path
 
 import pytest
 import torch
-from diffusers import DDIMPipeline, DDIMScheduler, DDPMScheduler
-from huggingface_hub import try_to_load_from_cache
+from diffusers import DDIMScheduler, DDPMScheduler
 from safetensors.torch import load_file
 
 from pdmd.benchmark.features import weights
@@ -23,31 +22,18 @@ from pdmd.teachers.families.ddpm_schedule import PREDICTIONS, Schedule, radius
 from pdmd.teachers.load import save_student
 from pdmd.train import loop
 from pdmd.train.run import Run
+from tests.support.ddpm import PUBLISHED, SEEDS, SHORT, latents, published, stock_images
 from tests.support.tiny_pipelines import unconditional
 
 # When this module is read, the cache is still the user's.
 DINOV2 = weights.find("dinov2", {})
-PUBLISHED = try_to_load_from_cache("google/ddpm-cifar10-32", "diffusion_pytorch_model.safetensors")
 SCHEDULES = "linear", "squaredcos_cap_v2"
 KINDS = [(prediction, schedule) for prediction in PREDICTIONS for schedule in SCHEDULES]
-SHORT = "--set=generator_steps=2", "--set=batch=2", "--set=probe_every=0", "--set=pool=2", "--set=dtype=float32"
-SEEDS = [3, 4]
 
 
 @pytest.fixture(scope="module")
 def teacher_folder(tmp_path_factory) -> Path:
     return unconditional(tmp_path_factory.mktemp("teacher") / "unet")
-
-
-def stock_images(folder: Path, steps: int = 4) -> torch.Tensor:
-    generators = [torch.Generator().manual_seed(seed) for seed in SEEDS]
-    pipe = DDIMPipeline.from_pretrained(folder)
-    images = pipe(len(SEEDS), generators, num_inference_steps=steps, output_type="np").images
-    return torch.from_numpy(images).permute(0, 3, 1, 2)
-
-
-def latents(model) -> torch.Tensor:
-    return model.latents([""] * len(SEEDS), SEEDS)
 
 
 def untrained_student(teacher: Ddpm, folder: Path, steps: int = 4) -> torch.Tensor:
@@ -234,9 +220,6 @@ def test_a_damaged_or_unsupported_folder_is_refused(refused, tmp_path, file, cha
 def test_the_recipe_takes_bfloat16_only_where_the_cpu_has_it(teacher_folder, monkeypatch, instructions, dtype):
     monkeypatch.setattr(torch.cpu, "get_capabilities", lambda: instructions, raising=False)
     assert make_config(teacher=str(teacher_folder)).dtype == dtype
-
-
-published = pytest.mark.skipif(not isinstance(PUBLISHED, str), reason="google/ddpm-cifar10-32 is not in the cache")
 
 
 @pytest.mark.integration

@@ -12,8 +12,8 @@ from safetensors.torch import load_file
 from pdmd.sample import load_model
 from pdmd.teachers import load_teacher
 from pdmd.teachers.families.ddpm import Ddpm
+from tests.support.ddpm import PUBLISHED, SHORT, latents, published, stock_images
 from tests.support.tiny_pipelines import unconditional
-from tests.teachers.test_ddpm import PUBLISHED, SHORT, latents, published, stock_images
 
 
 @pytest.fixture

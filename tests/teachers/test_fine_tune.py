@@ -25,22 +25,11 @@ from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
 from pdmd.train.run import Run
 from tests.support import tiny_pipelines
+from tests.support.random_students import write_fine_tune
 
 SHORT = ("batch=2", "fits=1", "pool=2", "prompt_count=4", "probe_every=0", "lr=1e-2", "generator_steps=2")
 SMALL = ("student=lora", "fake=lora", "student_rank=2", "fake_rank=2")
 PROMPTS = ["a red circle", "a cross"]
-
-
-def own(folder: Path, to: Path) -> list[Path]:
-    """A fine-tune of the teacher as one file for each of its transformers, in diffusers' names; ComfyUI's is beside."""
-    teacher, g = load_teacher(str(folder)), torch.Generator().manual_seed(0)
-    count = len(teacher.experts)
-    nets = [teacher.network(1.0 - k, Lora(f"own_{k}", 3, 3, 0)) for k in range(count)]
-    for p in (p for net in nets for p in net.parameters()):
-        p.data.copy_(0.2 * torch.randn(p.shape, generator=g))
-    to.mkdir(parents=True)
-    save_student(teacher, nets, (1.0, 0.5, 0.0) if count == 2 else (1.0, 0.0), range(count), to)
-    return [to / f"expert_{k + 1}.safetensors" for k in range(len(nets))]
 
 
 def velocity(teacher, net) -> torch.Tensor:
@@ -51,7 +40,7 @@ def velocity(teacher, net) -> torch.Tensor:
 @pytest.mark.parametrize(("family", "suffix"), [("wan2.1", "_comfyui"), ("flux2-klein", "")])
 def test_a_file_is_merged_with_its_strength(tiny, tmp_path, family, suffix):
     folder = str(tiny(family))
-    (file,) = own(tiny(family), tmp_path / "own")
+    (file,) = write_fine_tune(tiny(family), tmp_path / "own")
     plain = load_teacher(folder)
     merged = load_teacher(folder, lora=[str(file.with_stem(file.stem + suffix))], strength=0.5)
     whole = load_model(str(tmp_path / "own")).experts[0].state_dict()
@@ -160,7 +149,7 @@ def test_a_student_has_every_change_of_its_teacher(wan_folder, tmp_path):
 
 
 def test_names_of_peft_and_diffsynth_are_read(wan_folder, tmp_path):
-    (file,), net = own(wan_folder, tmp_path / "own"), load_teacher(str(wan_folder)).experts[0]
+    (file,), net = write_fine_tune(wan_folder, tmp_path / "own"), load_teacher(str(wan_folder)).experts[0]
 
     def merged(file: Path) -> torch.Tensor:
         return changed(file, net)["blocks.0.attn1.to_q.weight"]
@@ -183,7 +172,7 @@ def test_names_of_peft_and_diffsynth_are_read(wan_folder, tmp_path):
 def test_a_student_of_a_fine_tune_fits_the_published_base(tiny, tmp_path):
     """It trains, resumes only with the same file, and its own files hold both changes: the fine-tune may be gone."""
     folder = tiny("wan2.2")
-    files = own(folder, tmp_path / "own")
+    files = write_fine_tune(folder, tmp_path / "own")
     named = (f"teacher_lora={','.join(map(str, files))}", "teacher_lora_strength=0.8")
     settings = (*tiny_pipelines.EXACT, *SHORT, *SMALL, *named)
     run = Run.create(tmp_path / "run", make_config("phased", str(folder), None, settings))
@@ -212,8 +201,8 @@ def test_a_student_of_a_fine_tune_fits_the_published_base(tiny, tmp_path):
 
 @pytest.mark.integration
 def test_a_file_that_does_not_fit_is_one_line(tiny, tmp_path, refused):
-    (file,) = own(tiny("z-image"), tmp_path / "own")
-    wide = own(tiny_pipelines.wan(tmp_path / "wide", heads=3), tmp_path / "wide-own")[0]
+    (file,) = write_fine_tune(tiny("z-image"), tmp_path / "own")
+    wide = write_fine_tune(tiny_pipelines.wan(tmp_path / "wide", heads=3), tmp_path / "wide-own")[0]
     other = {part: tmp_path / f"{part}.safetensors" for part in ("oft_blocks", "lora_A.weight", "dora_scale")}
     for part, path in other.items():
         save_file({f"transformer.blocks.0.attn1.to_q.{part}": torch.ones(2, 24)}, path)

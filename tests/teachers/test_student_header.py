@@ -13,7 +13,7 @@ from pdmd.teachers.sources.names import find_model
 from pdmd.teachers.sources.student_header import by_transformer
 from pdmd.train.preparation import prepare
 from tests.support import tiny_pipelines
-from tests.train.test_resume import TINY, TINY_OPTIONS
+from tests.support.short_settings import TINY, TINY_OPTIONS
 
 
 def test_other_files_fill_the_remaining_places_and_strengths_follow_their_files(tiny, tmp_path, monkeypatch, capsys):

@@ -18,7 +18,7 @@ from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
 from pdmd.train.run import Run
 from tests.support import tiny_pipelines
-from tests.train.test_resume import TINY
+from tests.support.short_settings import TINY
 
 LARGE = {"height": 720, "width": 1280}
 

@@ -9,8 +9,8 @@ import torch
 
 from pdmd import trainer
 from pdmd.sample import load_model
-from tests.train.test_checkpoint_student import student_in, trained
-from tests.train.test_resume import STILL, TINY_OPTIONS
+from tests.support.mixture_runs import student_in, trained
+from tests.support.short_settings import STILL, TINY_OPTIONS
 
 RESUME = "train", "--resume", "--out=run"
 

@@ -9,32 +9,18 @@ import pytest
 import torch
 from safetensors.torch import load_file
 
-from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.io.checksums import SUMS, sha256
 from pdmd.sample import load_model
 from pdmd.train import checkpoints
-from pdmd.train.loop import train
-from pdmd.train.preparation import prepare
-from pdmd.train.reporter import Reporter
 from pdmd.train.run import Run
-from pdmd.train.trained import find_trained
 from tests.support import stock_pipelines
+from tests.support.folder_contents import weights
 from tests.support.hostile_inputs import flipped
-from tests.train.test_resume import STILL, TINY_OPTIONS, weights
+from tests.support.mixture_runs import CHECKPOINT_EACH_STEP, student_in, trained
+from tests.support.short_settings import STILL, TINY_OPTIONS
 
-SETTINGS = "batch=8 pool=16 fits=1 probe_every=0 ema=0.9 checkpoint_every=1 keep=99".split()
-MIXTURE = "train", "--teacher=mixture", *(f"--set={setting}" for setting in SETTINGS)
-
-
-def trained(folder: Path, method: str, *settings: str) -> Path:
-    run = Run.create(folder, make_config(method, "mixture", None, (*SETTINGS, *settings)))
-    train(run, prepare(run.config), False, Reporter())
-    return folder
-
-
-def student_in(run: Path, step: int) -> Path:
-    return find_trained(str(run / "checkpoints" / f"step-{step:06d}")).folder
+MIXTURE = "train", "--teacher=mixture", *(f"--set={setting}" for setting in CHECKPOINT_EACH_STEP)
 
 
 def files_of(folder: Path) -> dict[Path, str]:

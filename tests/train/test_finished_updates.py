@@ -18,7 +18,7 @@ from pdmd.train.reporter import Reporter
 from pdmd.train.run import Run
 from pdmd.train.run_trainer import RunTrainer
 from pdmd.train.validation_set import ValidationSet
-from tests.train.test_train import run_once, weights
+from tests.support.mixture_runs import run_once, weights
 
 #: Two phases of three updates, validated after the updates 2, 3, 4 and 6.
 SETTINGS = "generator_steps=6", "checkpoint_every=99", "probe_every=2", "ema=0.9", "fits=3", "accumulate=2"

@@ -13,7 +13,6 @@ import torch
 from safetensors.torch import load_file
 
 import pdmd
-from pdmd.commands.job import Job, run_job
 from pdmd.config import make_config
 from pdmd.draw import Batch, draw_noise, draw_t, random_stream
 from pdmd.errors import UserError
@@ -24,13 +23,14 @@ from pdmd.teachers import load_teacher
 from pdmd.train.own_trainer import code_sha256
 from pdmd.train.run import Run
 from pdmd.trainer import Trainer
-from tests.method.test_trainer import MIXTURE, weights
 from tests.support import own_modules
+from tests.support.exact_teachers import MIXTURE
 from tests.support.forks import DONE, Process, train_together
+from tests.support.own_trainers import SHORT, stop_in_the_second_phase, subclass_with, train
+from tests.support.trainers import weights
 
 EXAMPLE = Path(__file__).parents[2] / "examples/projected_dmd.py"
 Projected = runpy.run_path(str(EXAMPLE))["Projected"]
-SHORT = dict(generator_steps=4, batch=4, accumulate=2, fits=1, pool=0, ema=0.25, probe_every=0, lr=1e-3, fake_lr=1e-3)
 OPTIONS = ["--teacher=mixture", "--out=run", *(f"--set={key}={value}" for key, value in SHORT.items())]
 
 
@@ -85,16 +85,6 @@ class LogitNormal(Trainer):
 @pytest.fixture(autouse=True)
 def in_an_empty_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-
-
-def stop_in_the_second_phase(row, step):
-    if step == 3:
-        raise InterruptedError
-
-
-def train(trainer, teacher="mixture", method="phased", out="run", on_step=None, **settings):
-    """As pdmd.distill, which takes only one process."""
-    run_job(Job(method, teacher, None, SHORT | settings, Path(out), True, on_step, True, trainer))
 
 
 @pytest.mark.integration
@@ -174,10 +164,6 @@ def test_a_class_in_a_notebook_has_a_checksum_of_its_code():
 
     assert checksum(1) == checksum(2)
     assert len({checksum(1), checksum(1, factor=3), checksum(1, strength=2)}) == 3
-
-
-def subclass_with(**members):
-    return type("Mine", (Trainer,), members)
 
 
 @pytest.mark.parametrize(

@@ -16,17 +16,9 @@ from pdmd.teachers import load_teacher
 from pdmd.train.checkpoints import last_step
 from pdmd.train.validation_metrics import ValidationMetrics
 from pdmd.train.validation_set import GuidanceProgress, ValidationSet
+from tests.support.folder_contents import weights
+from tests.support.short_settings import MIXTURE, STILL, TINY_OPTIONS
 from tests.support.systems import needs_posix
-
-MIXTURE = "train --teacher mixture --set batch=16 --set pool=32 --set probe_every=3 --set ema=0.9".split()
-TINY = "batch=1 fits=1 pool=1 prompt_count=2 probe_every=0 dtype=float32 ema=0 student_rank=2 generator_steps=2"
-TINY_OPTIONS = [f"--set={setting}" for setting in TINY.split()]
-#: A student that stays where it starts.
-STILL = "--set=lr=1e-15"
-
-
-def weights(folder) -> list[bytes]:
-    return [path.read_bytes() for path in sorted(folder.glob("*.safetensors"))]
 
 
 def latents(folder) -> torch.Tensor:

@@ -22,8 +22,8 @@ from pdmd.train.validation_metrics import ValidationMetrics
 from pdmd.train.validation_set import GuidanceProgress, ValidationSet
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.random_tensors import rng
+from tests.support.short_settings import STILL, TINY, TINY_OPTIONS
 from tests.support.trainers import trainer_at
-from tests.train.test_resume import STILL, TINY, TINY_OPTIONS
 
 BFLOAT16 = "--set=dtype=bfloat16"
 

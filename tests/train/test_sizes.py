@@ -17,9 +17,10 @@ from pdmd.train.preparation import prepare
 from pdmd.train.prompt_images import Cropped
 from pdmd.train.sizes import Bucket, size_of_step
 from tests.support import stock_pipelines, tiny_pipelines
+from tests.support.folder_contents import weights
 from tests.support.random_tensors import rng
+from tests.support.short_settings import TINY, TINY_OPTIONS
 from tests.support.trainers import trainer_at
-from tests.train.test_resume import TINY, TINY_OPTIONS, weights
 
 SIZES = "sizes=[32x64,64x32]"
 

@@ -15,8 +15,9 @@ from pdmd.step import update_student
 from pdmd.teachers import load_teacher
 from pdmd.train.experts import experts_warning, on_teachers_experts
 from pdmd.trainees import Nets
+from tests.support.folder_contents import weights
+from tests.support.short_settings import MIXTURE, TINY_OPTIONS
 from tests.support.trainers import trainer_at
-from tests.train.test_resume import MIXTURE, TINY_OPTIONS, weights
 
 
 def flat(net: torch.nn.Module) -> torch.Tensor:

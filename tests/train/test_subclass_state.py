@@ -20,10 +20,9 @@ from pdmd.errors import Interrupted, UserError
 from pdmd.train import checkpoints, loop, saving, subclass_values
 from pdmd.train.run_trainer import RunTrainer
 from pdmd.trainer import Trainer
-from tests.method.test_overrides import class_in_the_manual
-from tests.method.test_trainer import weights
 from tests.support.forks import DONE, KILLED, Process, train_together
-from tests.train.test_own_trainer import SHORT, stop_in_the_second_phase, subclass_with, train
+from tests.support.own_trainers import SHORT, class_in_the_manual, stop_in_the_second_phase, subclass_with, train
+from tests.support.trainers import weights
 
 Cosine = class_in_the_manual("Cosine")
 SETTINGS = dict(generator_steps=8, checkpoint_every=3, lr_decay=False)

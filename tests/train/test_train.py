@@ -33,28 +33,8 @@ from pdmd.train.sizes import Bucket
 from pdmd.train.validation_metrics import ValidationMetrics
 from pdmd.train.validation_set import ValidationSet
 from tests.support.hostile_inputs import flipped
+from tests.support.mixture_runs import SHORT, run_once, weights
 from tests.support.trainers import trainer_at
-
-SHORT = ("generator_steps=12", "batch=16", "pool=32", "checkpoint_every=4", "probe_every=5", "keep=9", "prompt_count=8")
-
-
-def run_once(folder: Path, *overrides: str, method: str = "phased", stop_at: int | None = None) -> Run:
-    run = Run.create(folder, make_config(method, "mixture", None, (*SHORT, *overrides)))
-
-    def report(step: int, total: int, stage: int, row: dict) -> None:
-        if step == stop_at:
-            signal.raise_signal(signal.SIGTERM)
-
-    if stop_at is None:
-        train(run, prepare(run.config), False, Reporter(report))
-    else:
-        with pytest.raises(Interrupted):
-            train(run, prepare(run.config), False, Reporter(report))
-    return run
-
-
-def weights(run: Run) -> dict[str, bytes]:
-    return {path.name: path.read_bytes() for path in sorted(run.student.glob("*.safetensors"))}
 
 
 @pytest.fixture(scope="module")
@@ -294,7 +274,7 @@ def test_steps_that_no_student_can_be_saved_with_are_refused_before_the_start(tm
 def test_a_run_that_is_short_for_its_ema_gets_a_warning(tmp_path, monkeypatch, cli, capsys, settings, share):
     monkeypatch.setattr("pdmd.train.preparation.prepare", lambda *_: sys.exit(0))
     settings = [f"--set={text}" for text in ("ema=0.98", "generator_steps=360", *settings)]
-    cli("train", "--teacher", "mixture", *settings, "--out", tmp_path / "run")
+    assert cli("train", "--teacher", "mixture", *settings, "--out", tmp_path / "run") == 0
     warning = f"{share} of the exported weights would be the teacher's; add --set ema=0"
     assert (warning in capsys.readouterr().err) == bool(share)
 
@@ -328,5 +308,5 @@ def test_the_mixture_trains_on_one_thread(tmp_path, monkeypatch, cli):
     asked = []
     monkeypatch.setattr(torch, "set_num_threads", asked.append)
     monkeypatch.setattr("pdmd.train.preparation.prepare", lambda *_: sys.exit(0))
-    cli("train", "--teacher", "mixture", "--out", tmp_path / "run")
+    assert cli("train", "--teacher", "mixture", "--out", tmp_path / "run") == 0
     assert asked == [1]

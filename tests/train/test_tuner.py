@@ -10,8 +10,8 @@ from pdmd.memory import advice
 from pdmd.teachers import Compute, load_teacher
 from pdmd.train import tuner
 from pdmd.train.tuner import Trial
+from tests.support.short_settings import TINY_OPTIONS
 from tests.support.tiny_pipelines import FAMILIES
-from tests.train.test_resume import TINY_OPTIONS
 
 
 def trials_of(folder) -> list[Trial]:

@@ -31,7 +31,7 @@ from pdmd.train.validation_metrics import (
     standard_error,
 )
 from pdmd.train.validation_set import EXTRA_PROMPTS, FIRST_CHECK, GuidanceProgress, ValidationSet
-from tests.train.test_train import weights
+from tests.support.mixture_runs import weights
 
 TEACHER = ValidationMetrics(1.0, 0.5, 0.3, 0.2, None)
 SETTINGS = "generator_steps=8 batch=8 pool=16 probe_every=2 checkpoint_every=2 prompt_count=8 ema=0.9".split()

@@ -10,9 +10,9 @@ import pdmd
 from pdmd.commands.job import Job, run_job
 from pdmd.sample import load_model
 from pdmd.train.run_config import read_config
-from tests.method.test_trainer import GaussianVelocity
 from tests.scripts.vector_recipe import BETAS, samples_of, trained_teacher
 from tests.support import own_modules
+from tests.support.exact_teachers import GaussianVelocity
 from tests.support.forks import DONE, Process, train_together
 
 

@@ -22,8 +22,8 @@ from pdmd.train.reporter import Reporter
 from pdmd.train.run import Run
 from pdmd.train.schedule import stage_of
 from tests.support import tiny_pipelines
+from tests.support.folder_contents import weights
 from tests.support.systems import needs_posix
-from tests.train.test_resume import weights
 
 MIXTURE = "train --teacher mixture --set batch=16 --set pool=32 --set probe_every=3 --set ema=0.9".split()
 WARM = *MIXTURE, "--set=warm_start=4", "--set=checkpoint_every=2"

@@ -21,7 +21,7 @@ from pdmd.benchmark.suites import MOTION, load_prompts
 from pdmd.io.progress import no_progress
 from pdmd.sample import load_model, stopwatch
 from tests.support import tiny_pipelines
-from tests.teachers.test_fine_tune import own as write_fine_tune
+from tests.support.random_students import write_fine_tune
 
 SHORT = [f"--set={x}" for x in ("batch=2", "fits=1", "pool=2", "prompt_count=4", "probe_every=0", "generator_steps=2")]
 TEACHER = Speed(80, 8.0, 0.5, 1.5, 16, 8, "a GPU", "bfloat16", "today", "0" * 64)

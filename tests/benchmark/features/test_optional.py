@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
 from pathlib import Path
 
-import numpy as np
 import pytest
 import torch
 from safetensors.torch import save_file
 
 from pdmd.benchmark.features import dino, musiq, qwen_vl, weights
 from pdmd.benchmark.features.dis import Dis
-from pdmd.benchmark.features.estimators import Network
 from pdmd.benchmark.running import networks as scorers
 from pdmd.errors import UserError
+from tests.support.stand_in_network import StandIn
 from tests.support.tiny_judge import write_judge
 
 #: By network: its class, the method that measures, and a metric that needs it.
@@ -46,38 +44,6 @@ def same(prompt, seed):
 make.fps = same.fps = 8
 """
 BENCH = "bench --suite=motion --model=my.py:make --model=my.py:same --limit=4 --flow=dis-2 --fetch --out=out".split()
-
-
-class StandIn(Network):
-    """It has the methods of all three networks, and calls `before` with the stage of each."""
-
-    def __init__(self, path: Path, device: str, before: Callable[[str], None]) -> None:
-        before("load")
-        self.path, self.digest, self.device, self.before = path, "0" * 64, device, before
-
-    def label(self, height: int, width: int) -> str:
-        return "stand-in"
-
-    def provenance(self) -> dict:
-        return self.record("stand-in")
-
-    def try_on(self, frames: np.ndarray) -> None:
-        assert not Path("sampled").exists()
-        self.before("trial")
-
-    def embed(self, images: np.ndarray) -> np.ndarray:
-        self.before("run")
-        vectors = images.reshape(len(images), -1)[:, ::97].astype(np.float32)
-        return vectors / np.linalg.norm(vectors, axis=1, keepdims=True)
-
-    def quality(self, *_: object) -> float:
-        self.before("run")
-        return 0.5
-
-    shows = quality
-
-    def give_way(self) -> None:
-        self.before("giving way")
 
 
 @pytest.fixture

@@ -19,9 +19,9 @@ from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.metrics.common.diagnoses import UNFINISHED
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.reporter import Medium
-from tests.benchmark.compare.test_compare import flow, write
 from tests.support import scrambled
 from tests.support.film_clips import folder, swapped
+from tests.support.result_folders import flow, write
 
 WIDE_MARGIN = "[gate.sharpness]\nmargin = 0.999"
 

@@ -30,7 +30,7 @@ from pdmd.benchmark.render import comparison_page, tables
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.media import write_png
-from tests.benchmark.compare.test_compare import write
+from tests.support.result_folders import write
 
 FLOW, DYNAMIC, STEADY = "optical_flow_dis", "dynamic_degree_dis", "steadiness_dis"
 MOTION = default_gates("motion")

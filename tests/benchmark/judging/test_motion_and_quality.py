@@ -20,9 +20,9 @@ from pdmd.benchmark.render.flow_plot import flow_plot
 from pdmd.benchmark.results import embeddings
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.media import write_png, write_video
-from tests.benchmark.compare.test_compare import write
-from tests.benchmark.render.test_overview import overview_of, screen
 from tests.scripts.flow_gate import statuses
+from tests.support.overviews import overview_of, screen
+from tests.support.result_folders import write
 
 FLOW = "optical_flow_dis"
 MOSTLY_SLOW = np.concatenate([np.linspace(0.5, 1.5, 190), np.linspace(10, 14, 30)])

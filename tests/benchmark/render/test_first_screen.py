@@ -25,11 +25,11 @@ from pdmd.benchmark.samples.sample_folder import read_media
 from pdmd.benchmark.scoring.scorer import Scorer
 from pdmd.benchmark.suites import MOTION
 from pdmd.media import write_video
-from tests.benchmark.compare.test_compare import flow, write
-from tests.benchmark.render.test_html import checked
-from tests.benchmark.render.test_overview import overview_of
 from tests.support.film_clips import film
+from tests.support.html_pages import checked
 from tests.support.measured import measure
+from tests.support.overviews import overview_of
+from tests.support.result_folders import flow, write
 
 CLIPS = 8
 RED = re.compile(r"\x1b\[(?:1;)?31m")

@@ -23,8 +23,8 @@ from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.headline import MAX_WORDS, headline_of
 from pdmd.benchmark.render.reporter import Medium
 from pdmd.benchmark.stats import Interval
-from tests.benchmark.compare.test_compare import write
 from tests.scripts.real_results import ARCHIVE
+from tests.support.result_folders import write
 
 FLOW = "optical_flow_dis"
 

@@ -12,7 +12,7 @@ from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.render.history import curves, histories
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.media import write_video
-from tests.benchmark.compare.test_compare import N, flow, put, write
+from tests.support.result_folders import N, flow, put, write
 
 
 def dated(folder: Path, created: str, speed: float = 1.0, n: int = N) -> Path:

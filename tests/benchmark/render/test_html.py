@@ -7,9 +7,7 @@ import json
 import os
 import re
 import shutil
-from collections import Counter
-from dataclasses import dataclass, field, replace
-from html.parser import HTMLParser
+from dataclasses import replace
 from pathlib import Path
 from urllib.parse import unquote
 
@@ -28,9 +26,9 @@ from pdmd.benchmark.scoring.scorer import Scorer
 from pdmd.benchmark.suites import MOTION, get_suite
 from pdmd.errors import UserError, visible
 from pdmd.media import read_video, write_png, write_video
+from tests.support.html_pages import Page, checked
 from tests.support.measured import measure
 
-VOID = {"meta", "img", "br", "link", "input", "hr", "base", "source", "embed"}
 HOSTILE = {
     "script": "<script>alert(1)</script> & <img src=x onerror=alert(2)>",
     "quotes": "\"'><svg/onload=alert(3)> </title></style><style>*{display:none}</style>",
@@ -41,64 +39,6 @@ HOSTILE = {
     "markup": "{{ 7 * 7 }} {% raw %} ${x} <!-- -->",
 }
 MODEL = "<b>model</b> \u202e'\"&"
-
-
-@dataclass
-class Page(HTMLParser):
-    """What a page holds: tags with their attributes, URLs, text, and tags left open or closed for nothing."""
-
-    source: str
-    tags: list[tuple[str, dict[str, str]]] = field(default_factory=list)
-    text: str = ""
-    style: str = ""
-    crossed: list[str] = field(default_factory=list)
-
-    def __post_init__(self) -> None:
-        super().__init__()
-        self.open: list[str] = []
-        self.feed(self.source)
-        self.close()
-
-    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        self.tags.append((tag, {k: v or "" for k, v in attrs}))
-        if tag not in VOID:
-            self.open.append(tag)
-
-    def handle_startendtag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        self.tags.append((tag, {k: v or "" for k, v in attrs}))
-
-    def handle_endtag(self, tag: str) -> None:
-        if not self.open or self.open.pop() != tag:
-            self.crossed.append(tag)
-
-    def handle_data(self, data: str) -> None:
-        if self.open and self.open[-1] == "style":
-            self.style += data
-        else:
-            self.text += data
-
-    def urls(self) -> list[str]:
-        names = ("src", "href", "poster", "srcset", "action", "data", "background", "xlink:href")
-        return [attrs[name] for _, attrs in self.tags for name in names if name in attrs]
-
-    def policy(self) -> str:
-        return next(a["content"] for _, a in self.tags if a.get("http-equiv") == "Content-Security-Policy")
-
-
-def checked(path: Path) -> Page:
-    """A page's file, after what must hold of every page."""
-    found = Page(path.read_text(encoding="utf-8"))
-    names = Counter(tag for tag, _ in found.tags)
-    assert not found.crossed
-    assert not found.open
-    assert not names.keys() & {"script", "link", "iframe", "object", "embed", "base", "form", "foreignobject"}
-    assert names["style"] == names["head"] == names["body"] == 1
-    assert not [a for _, a in found.tags if any(k.startswith("on") or k == "style" for k in a)]
-    assert not [u for u in found.urls() if re.match(r"(?!data:(image|video)/)[a-z0-9+.-]*:|//|/", u, re.IGNORECASE)]
-    assert not re.search(r"url\(|@import|http", found.style)
-    assert "default-src 'none'" in found.policy()
-    assert not re.search(r"unsafe|http|\*", found.policy())
-    return found
 
 
 def below_the_opening(found: Page) -> list[tuple[str, dict[str, str]]]:

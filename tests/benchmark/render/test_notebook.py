@@ -10,7 +10,7 @@ import pytest
 import pdmd
 from pdmd.benchmark import api
 from pdmd.media import write_video
-from tests.benchmark.compare.test_compare import PROMPT, flow, write
+from tests.support.result_folders import PROMPT, flow, write
 
 
 @pytest.fixture

@@ -11,13 +11,12 @@ import pytest
 from rich.console import Console
 
 import pdmd
-from pdmd.benchmark.commands.report import report_on
 from pdmd.benchmark.render import tradeoff
-from pdmd.benchmark.render.overview import Overview
 from pdmd.benchmark.render.terminal import show_overview
 from pdmd.benchmark.results.result import load
 from pdmd.benchmark.samples.speed import Speed, read_speed, speedup
-from tests.benchmark.compare.test_compare import flow, write
+from tests.support.overviews import overview_of, screen
+from tests.support.result_folders import flow, write
 
 TEACHER = Speed(80, 8.0, 0.0, 0.0, 16, 8, "a GPU", "bfloat16", "today", "0" * 64)
 
@@ -52,18 +51,6 @@ def results(tmp_path) -> dict[str, Path]:
         "student": result(tmp_path / "student", 4, 0.96, kind="student"),
         "teacher": result(tmp_path / "sprites", 80, kind="teacher"),
     }
-
-
-def overview_of(*paths: Path) -> Overview:
-    overview = report_on(paths, paths[0].parent / "report")[1]
-    assert overview
-    return overview
-
-
-def screen(overview: Overview, width: int = 80) -> list[str]:
-    console = Console(file=io.StringIO(), force_terminal=True, width=width, color_system=None)
-    show_overview(overview, console)
-    return console.file.getvalue().splitlines()
 
 
 def test_the_first_model_is_the_base_unless_a_student_records_another(tmp_path) -> None:

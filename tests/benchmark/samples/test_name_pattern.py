@@ -14,8 +14,8 @@ from pdmd.benchmark.samples.matching.pairing import joint_table
 from pdmd.benchmark.samples.matching.prompts import match
 from pdmd.benchmark.suites import MOTION
 from pdmd.errors import UserError
-from tests.benchmark.compare.test_compare_folders import clips
-from tests.benchmark.samples.test_pairing import files, paired
+from tests.support.moving_squares import clips
+from tests.support.paired_names import files, paired
 
 
 def read(pattern: str, *names: str) -> list[tuple[str, int]]:

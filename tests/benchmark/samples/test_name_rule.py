@@ -13,7 +13,7 @@ from pdmd.benchmark.samples.matching.pairing import JointTable, joint_table
 from pdmd.benchmark.samples.matching.prompts import match
 from pdmd.benchmark.suites import DIVERSITY
 from pdmd.media import write_png
-from tests.benchmark.samples.test_pairing import paired, samples
+from tests.support.paired_names import paired, samples
 
 NOUNS = "cat dog cow hen pig ant fox owl elk bee yak emu".split()
 VERBS = "runs sits jumps sleeps eats waits".split()

@@ -13,32 +13,19 @@ from pdmd.benchmark.judging.align.pair_checks import check_pairs
 from pdmd.benchmark.results.saved import is_result
 from pdmd.benchmark.running.request import Request
 from pdmd.benchmark.samples.frame_format import frame_format, nearly, same_formats
-from pdmd.benchmark.samples.manifest import NAME, Sample
+from pdmd.benchmark.samples.manifest import Sample
 from pdmd.benchmark.samples.matching.pairing import (
-    JointTable,
     joint_table,
-    own_table,
     paired_before,
     without_common_seed,
 )
 from pdmd.benchmark.suites import NO_PROMPTS, get_suite
+from tests.support.paired_names import files, paired, samples
 
 LONG = [
     "A barber flicks a striped cape over a customer, then snips the air twice.",
     "A barber flicks a striped cape over a chair; it's late, and the street is quiet.",
 ]
-
-
-def samples(names: list[str]) -> list[Sample]:
-    return own_table([Sample(name, "", 0, name, why=NAME) for name in names])
-
-
-def paired(old: list[str], new: list[str]) -> JointTable:
-    return joint_table(samples(old), samples(new))
-
-
-def files(pairs: JointTable) -> list[tuple[str, str]]:
-    return [(a.samples[0].file, b.samples[0].file) for a, b in pairs.pairs]
 
 
 @pytest.mark.parametrize(

@@ -19,8 +19,8 @@ from pdmd.benchmark.samples.preview import preview_of
 from pdmd.benchmark.samples.spool import Spool, spool
 from pdmd.benchmark.scoring import kept_frames
 from pdmd.media import reading, write_video
-from tests.benchmark.features.test_optional import StandIn
 from tests.support.film_clips import film
+from tests.support.stand_in_network import StandIn
 
 PROMPTS = "a brook", "a rabbit", "a bird"
 

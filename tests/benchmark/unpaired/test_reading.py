@@ -14,7 +14,6 @@ from pdmd.benchmark.unpaired.artefacts import artefacts_of_nearly_all
 from pdmd.benchmark.unpaired.shared_subjects import share_subjects
 from pdmd.errors import UserError
 from pdmd.media import write_png, write_video
-from tests.benchmark.unpaired.test_sets import encoder  # noqa: F401
 from tests.support.hostile_inputs import Payload
 
 pytestmark = pytest.mark.usefixtures("encoder")

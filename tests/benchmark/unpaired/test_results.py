@@ -16,8 +16,7 @@ from pdmd.benchmark.metrics.sets.kernel_distance import kernel_distance
 from pdmd.benchmark.results.result import load, load_all
 from pdmd.benchmark.stats import t_interval
 from pdmd.io.markers import owned
-from tests.benchmark.compare.test_action import act, api  # noqa: F401
-from tests.benchmark.unpaired.test_sets import draw, encoder  # noqa: F401
+from tests.support.embeddings import draw
 from tests.support.tiny_pipelines import unconditional
 
 ROOT = Path(__file__).parents[3]
@@ -33,7 +32,7 @@ def test_the_t_interval_of_the_pseudo_values_is_the_jackknife_s():
 
 
 @pytest.mark.integration
-def test_the_action_fails_a_worse_unconditional_student_against_an_accepted_one(cli, tmp_path, encoder, act, refused):  # noqa: F811
+def test_the_action_fails_a_worse_unconditional_student_against_an_accepted_one(cli, tmp_path, encoder, act, refused):
     teacher = unconditional(tmp_path / "teacher", "v_prediction")
     assert cli("train", "--teacher", teacher, "--out", "good", *SHORT, "--set=lr=1e-6") == 0
     assert cli("train", "--teacher", teacher, "--out", "ruined", *SHORT, "--set=lr=0.3", "--set=ema=0") == 0

@@ -13,8 +13,6 @@ from scipy.linalg import sqrtm
 from scipy.stats import binomtest
 
 import pdmd
-from pdmd.benchmark import features
-from pdmd.benchmark.compare import pairs_or_sets
 from pdmd.benchmark.metrics.sets.coverage import coverage, expected_coverage
 from pdmd.benchmark.metrics.sets.frechet_distance import frechet_distance
 from pdmd.benchmark.metrics.sets.jackknife import COUNTING, SMOOTH
@@ -28,38 +26,8 @@ from pdmd.errors import UserError
 from pdmd.io.markers import COMPARISON, owned
 from pdmd.media import write_png
 from pdmd.sample import Sampler
+from tests.support.embeddings import draw
 from tests.support.tiny_pipelines import unconditional
-
-CENTRES = np.random.default_rng(0).normal(size=(10, 16))
-
-
-def unit(x: np.ndarray) -> np.ndarray:
-    return x / np.linalg.norm(x, axis=-1, keepdims=True)
-
-
-def draw(n: int, seed: int, groups: int = 10, offset: float = 0.0) -> np.ndarray:
-    """Embeddings around the first `groups` of ten centres."""
-    rng = np.random.default_rng(seed)
-    return unit(CENTRES[rng.integers(groups, size=n)] + 0.5 * rng.normal(size=(n, 16)) + offset)
-
-
-class Thumbnails:
-    """An encoder that needs no weights."""
-
-    digest = "thumbnails"
-
-    def embed(self, images: np.ndarray) -> np.ndarray:
-        small = [cv2.resize(image, (2, 2), interpolation=cv2.INTER_AREA).ravel() - 127.5 for image in images]
-        return unit(np.array(small, np.float32))
-
-    def provenance(self) -> dict[str, str]:
-        return {"name": "thumbnails"}
-
-
-@pytest.fixture
-def encoder(monkeypatch):
-    for module in features, pairs_or_sets:
-        monkeypatch.setattr(module, "load", lambda *_, **__: Thumbnails())
 
 
 def test_distances_equal_their_textbook_formulas(monkeypatch):

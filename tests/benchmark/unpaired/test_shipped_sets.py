@@ -13,8 +13,8 @@ from pdmd.errors import UserError
 from pdmd.io.progress import no_progress
 from pdmd.sample import Guided
 from pdmd.teachers import Compute, load_teacher
-from tests.benchmark.unpaired.test_sets import Thumbnails
 from tests.scripts.ship_sets import TEACHER, sets_of
+from tests.support.embeddings import Thumbnails
 from tests.support.tiny_pipelines import unconditional
 
 # When this module is read, the cache is still the user's.

@@ -7,8 +7,13 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+import torch
+from safetensors.torch import save_file
 
+from pdmd.teachers.sources import single_file
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from tests.support import stock_pipelines
+from tests.support.single_files import CLASSES, original_checkpoint
 
 
 @pytest.fixture(scope="session")
@@ -32,3 +37,16 @@ def changed(stock, tmp_path) -> Callable[..., Path]:
         return folder
 
     return copy
+
+
+@pytest.fixture
+def checkpoint(stock, tmp_path, monkeypatch):
+    """A function that writes a tiny pipeline as a single file. The hub's configuration is the tiny one's."""
+
+    def write(name: str, **marks: torch.Tensor) -> Path:
+        monkeypatch.setattr(single_file, "small_files", lambda _: (None, PipelineFolder.read(stock(name))))
+        file = tmp_path / f"my-{name}.safetensors"
+        save_file(original_checkpoint(CLASSES[name].from_pretrained(stock(name))) | marks, file)
+        return file
+
+    return write

@@ -10,22 +10,22 @@ import pytest
 import torch
 from diffusers.loaders.single_file_model import SINGLE_FILE_LOADABLE_CLASSES
 from safetensors.torch import save_file
-from torch import Tensor, nn
+from torch import Tensor
 
 from pdmd.errors import UserError
 from pdmd.export.formats import export
 from pdmd.io.checksums import sha256
 from pdmd.sample import load_model
-from pdmd.teachers import Lora
 from pdmd.teachers.families.stock.arguments import default_settings
 from pdmd.teachers.fine_tune import merge
 from pdmd.teachers.layer_names import LayerNames
-from pdmd.teachers.load import load_teacher, save_student
+from pdmd.teachers.load import load_teacher
 from pdmd.teachers.original_names import original_layers
 from tests.support import stock_pipelines
+from tests.support.random_students import student_of
 from tests.support.round_trip import card_code, difference, run_card
+from tests.support.stock_outputs import Tensors, weights
 
-Tensors = dict[str, Tensor]
 KINDS = ("lora", "dora", "loha", "lokr", "diff")
 CLIP_VALUES = "encoder.layers.0.self_attn.v_proj"
 T5_VALUES = "encoder.block.0.layer.0.SelfAttention.v"
@@ -53,15 +53,6 @@ def adapter(kind: str, layer: str, weight: Tensor, rng: torch.Generator) -> tupl
         parts = {"diff": draw(rows, columns)}
         new = weight + parts["diff"]
     return {f"{layer}.{name}": x for name, x in parts.items()}, new
-
-
-def weights(pipeline) -> Tensors:
-    """Copies of the parameters of the denoiser and the text encoders."""
-    copies = {}
-    for part, net in pipeline.components.items():
-        if isinstance(net, nn.Module) and part != "vae":
-            copies |= {f"{part}.{name}": p.detach().clone() for name, p in net.named_parameters()}
-    return {name.replace("text_model.", ""): x for name, x in copies.items()}
 
 
 def merged(pipeline, tmp_path: Path, *files: Tensors, metadata: dict[str, str] | None = None) -> Tensors:
@@ -193,12 +184,6 @@ def test_an_adapter_for_a_changed_base_is_refused(tmp_path):
     }
     with pytest.raises(UserError, match="the base that pissa has changed"):
         merged(built("sd15"), tmp_path, {"unet.conv_in.diff_b": torch.ones(8)}, metadata=header)
-
-
-def student_of(teacher, to: Path) -> Path:
-    to.mkdir()
-    save_student(teacher, [teacher.network(1.0, Lora("expert_0", 2, 2, 0))], teacher.student_grid((1, 0)), [0], to)
-    return to
 
 
 @pytest.mark.integration

@@ -16,11 +16,9 @@ from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources import single_file
 from pdmd.teachers.sources.names import find_model
 from pdmd.teachers.sources.quantised import scaled
+from tests.support.random_students import student_of
 from tests.support.round_trip import card_code, difference, run_card
-from tests.teachers.stock.test_adapters import student_of, weights
-from tests.teachers.stock.test_sources import assert_same, checkpoint, latents  # noqa: F401
-
-# ruff: noqa: F811 - `checkpoint` is a fixture
+from tests.support.stock_outputs import assert_same, latents, weights
 
 UNET_WEIGHTS = "unet/diffusion_pytorch_model.safetensors"
 

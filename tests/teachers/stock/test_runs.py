@@ -14,9 +14,9 @@ from pdmd.teachers.families.stock.conditions import pack, unpack
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime.embeddings import Embeddings
 from pdmd.train.run import Run
-from tests.distributed.test_parallel import SMALL, finish, same_losses, two_train
 from tests.support import real_size_pipelines
 from tests.support.forks import DONE
+from tests.support.parallel_runs import SMALL, finish, same_losses, two_train
 from tests.support.round_trip import pdmd, train, write_prompts
 from tests.support.simulation.card import card
 from tests.support.stock_pipelines import PROMPTS, picture

@@ -15,8 +15,8 @@ from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.model_files import Settings
 from pdmd.teachers.sources.names import find_model
 from pdmd.teachers.sources.published import WAN_NEGATIVE
-from tests.foreign.conftest import write_lora
 from tests.support import tiny_pipelines
+from tests.support.foreign_models import write_lora
 from tests.support.stock_pipelines import PROMPTS
 
 #: For each setting, values that differ from those of the tiny pipelines. `base` and `call` are tested by themselves.

@@ -7,46 +7,22 @@ from pathlib import Path
 
 import pytest
 import torch
-from diffusers import FluxPipeline, StableDiffusionPipeline, StableDiffusionXLPipeline
+from diffusers import StableDiffusionPipeline, StableDiffusionXLPipeline
 from safetensors.torch import load_file, save_file
 from torch import nn
 
 from pdmd.config import make_config
-from pdmd.sample import Guided, load_model
+from pdmd.sample import load_model
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.original_names import original_name
 from pdmd.teachers.sources import single_file
 from pdmd.teachers.sources.licence import stated_licence
-from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from tests.support.round_trip import difference, pdmd, round_trip, run_card, train
-from tests.support.single_files import original_checkpoint
+from tests.support.single_files import CLASSES
+from tests.support.stock_outputs import assert_same, latents
 from tests.support.stock_pipelines import PROMPTS
 
-CLASSES = {"sd15": StableDiffusionPipeline, "sdxl": StableDiffusionXLPipeline, "flux1": FluxPipeline}
-
-
-def latents(teacher) -> torch.Tensor:
-    return Guided(teacher, steps=2).latents(PROMPTS[:1], [0])
-
-
-def assert_same(ours: torch.Tensor, expected: torch.Tensor) -> None:
-    assert (ours - expected).abs().max() < 1e-4 * expected.abs().max()
-
-
 # Single files
-
-
-@pytest.fixture
-def checkpoint(stock, tmp_path, monkeypatch):
-    """A function that writes a tiny pipeline as a single file. The hub's configuration is the tiny one's."""
-
-    def write(name: str, **marks: torch.Tensor) -> Path:
-        monkeypatch.setattr(single_file, "small_files", lambda _: (None, PipelineFolder.read(stock(name))))
-        file = tmp_path / f"my-{name}.safetensors"
-        save_file(original_checkpoint(CLASSES[name].from_pretrained(stock(name))) | marks, file)
-        return file
-
-    return write
 
 
 @pytest.mark.integration

@@ -11,16 +11,14 @@ import diffusers
 import numpy as np
 import pytest
 import torch
-from safetensors.torch import save_file
-from torch import nn
 
 from pdmd.media import read_video
-from tests.export.test_export import write_student
 from tests.support import stock_pipelines, tiny_pipelines
+from tests.support.foreign_models import DMD2, write_lora, write_settings
+from tests.support.random_students import write_student
 
 PROMPTS = ["a red fox", "a blue boat at night"]
 SMALL = {"height": 32, "width": 32}
-DMD2 = "dmd2_sdxl_4step.safetensors"
 #: Makes the pixels (frames, H, W, 3) of a prompt and a seed.
 Reference = Callable[[str, int], np.ndarray]
 
@@ -35,24 +33,6 @@ def called(pipeline: Any, **arguments: Any) -> Reference:
         return (255 * x).round().astype(np.uint8).reshape(-1, *x.shape[-3:])
 
     return make
-
-
-def write_lora(file: Path, net: nn.Module, prefix: str, seed: int = 0) -> Path:
-    """A LoRA of rank 2 for the values of each attention, in diffusers' names."""
-    rng, factors = torch.Generator().manual_seed(seed), {}
-    for name, layer in net.named_modules():
-        if name.endswith(".to_v"):
-            factors[f"{prefix}.{name}.lora_A.weight"] = 0.5 * torch.randn(2, layer.in_features, generator=rng)
-            factors[f"{prefix}.{name}.lora_B.weight"] = 0.5 * torch.randn(layer.out_features, 2, generator=rng)
-    file.parent.mkdir(parents=True, exist_ok=True)
-    save_file(factors, file)
-    return file
-
-
-def write_settings(folder: Path, **keys: object) -> Path:
-    folder.mkdir(exist_ok=True)
-    (folder / "pdmd.json").write_text(json.dumps(keys))
-    return folder
 
 
 def largest_gap(result: Path, reference: Reference) -> int:

@@ -19,10 +19,9 @@ from pdmd.config import make_config
 from pdmd.memory.advice import requirements
 from pdmd.memory.machine import GB, read_gpus
 from pdmd.memory.sizes import find_size
+from tests.support.foreign_models import DMD2, write_settings
 from tests.support.hub import serving
-
-from .conftest import DMD2, write_settings
-from .test_routes import SHORT
+from tests.support.short_settings import ONE_UPDATE
 
 pytestmark = pytest.mark.integration
 
@@ -168,7 +167,7 @@ def test_a_function_is_not_run_and_its_cost_is_not_known(dry_run, tmp_path) -> N
 
 
 def test_a_checkpoint_is_not_read(in_models, cli, dry_run) -> None:
-    assert cli("train", "--teacher=wan", "--method=dmd", *SHORT, "--out=run") == 0
+    assert cli("train", "--teacher=wan", "--method=dmd", *ONE_UPDATE, "--out=run") == 0
     planned = table_of(dry_run("--model=run/checkpoints --with-teacher"))
     assert {name: cells[0] for name, cells in planned.items()} == {"wan": "6", "run-step-000001": "1"}
 

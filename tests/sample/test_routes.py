@@ -20,15 +20,16 @@ from pdmd.sample import Model, load_model
 from pdmd.sample.foreign.pipeline_model import PipelineModel
 from pdmd.teachers import Compute, load_teacher
 from pdmd.teachers.runtime.lora import changed
-from tests.export.test_export import write_student
 from tests.support import stock_pipelines, tiny_pipelines
+from tests.support.foreign_models import write_lora, write_settings
 from tests.support.hub import serving
+from tests.support.random_students import write_student
+from tests.support.short_settings import ONE_UPDATE
 
-from .conftest import result_of, write_lora, write_settings
+from .conftest import result_of
 
 PROMPT = "a red circle"
 BFLOAT16 = Compute("bfloat16")
-SHORT = [f"--set={setting}" for setting in ("generator_steps=1", "batch=1", "prompt_count=2", "probe_every=0")]
 
 
 @pytest.fixture(scope="module")
@@ -103,7 +104,7 @@ def test_an_export_in_bfloat16_has_a_text_encoders_small_lora_whole(cli, tmp_pat
         changes[name] = 1e-3 * before[name].float().std() * torch.randn(before[name].shape, generator=rng)
         factors |= {f"{layer}.lora_A.weight": changes[name], f"{layer}.lora_B.weight": torch.eye(len(changes[name]))}
     save_file(factors, tmp_path / "mine.safetensors")
-    assert cli("train", "--teacher=sd", "--set=teacher_lora=mine.safetensors", *SHORT, "--out=run") == 0
+    assert cli("train", "--teacher=sd", "--set=teacher_lora=mine.safetensors", *ONE_UPDATE, "--out=run") == 0
     assert cli("export", "run", "export", "--dtype=bfloat16") == 0
     after = load_file(tmp_path / "export/text_encoder/model.safetensors")
     arrived = sum(((after[name].bfloat16().float() - before[name]) * x).sum() for name, x in changes.items())
@@ -116,7 +117,7 @@ def test_teacher_lora_may_be_on_the_hub_as_lora_may(wan, cli, tmp_path) -> None:
     with serving(tmp_path / "hub") as hub:
         hub.publish("someone/style", file.parent)
         lora = "--set=teacher_lora=someone/style/look.safetensors"
-        assert cli("train", "--teacher", wan, "--method=dmd", lora, *SHORT, "--out=run") == 0
+        assert cli("train", "--teacher", wan, "--method=dmd", lora, *ONE_UPDATE, "--out=run") == 0
         assert cli("bench", "--suite=motion", "--limit=1", "--model=run", "--with-teacher", "--out=out") == 0
     recorded = result_of(tmp_path / "out/wan")["generation"]["model"]["fine_tune"]
     assert recorded == load_teacher(str(wan), lora=[str(file)]).identity()["fine_tune"]
@@ -281,7 +282,7 @@ def test_a_base_that_edits_takes_the_shape_of_its_student(cli, tmp_path) -> None
     write_settings(stock_pipelines.save(stock_pipelines.kontext, tmp_path / "base"), steps=2, call=call)
     write_png(tmp_path / "photo.png", stock_pipelines.picture(0, 32, 48))
     (tmp_path / "edits.csv").write_text("prompt,image\nmake it rain,photo.png\nmake it night,photo.png\n")
-    assert cli("train", "--teacher=base", "--set=prompts=edits.csv", *SHORT, "--out=run") == 0
+    assert cli("train", "--teacher=base", "--set=prompts=edits.csv", *ONE_UPDATE, "--out=run") == 0
     models = "--model=base", "--model=run"
     assert cli("bench", "--suite=diversity", "--limit=1", "--prompts=edits.csv", *models, "--out=out") == 0
     ((height, width),) = {read_video(file).frames.shape[1:3] for file in tmp_path.glob("out/*/media/*")}

@@ -13,9 +13,10 @@ from pdmd.sample import load_model
 from pdmd.teachers.sources.public_students import PUBLIC_STUDENTS, SDXL, needs_few_steps, recognised, student_of
 from pdmd.teachers.sources.sampling import short_name
 from tests.support import stock_pipelines, tiny_pipelines
+from tests.support.foreign_models import tiny_wan, write_lora, write_settings
 from tests.support.hub import serving
 
-from .conftest import Reference, called, largest_gap, result_of, write_lora, write_settings
+from .conftest import Reference, called, largest_gap, result_of
 
 pytestmark = pytest.mark.integration
 
@@ -53,11 +54,6 @@ def wan_pixels(pipeline, latents: torch.Tensor) -> np.ndarray:
 def wan_text(pipeline, prompt: str) -> torch.Tensor:
     length = pipeline.tokenizer.model_max_length
     return pipeline.encode_prompt(prompt, do_classifier_free_guidance=False, max_sequence_length=length)[0]
-
-
-def tiny_wan(folder: Path, **options) -> Path:
-    """Wan with the scheduler of its published folders, and open prompts."""
-    return tiny_pipelines.wan21(folder, domain="open", **options)
 
 
 def test_wan_lightning_and_its_base(hub, bench, tmp_path):

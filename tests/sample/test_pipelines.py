@@ -17,9 +17,10 @@ from pdmd.sample import Guided, load_model
 from pdmd.sample.foreign import pipeline_model
 from pdmd.teachers import load_teacher
 from tests.support import stock_pipelines, tiny_pipelines
+from tests.support.foreign_models import write_lora, write_settings
 from tests.support.hub import serving
 
-from .conftest import called, largest_gap, result_of, write_lora, write_settings
+from .conftest import called, largest_gap, result_of
 
 IMAGE = {"height": 32, "width": 32}
 PROMPT = "a red fox"

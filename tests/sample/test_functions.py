@@ -15,8 +15,9 @@ from pdmd.media import read_video
 from pdmd.media.pixels import as_pixels
 from pdmd.sample import load_model
 from pdmd.sample.foreign import function_model
+from tests.support.foreign_models import write_settings
 
-from .conftest import largest_gap, result_of, write_settings
+from .conftest import largest_gap, result_of
 
 CODE = """
 from pathlib import Path

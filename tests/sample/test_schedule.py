@@ -24,8 +24,9 @@ from pdmd.benchmark.suites import MOTION, load_prompts
 from pdmd.media import write_png
 from pdmd.sample import load_model
 from tests.support import stock_pipelines
+from tests.support.foreign_models import DMD2, write_settings
 
-from .conftest import DMD2, result_of, write_settings
+from .conftest import result_of
 
 FLOW_EULER, UNIPC = "FlowMatchEulerDiscreteScheduler", "UniPCMultistepScheduler"
 LIGHTNING = [1000, 937.5, 833.3, 625]

@@ -1,0 +1,15 @@
+"""Fixtures for the tests of unpaired sets."""
+
+from __future__ import annotations
+
+import pytest
+
+from pdmd.benchmark import features
+from pdmd.benchmark.compare import pairs_or_sets
+from tests.support.embeddings import Thumbnails
+
+
+@pytest.fixture
+def encoder(monkeypatch):
+    for module in features, pairs_or_sets:
+        monkeypatch.setattr(module, "load", lambda *_, **__: Thumbnails())

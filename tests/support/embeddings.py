@@ -1,0 +1,31 @@
+"""Made-up embeddings for comparisons of unpaired sets."""
+
+from __future__ import annotations
+
+import cv2
+import numpy as np
+
+CENTRES = np.random.default_rng(0).normal(size=(10, 16))
+
+
+def unit(x: np.ndarray) -> np.ndarray:
+    return x / np.linalg.norm(x, axis=-1, keepdims=True)
+
+
+def draw(n: int, seed: int, groups: int = 10, offset: float = 0.0) -> np.ndarray:
+    """Embeddings around the first `groups` of ten centres."""
+    rng = np.random.default_rng(seed)
+    return unit(CENTRES[rng.integers(groups, size=n)] + 0.5 * rng.normal(size=(n, 16)) + offset)
+
+
+class Thumbnails:
+    """An encoder that needs no weights."""
+
+    digest = "thumbnails"
+
+    def embed(self, images: np.ndarray) -> np.ndarray:
+        small = [cv2.resize(image, (2, 2), interpolation=cv2.INTER_AREA).ravel() - 127.5 for image in images]
+        return unit(np.array(small, np.float32))
+
+    def provenance(self) -> dict[str, str]:
+        return {"name": "thumbnails"}

@@ -1,0 +1,21 @@
+"""Smooth random pictures and clips that pan over them, as arrays or tensors."""
+
+from __future__ import annotations
+
+import cv2
+import numpy as np
+import torch
+
+
+def picture(seed: int) -> np.ndarray:
+    coarse = np.random.default_rng(seed).integers(0, 256, (8, 9, 3), np.uint8)
+    return cv2.resize(coarse, (72, 64), interpolation=cv2.INTER_CUBIC)
+
+
+def pan(seed: int, frames: int = 4) -> np.ndarray:
+    return np.stack([np.roll(picture(seed), 2 * frame, axis=1) for frame in range(frames)])
+
+
+def as_tensor(pixels: np.ndarray) -> torch.Tensor:
+    """From 0 to 1, with the channels before height and width."""
+    return torch.from_numpy(pixels).movedim(-1, -3) / 255
