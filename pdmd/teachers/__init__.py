@@ -5,6 +5,7 @@ load.py           loads a teacher or a student by name, and saves and starts stu
 family.py         what load.py asks of each kind of model
 load_pipeline.py  loads diffusers pipelines, and has the table of families
 load_empty.py     loads them without weights, for exports and estimates
+load_planned.py   the teacher of a dry run, which needs no files for a published model
 fine_tune.py      merges the user's own LoRA files into a teacher
 adapter_files.py  reads such a file as changes of parameters
 layer_names.py    finds the layers that it names; original_names.py has the makers' names of some networks

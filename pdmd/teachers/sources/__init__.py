@@ -4,6 +4,8 @@ names.py            resolves a name, once, into the record that everything else 
 download.py         the small files of a model on the hub
 pipeline_folder.py  diffusers' files in a model's folder: which are loaded, and their checksums
 model_files.py      pdmd's own files in that folder: student.json and pdmd.json
+kinds.py            what kind of model a pipeline is, by the names of its classes
+licence.py          reads a model's licence from its model card
 single_file.py      a checkpoint in one file, converted to a folder; checkpoint_sampling.py reads how it is sampled
 headers.py          what a .safetensors file says about its scales and its training
 quantised.py        applies the scales of weights in eight bits

@@ -10,6 +10,7 @@ arguments.py     translates pdmd's settings into the arguments of the stock call
 recording.py     records what the pipeline's encoders return, and replays it without them
 conditions.py    a batch of recorded prompts, and its form in the cache
 prompts.py       encodes prompts through that cache
+tiles.py         decides when the autoencoder decodes in tiles
 survey.py        finds out the size of the samples, and how to turn guidance off
 proof.py         checks the teacher against the stock pipeline, step by step
 untouched.py     compares it with the pipeline's own scheduler and precision
