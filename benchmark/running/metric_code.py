@@ -34,6 +34,8 @@ from ..results.user_metrics import MetricCode
 DESCRIPTIVE_FIELDS = frozenset(
     "better worse interval scale title when_low ends max_margin diagnosis secondary max_sound_rise margin".split()
 )
+#: Any other decorator may register its definition somewhere, so that it is used without being named.
+PLAIN_DECORATORS = frozenset("dataclass cache lru_cache contextmanager no_grad inference_mode".split())
 WEIGHT_SUFFIXES = TENSORS | {".npy", ".onnx"}
 Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef
 ImportStatement = ast.Import | ast.ImportFrom
@@ -42,7 +44,7 @@ ImportStatement = ast.Import | ast.ImportFrom
 def code_in_file(file: Path, name: str, version: str) -> MetricCode:
     """The code behind a top-level name of a file that has run."""
     file, root = file.resolve(), package_root(file)
-    statements = _without_unused(_statements(syntax_tree(file)), name)
+    statements = _without_unused(_statements(syntax_tree(file), name), name)
 
     def find(module: str) -> list[Path]:
         return folders_among([file.parent, root], module) or folders_with(module)
@@ -113,10 +115,10 @@ def _named_weights(statements: Sequence[ast.stmt], folders: Sequence[Path]) -> d
     return {file.name: cached_sha256(file) for file in reversed(files)}  # of equal names, the first counts
 
 
-def _statements(tree: ast.Module) -> list[ast.stmt]:
+def _statements(tree: ast.Module, metric: str = "") -> list[ast.stmt]:
     """The statements that run when a module is imported, with one for each imported name. Docstrings, the type hints of
     functions and the descriptive fields of each MetricSpec are left out."""
-    specs = _spec_names(tree)
+    copies = _copies_of_specs(tree, metric)
     for node in ast.walk(tree):
         if isinstance(node, ast.Module | Definition) and ast.get_docstring(node) is not None:
             del node.body[0]
@@ -124,7 +126,7 @@ def _statements(tree: ast.Module) -> list[ast.stmt]:
             node.returns = None
         elif isinstance(node, ast.arg):
             node.annotation = None
-        elif isinstance(node, ast.Call) and _is_spec(node, specs):
+        elif isinstance(node, ast.Call) and (_function_called(node) == "MetricSpec" or node in copies):
             node.keywords = [keyword for keyword in node.keywords if keyword.arg not in DESCRIPTIVE_FIELDS]
     statements: list[ast.stmt] = []
     for statement in without_main_block(tree):
@@ -140,20 +142,22 @@ def _function_called(node: ast.expr) -> str:
     return ast.unparse(node.func).removeprefix("dataclasses.") if isinstance(node, ast.Call) else ""
 
 
-def _is_spec(node: ast.expr, specs: set[str]) -> bool:
-    """Whether an expression surely is a MetricSpec. `replace` also copies other dataclasses, whose `scale` is code."""
-    if isinstance(node, ast.Call) and _function_called(node) == "replace":
-        return bool(node.args) and _is_spec(node.args[0], specs)
-    return _function_called(node) == "MetricSpec" or (isinstance(node, ast.Name) and node.id in specs)
-
-
-def _spec_names(tree: ast.Module) -> set[str]:
-    """The names to which a module assigns a MetricSpec at its top level."""
+def _copies_of_specs(tree: ast.Module, metric: str) -> list[ast.expr]:
+    """The top-level calls of `replace` that make the `metric`, or that copy a MetricSpec of this module. Any other such
+    call may copy another dataclass, whose `scale` changes the values."""
     specs: set[str] = set()
+    copies: list[ast.expr] = []
     for statement in tree.body:
-        if isinstance(statement, ast.Assign) and _is_spec(statement.value, specs):
-            specs |= _names_in(statement.targets)
-    return specs
+        if not isinstance(statement, ast.Assign | ast.AnnAssign) or not isinstance(statement.value, ast.Call):
+            continue
+        call = statement.value
+        names = _names_in(statement.targets if isinstance(statement, ast.Assign) else [statement.target])
+        copies_a_spec = bool(call.args) and ast.unparse(call.args[0]) in specs
+        if _function_called(call) == "replace" and (metric in names or copies_a_spec):
+            copies.append(call)
+        if _function_called(call) == "MetricSpec" or call in copies:
+            specs |= names
+    return copies
 
 
 def _without_unused(statements: Sequence[ast.stmt], metric: str) -> list[ast.stmt]:
@@ -164,7 +168,7 @@ def _without_unused(statements: Sequence[ast.stmt], metric: str) -> list[ast.stm
     while has_grown:
         has_grown = False
         for statement, names in defined.items():
-            is_needed = not names or not names.isdisjoint(used)
+            is_needed = not names or not names.isdisjoint(used) or "globals" in used
             if is_needed and statement not in remaining:
                 remaining.add(statement)
                 used |= _names_in([statement])
@@ -175,13 +179,13 @@ def _without_unused(statements: Sequence[ast.stmt], metric: str) -> list[ast.stm
 def _names_defined_by(statement: ast.stmt) -> set[str]:
     """The names of an import, a function, a class, a constant or a MetricSpec; empty for any other statement."""
     if isinstance(statement, Definition):
-        is_registered = any("register" in ast.unparse(decorator) for decorator in statement.decorator_list)
-        return set() if is_registered else {statement.name}
+        decorators = {ast.unparse(node).partition("(")[0].rpartition(".")[2] for node in statement.decorator_list}
+        return {statement.name} if decorators <= PLAIN_DECORATORS else set()
     if isinstance(statement, ImportStatement):
         return {alias.asname or alias.name.partition(".")[0] for alias in statement.names}
-    if isinstance(statement, ast.Assign) and all(
-        isinstance(target, ast.Name | ast.Tuple) for target in statement.targets
-    ):
+    if isinstance(statement, ast.Assign):
+        if any(isinstance(node, ast.Attribute | ast.Subscript) for node in ast.walk(ast.Tuple(statement.targets))):
+            return set()
         has_calls = any(isinstance(node, ast.Call) for node in ast.walk(statement.value))
         if _function_called(statement.value) in ("MetricSpec", "replace") or not has_calls:
             return _names_in(statement.targets)

@@ -21,11 +21,15 @@ net.load("head.npy")
 tune(net, 0.5)
 net.resize(SIZE, trunk=Path(__file__).parent / "checkpoints" / "trunk.npy")
 
+@add_step
+def gain(x):
+    return 7 * x
+
 def red(sample):
     return net(np.mean(sample.frames[..., 0]) / WHITE) ** POWER
 
 plain = MetricSpec("share", "higher", of_sample=red, title="red")
-warmth = replace(plain, margin=MARGIN)
+warmth = replace(tuned(plain), margin=MARGIN)
 """
 
 
@@ -59,6 +63,7 @@ def difference(tmp_path: Path):
     ("file", "old", "new"),
     [
         ("mine.py", "0.03", "0.02"),
+        ("mine.py", "POWER = 2", "POWER = 2\n@torch.no_grad()\ndef unused(): pass"),
         ("mine.py", 'title="red"', 'title="warm"'),
         ("mine.py", "margin=MARGIN", "margin=0.1, diagnosis='too cold'"),
         ("mine.py", "(sample):\n", '(\n    sample,\n):\n    """The red channel."""\n    # a comment\n'),
@@ -87,6 +92,8 @@ def test_an_edit_that_changes_no_value_is_the_same_code(file: str, old: str, new
         ("mine.py", "0.5)", "0.6)", "other code"),
         ("mine.py", "head.npy", "other.npy", "other code"),
         ("mine.py", "Net(settings)", "Net(settings)\nnet.scale = 100", "other code"),
+        ("mine.py", "7 * x", "8 * x", "other code"),
+        ("mine.py", "POWER = 2", "POWER = 2\nnp.LOW, np.HIGH = 0, 1", "other code"),
         ("mine.py", "scale=10", "scale=100", "other code"),
         ("mine.py", "import numpy as np", "import cupy as np", "other code"),
         ("mine.py", "POWER = 2", "POWER = 2\nimport units\nunits.WHITE = 1", "other code"),
