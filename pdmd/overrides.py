@@ -45,9 +45,8 @@ def with_checked_overrides(base: TrainerClass) -> TrainerClass:
     wrappers: dict[str, Method] = {
         "__post_init__": _with_subclass_loss,
         "_check_arguments": partial(_with_checks_of_subclass, base),
-        "update": _in_training_modes,
-        "_phase_update": _on_checked_trainer,
-        "_warm_start_update": _on_checked_trainer,
+        "_phase_update": _checked_update,
+        "_warm_start_update": _checked_update,
         "_trainee": _on_checked_trainer,
         "_set_learning_rate": _with_check_of_schedule,
         "state_dict": _state_unless_run_saves_it,
@@ -61,6 +60,7 @@ def with_checked_overrides(base: TrainerClass) -> TrainerClass:
     overrides = cached_property(lambda trainer: Overrides(base))
     overrides.__set_name__(base, "_pdmd_overrides")
     base._pdmd_overrides = overrides  # type: ignore[attr-defined]
+    base._pdmd_saves_subclass_only = False  # type: ignore[attr-defined]
     return base
 
 
@@ -87,9 +87,9 @@ def _with_checks_of_subclass(base: type, check_arguments: Method, trainer: Any) 
     check_overrides(type(trainer), base, trainer.plan)
 
 
-def _in_training_modes(update: Method, trainer: Any) -> Any:
+def _checked_update(update: Method, trainer: Any) -> Any:
     with trainer._pdmd_overrides.training_modes(trainer.teacher):
-        return update(trainer)
+        return update(CheckedTrainer(trainer))
 
 
 def _in_callers_autocast(method: Method, trainer: Any) -> Any:
@@ -110,13 +110,13 @@ def _with_check_of_schedule(set_learning_rate: Method, trainer: Any) -> None:
 
 def _state_unless_run_saves_it(state_dict: Method, trainer: Any) -> Any:
     """A run's checkpoint has the networks already, and wants only what a subclass adds (train/subclass_state.py)."""
-    if getattr(trainer, "_pdmd_saves_subclass_only", False):
+    if trainer._pdmd_saves_subclass_only:
         return {"done": trainer.done, "stage": trainer.stage}
     return state_dict(trainer)
 
 
 def _load_unless_run_loads_it(load_state_dict: Method, trainer: Any, state: Mapping[str, Any]) -> None:
-    if not getattr(trainer, "_pdmd_saves_subclass_only", False):
+    if not trainer._pdmd_saves_subclass_only:
         load_state_dict(trainer, state)
 
 

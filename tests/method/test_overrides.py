@@ -184,3 +184,11 @@ def test_the_networks_are_freed_without_the_garbage_collector():
         assert student() is None
     finally:
         gc.enable()
+
+
+def test_a_subclass_that_answers_to_any_name_saves_its_whole_state():
+    class Lenient(Trainer):
+        def __getattr__(self, name):
+            return 1.0
+
+    assert trained(Lenient).state_dict().keys() == trained().state_dict().keys()
