@@ -8,6 +8,7 @@ It trains and measures the students that have no saved results, and prints the t
 from __future__ import annotations
 
 import runpy
+from dataclasses import replace
 from functools import cache
 from pathlib import Path
 
@@ -31,6 +32,8 @@ WORLD = runpy.run_path(str(Path(__file__).parents[2] / "examples/open_landscapes
 RESULTS, SEEDS = "diversity-of-images", range(300, 306)
 #: The images of each prompt that LPIPS sees.
 STUDENT_IMAGES, TEACHER_IMAGES = 16, 64
+#: The settings in which the search showed a loss, with the teacher's CFG scale and the settings of all students.
+SETTINGS = {"landscapes": (8.0, {}), "landscapes-cfg3-paper-weight": (3.0, {"weight": "paper"})}
 SHOWN = ("lpips", "lpips_without_blur", "modes", "blur", "fidelity")
 
 
@@ -67,16 +70,18 @@ def _teacher(runs: Path) -> pdmd.FlowModel:
     return WORLD["make"](runs / "open_landscapes.pt")
 
 
-def values_of(options: ReproduceOptions, trial: Trial | None) -> Values:
+def values_of(options: ReproduceOptions, setting: str, trial: Trial | None) -> Values:
     """The saved values of a student, or of the teacher. Those that are not saved are measured first."""
-    name = f"landscapes-{trial.row.name}-seed{trial.seed}" if trial else "landscapes"
+    name = f"{setting}-{trial.row.name}-seed{trial.seed}" if trial else setting
     if line := read_line(options, RESULTS, name):
         return line["values"]
     print(name, flush=True)
     lpips = features.load(LPIPS, options.weights, fetch=options.fetch)
     if lpips is None:
         raise UserError(f"{features.weights.absence(LPIPS)}; add --fetch, or --weights {LPIPS}=FILE")
-    teacher, settings = _teacher(options.runs), trial.settings(options) if trial else {}
+    guidance, of_all_students = SETTINGS[setting]
+    teacher = replace(_teacher(options.runs), guidance=guidance)
+    settings = trial.settings(options) | of_all_students if trial else {}
     if trial:
         student = pdmd.distill(teacher, out=options.runs / "students" / name, recipe="pans", quiet=True, **settings)
         values = measure(student, lpips, trial.seed, STUDENT_IMAGES)
@@ -86,15 +91,16 @@ def values_of(options: ReproduceOptions, trial: Trial | None) -> Values:
     return values
 
 
-def tables(options: ReproduceOptions) -> str:
+def tables(options: ReproduceOptions, setting: str) -> str:
     """The values of the teacher and of each method, and the tests."""
-    teacher = values_of(options, None)
+    teacher = values_of(options, setting, None)
     rows: dict = {row: [] for row in RATES}
     for seed in SEEDS:
         for row, lr in RATES.items():
-            rows[row].append(values_of(options, Trial(row, lr, seed)))
+            rows[row].append(values_of(options, setting, Trial(row, lr, seed)))
     return f"{values_table(teacher, rows, SHOWN)}\n\n{verdicts(teacher, rows, 'modes')}"
 
 
 if __name__ == "__main__":
-    print(tables(options_from_arguments("python -m tests.scripts.image_diversity")))
+    chosen = options_from_arguments("python -m tests.scripts.image_diversity")
+    print(*(tables(chosen, setting) for setting in SETTINGS), sep="\n\n")
