@@ -62,6 +62,7 @@ TOPICS = {
     "motion": ("optical_flow", f"optical_flow{DIS}"),
     "dynamic degree": ("dynamic_degree", f"dynamic_degree{DIS}"),
     "diversity": ("lpips", "sprites_distance", "dinov3_similarity", "pictures_alike"),
+    "factors": ("factor_diversity",),
     "text": ("words_right",),
     "camera": ("camera_followed", f"camera_followed{DIS}"),
     "prompt accuracy": ("fidelity", "prompt_match"),
@@ -74,8 +75,16 @@ TOPIC_NOUNS = {
     "text": "readable words",
     "prompt accuracy": "prompt accuracy",
 }
-#: The table of several models has two more topics.
-TABLE_NOUNS = {"camera": "camera accuracy"} | TOPIC_NOUNS | {"sharpness": "sharpness"}
+#: The table of several models has more topics. A headline that has passed gives the first of them that has a gate.
+TABLE_NOUNS = {
+    "camera": "camera accuracy",
+    "motion": "motion",
+    "diversity": "diversity",
+    "factors": "factor diversity",
+    "text": "readable words",
+    "prompt accuracy": "prompt accuracy",
+    "sharpness": "sharpness",
+}
 
 
 def spec(name: str) -> MetricSpec:

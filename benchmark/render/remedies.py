@@ -69,7 +69,12 @@ def _ways(student: Result, training: Training) -> dict[str, dict[str, bool]]:
             f"train with a higher guidance{than_now}": has_prompts and keeps_motion,
             "if you already use one of these two, train with a higher guidance": has_prompts and method is None,
         },
-        ALIKE: lower_guidance | more_steps | {"use --method phased in place of sgts": method in (None, "sgts")},
+        ALIKE: {
+            "use --method phased in place of sgts": method == "sgts",
+            **lower_guidance,
+            **more_steps,
+            "use --method phased if you used sgts": method is None,
+        },
         OFF_PROMPT: {
             "train on prompts like these": has_prompts,
             f"use --method sgts{'' if method else ' if you used another'}": has_prompts and method != "sgts",

@@ -7,6 +7,7 @@ import re
 from dataclasses import asdict, replace
 from pathlib import Path
 
+import numpy as np
 import pytest
 from rich.console import Console
 
@@ -218,3 +219,13 @@ def test_untimed_clips_as_the_base_of_a_teacher_are_warned_of(tmp_path, capsys) 
     clips, teacher = write(tmp_path / "clips", flow(1)), result(tmp_path / "slow", 80, kind="teacher")
     assert overview_of(clips, teacher).base.label == "clips"
     assert "--base slow" in capsys.readouterr().err
+
+
+def test_a_loss_of_factor_diversity_has_its_share_in_the_headline_and_in_the_table(tmp_path) -> None:
+    """On `pans`, LPIPS does not see that loss, so a table with LPIPS alone would contradict the verdict."""
+    spread = np.linspace(0.8, 0.9, 21)
+    base = write(tmp_path / "base", {"lpips": spread / 2, "factor_diversity": spread}, "diversity")
+    student = write(tmp_path / "student", {"lpips": spread / 2, "factor_diversity": 0.6 * spread}, "diversity")
+    overview = overview_of(base, student)
+    assert "keeps only 60 % of the factor diversity" in overview.answers[0].headline
+    assert overview.rows[1].kept["factor diversity"].percent == "60 %"
