@@ -1,6 +1,6 @@
 """Everything that stands between a Trainer and its user's code, so that trainer.py is only the method.
 
-The user's class and object are never changed. Instead, `with_checked_overrides` wraps some of Trainer's own methods.
+The user's own methods are never replaced. Instead, `with_checked_overrides` wraps some of Trainer's methods.
 Those that call `draw_batch`, `make_optimizer`, `student_gradient` or `loss` get a `CheckedTrainer` as `self`, which
 calls the user's version in the user's autocast, and checks its result. Each `check_` raises UserError, or warns.
 """
