@@ -1,9 +1,10 @@
 """A teacher whose few-step students lose the diversity of single images (reports/paper/diversity-of-images.md).
 
-    pdmd train --teacher open_landscapes.py:make --recipe pans --method sgts    # the teacher first trains for a minute
+    pdmd train --teacher open_landscapes.py:make --recipe pans --set weight=paper --method sgts
+    pdmd train --teacher open_landscapes.py:make --recipe pans --set weight=paper --method phased
 
-A prompt names a season and a time of day, and leaves the landscape open. Each season has a typical land, which a high
-CFG scale favours. An image has two rows of latents: a spot where the camera points, and a one-hot code of the scene.
+The teacher first trains for a minute. A prompt names a season and a time of day, and leaves the landscape open. An
+image has two rows of latents: a spot where the camera points, and a one-hot code of the scene.
 """
 
 from itertools import product
@@ -106,5 +107,5 @@ def make(weights: Path = WEIGHTS) -> pdmd.FlowModel:
 
     net = trained_net(weights)
     return pdmd.FlowModel(
-        net, (2, CELLS), prompts=PROMPTS, condition=condition, to_pixels=to_pixels, guidance=8.0, name="landscapes"
+        net, (2, CELLS), prompts=PROMPTS, condition=condition, to_pixels=to_pixels, guidance=3.0, name="landscapes"
     )

@@ -17,10 +17,12 @@ import torch
 import pdmd
 from pdmd.benchmark import features
 from pdmd.benchmark.metrics.common.arithmetic import pair_mean
+from pdmd.benchmark.render.markdown import grid
 from pdmd.benchmark.results import provenance
 from pdmd.errors import UserError
 from pdmd.pans.world import path_and_blur
 from pdmd.reproduce.model_results import read_line, write_line
+from pdmd.reproduce.pans_protocol import SGTS, SGTS_FINISHED
 from pdmd.reproduce.pans_spread import LATENT_CLIPS, NOISES
 from pdmd.reproduce.pans_trials import LPIPS, Trial, column
 from pdmd.reproduce.replicates import Values
@@ -32,8 +34,11 @@ WORLD = runpy.run_path(str(Path(__file__).parents[2] / "examples/open_landscapes
 RESULTS, SEEDS = "diversity-of-images", range(300, 306)
 #: The images of each prompt that LPIPS sees.
 STUDENT_IMAGES, TEACHER_IMAGES = 16, 64
+HIGH_CFG, PAPER_WEIGHT = "landscapes", "landscapes-cfg3-paper-weight"
 #: The settings in which the search showed a loss, with the teacher's CFG scale and the settings of all students.
-SETTINGS = {"landscapes": (8.0, {}), "landscapes-cfg3-paper-weight": (3.0, {"weight": "paper"})}
+SETTINGS = {HIGH_CFG: (8.0, {}), PAPER_WEIGHT: (3.0, {"weight": "paper"})}
+#: Further learning rates for both kinds of SGTS, with the paper's weight and the first seed. They decide nothing.
+OTHER_RATES = (6e-5, 6e-4)
 SHOWN = ("lpips", "lpips_without_blur", "modes", "blur", "fidelity")
 
 
@@ -73,6 +78,8 @@ def _teacher(runs: Path) -> pdmd.FlowModel:
 def values_of(options: ReproduceOptions, setting: str, trial: Trial | None) -> Values:
     """The saved values of a student, or of the teacher. Those that are not saved are measured first."""
     name = f"{setting}-{trial.row.name}-seed{trial.seed}" if trial else setting
+    if trial and trial.lr != RATES[trial.row]:
+        name += f"-lr{trial.lr:g}"
     if line := read_line(options, RESULTS, name):
         return line["values"]
     print(name, flush=True)
@@ -101,6 +108,17 @@ def tables(options: ReproduceOptions, setting: str) -> str:
     return f"{values_table(teacher, rows, SHOWN)}\n\n{verdicts(teacher, rows, 'modes')}"
 
 
+def other_rates(options: ReproduceOptions, setting: str) -> str:
+    """What SGTS keeps at each learning rate, with the first seed."""
+    teacher, lines = values_of(options, setting, None), []
+    for row in SGTS, SGTS_FINISHED:
+        for lr in sorted([*OTHER_RATES, RATES[row]]):
+            values = values_of(options, setting, Trial(row, lr, SEEDS[0]))
+            lpips = f"{100 * values['lpips'] / teacher['lpips']:.0f}"
+            lines.append([row.label, f"{lr:g}", lpips, f"{values['modes']:.1f}", f"{values['blur']:.3f}"])
+    return grid(["", "learning rate", "LPIPS, %", "modes", "blur"], lines)
+
+
 if __name__ == "__main__":
     chosen = options_from_arguments("python -m tests.scripts.image_diversity")
-    print(*(tables(chosen, setting) for setting in SETTINGS), sep="\n\n")
+    print(*(tables(chosen, setting) for setting in SETTINGS), other_rates(chosen, PAPER_WEIGHT), sep="\n\n")
