@@ -10,11 +10,10 @@ from pdmd.errors import UserError
 from pdmd.pans import grammar, world
 from pdmd.reproduce import pans_spread
 from pdmd.reproduce.pans_protocol import HEADINGS, PHASED
-from pdmd.reproduce.pans_trials import LPIPS, Teacher, Trial, saved_line
 from pdmd.reproduce.pans_worlds import PANS
 from pdmd.reproduce.students import ReproduceOptions
 from pdmd.sample import load_model
-from tests.scripts import pans_diversity, paper_tables
+from tests.scripts import image_diversity, pans_diversity, paper_tables
 
 STARTS = torch.tensor([1.0, 5.0, 9.0, 15.0])
 
@@ -92,19 +91,27 @@ def test_missing_weights_are_named_before_any_training(monkeypatch, tmp_path):
     assert not any(tmp_path.iterdir())
 
 
-def test_the_saved_trials_fit_today_s_settings():
-    """Otherwise the study would train them again, and Table 2 would lose its columns in silence."""
-    saved = paper_tables.SAVED
-    assert saved_line(saved, Teacher(HEADINGS), LPIPS)
-    for row, lr in pans_diversity.RATES.items():
-        assert saved_line(saved, Trial(row, lr, pans_diversity.FIRST_SEED, HEADINGS), LPIPS)
+@pytest.mark.parametrize("pans", [PANS, HEADINGS])
+def test_the_page_comes_from_the_saved_results_of_all_students(pans):
+    """If a default changed, the study would train its students again, and Table 2 would lose its columns."""
+    section = pans_diversity.section(paper_tables.SAVED, pans)
+    assert "| DINOv2 similarity |" in section
+    assert section in (paper_tables.FOLDER / "diversity.md").read_text(encoding="utf-8")
 
 
-@pytest.mark.integration
-def test_table_2_gets_a_column_of_pans_once_its_students_are_measured(monkeypatch):
-    rows = {row: [{"lpips": 0.04}, {"lpips": 0.06}] for row in pans_diversity.RATES}
-    by_world = {HEADINGS: ({"lpips": 0.07, "dinov2_similarity": 0.98}, rows)}
-    monkeypatch.setattr(paper_tables, "saved_results", lambda _, world: by_world.get(world))
-    table = paper_tables.diversity_table()
-    assert table.count("ours: `pans`") == table.count("0.980 / 0.070") == 1
-    assert table.count("– / 0.050") == len(rows)
+def test_the_page_on_images_comes_from_the_saved_results(monkeypatch):
+    monkeypatch.setattr(features, "load", lambda *_, **__: pytest.fail("a student is not saved"))
+    page = (paper_tables.FOLDER / "diversity-of-images.md").read_text(encoding="utf-8")
+    for setting in image_diversity.SETTINGS:
+        assert image_diversity.tables(paper_tables.SAVED, setting) in page
+    assert image_diversity.other_rates(paper_tables.SAVED, image_diversity.PAPER_WEIGHT) in page
+
+
+def test_the_true_images_of_the_example_have_the_modes_that_it_states():
+    """One land has 40 % and four have 15 %, under three equally likely skies."""
+    torch.manual_seed(0)
+    x = image_diversity.WORLD["real_latents"](40_000)
+    is_spring_morning = (x[:, 1, 8:] == 2 * image_diversity.WORLD["condition"](["spring morning"])).all(1)
+    values, _ = image_diversity.true_measures(x[is_spring_morning], prompt_number=0)
+    modes = 3 * np.exp(-0.4 * np.log(0.4) - 0.6 * np.log(0.15))
+    assert values == pytest.approx({"modes": modes, "fidelity": 1, "blur": 0}, rel=0.03, abs=0.01)

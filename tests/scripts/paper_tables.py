@@ -35,7 +35,7 @@ DIVERSITY_ROWS = {
     "the same, critic on finished rollouts": ("sgts-finished", ""),
     "Phased DMD": ("phased", PHASED),
 }
-#: The columns of `pans` in Table 2. A column appears once all of its students are measured.
+#: The columns of `pans` in Table 2.
 PANS_COLUMNS = {"ours: `pans`": PANS, "ours: `pans` with headings": pans.HEADINGS}
 #: Each row of Table 3, with its method on `pans`, and its names in the paper.
 MOTION_ROWS = {
@@ -64,12 +64,7 @@ def published(suite: str, methods: Sequence[str], base: str = "") -> list[float]
 
 
 def mean_diversity(models: Sequence[Values]) -> str:
-    """The mean similarity and LPIPS of these models, as far as all of them are measured."""
-    cells = []
-    for measure in "dinov2_similarity", "lpips":
-        is_measured = all(measure in values for values in models)
-        cells.append(f"{column(models, measure).mean():.3f}" if is_measured else ABSENT)
-    return " / ".join(cells)
+    return diversity_cell(column(models, "dinov2_similarity").mean(), column(models, "lpips").mean())
 
 
 def our_diversity() -> dict[str, dict[str, Sequence[Values]]]:
@@ -78,9 +73,10 @@ def our_diversity() -> dict[str, dict[str, Sequence[Values]]]:
     replicates = complete(SAVED, on_sprites)
     columns = {"ours: `sprites`": {row: [lines[row]["values"] for lines in replicates] for row in on_sprites}}
     for title, world in PANS_COLUMNS.items():
-        if saved := saved_results(SAVED, world):
-            teacher, rows = saved
-            columns[title] = {TEACHER: [teacher]} | {row.name: values for row, values in rows.items()}
+        saved = saved_results(SAVED, world)
+        assert saved, f"not all students of {world.name} are saved"
+        teacher, rows = saved
+        columns[title] = {TEACHER: [teacher]} | {row.name: values for row, values in rows.items()}
     return columns
 
 
