@@ -2,7 +2,7 @@
 
 The core, in reading order:    trainer, plan, step, rollout, loss, flow
 Its helpers:                   draw, experts, trainees, protocol, errors; regression (methods without a critic)
-Its checks:                    trainer_checks (the arguments), overrides (a user's subclass)
+Its checks:                    trainer_checks (the arguments), overrides (a user's subclass), loss_graph (a user's loss)
 The entrances:                 cli, commands/, habits; api and flow_model in Python; config and recipes/ (settings)
 A run:                         train/, distributed/ (many processes), memory/ (estimates of memory and cost)
 Using a student:               sample/, export/

@@ -20,6 +20,7 @@ from torch import Tensor, nn
 
 from pdmd.draw import Batch
 from pdmd.errors import UserError, warn
+from pdmd.loss_graph import factor_between, on_gradient, paths_to_student
 from pdmd.plan import WARM_START, Phase, Plan
 from pdmd.rollout import Rollout
 from pdmd.step import StudentGradient, StudentLoss, dmd_loss
@@ -30,8 +31,8 @@ MISSPELLING_SIMILARITY = 0.9
 #: The methods that a subclass is meant to override, and whether only a plan with a critic calls them.
 NEEDS_CRITIC = {"loss": True, "student_gradient": True, "draw_batch": False, "make_optimizer": False}
 AUTOCAST_DEVICES = ("cpu", "cuda", "mps", "xpu")
-#: Two losses differ if their values do by this fraction, and two gradients are the same up to this fraction.
-OTHER_VALUE, SAME_GRADIENT = 1e-3, 1e-5
+#: Two losses differ if their values do by this fraction.
+OTHER_VALUE = 1e-3
 WHAT_HAS_A_GRADIENT = (
     "only the argument x_s carries the student's gradient, not sample.x0, so compute each term from x_s with "
     "differentiable operations, outside torch.no_grad (docs/extend.md)"
@@ -278,7 +279,7 @@ class Overrides:
         if _is_close(value, self._loss_factor * plain_value):
             return loss
 
-        uses_samples, uses_weights = _paths_to_student(loss, x_s, student)
+        uses_samples, uses_weights = paths_to_student(loss, x_s, student)
         if not uses_samples and not uses_weights:
             self.warn_once(f"{name} gives the student no gradient; {WHAT_HAS_A_GRADIENT}")
         if uses_weights or not uses_samples:
@@ -287,7 +288,7 @@ class Overrides:
         (plain_gradient,) = torch.autograd.grad(plain_loss, probe)
 
         def compare(own_gradient: Tensor) -> None:
-            factor = _factor_between(own_gradient, plain_gradient)
+            factor = factor_between(own_gradient, plain_gradient)
             if factor is not None and _is_close(value, factor * plain_value):
                 self._loss_factor = factor
                 return
@@ -295,7 +296,7 @@ class Overrides:
             if factor is not None:
                 self.warn_once(f"what {name} adds to DMD's loss has no gradient, and no effect; {WHAT_HAS_A_GRADIENT}")
 
-        _on_gradient(loss, x_s, compare)
+        on_gradient(loss, x_s, compare)
         return loss
 
     @contextmanager
@@ -309,6 +310,10 @@ class Overrides:
                 self.warn_once(f"lr_decay {problem}; turn lr_decay off to use your schedule")
         yield
         self._decayed_rates = learning_rates_of(optimizer)
+
+
+def _is_close(value: float, plain_value: float) -> bool:
+    return abs(value - plain_value) <= OTHER_VALUE * abs(plain_value)
 
 
 def learning_rates_of(optimizer: torch.optim.Optimizer) -> list[float]:
@@ -360,6 +365,8 @@ def check_overrides(subclass: type, base: type, plan: Plan, strict: bool = False
                 raise UserError(f"{where} must take the arguments ({', '.join(arguments)})")
         elif needs_critic and not plan.has_fake:
             raise UserError(f"a method without a critic would not use {where}; choose another method, such as phased")
+    if takes(getattr(subclass, "_next_batch", None), ["self", "plan", "phase", "rng"]):  # a private method of 0.11.0
+        warn(f"pdmd does not call {subclass.__name__}._next_batch; override draw_batch instead")
 
 
 # What its methods return
@@ -412,49 +419,3 @@ def check_noise_levels(batch: Batch, low: float, high: float, advice: str = "") 
     lowest, highest = float(batch.t.min()), float(batch.t.max())
     problem = f"draw_batch returned t from {lowest:.3g} to {highest:.3g}; keep it between {low:.3g} and {high:.3g}"
     require(low / HIGHEST_T <= lowest and highest <= high * HIGHEST_T, problem + advice)
-
-
-# Whether a loss has a gradient
-
-
-def _is_close(value: float, plain_value: float) -> bool:
-    return abs(value - plain_value) <= OTHER_VALUE * abs(plain_value)
-
-
-def _paths_to_student(loss: Tensor, x_s: Tensor, student: nn.Module) -> tuple[bool, bool]:
-    """Whether the loss's graph reaches x_s, and whether it reaches the student's weights by another path."""
-    nodes = _graph(loss, until=x_s.grad_fn)
-    weights = _leaves(_graph(x_s)) | set(student.parameters())  # a sharded network computes with gathered copies
-    return x_s.grad_fn in nodes, not weights.isdisjoint(_leaves(nodes))
-
-
-def _graph(x: Tensor, until: object = None) -> set[Any]:
-    """The nodes of a tensor's graph, without those that only `until` leads to."""
-    nodes: set[Any] = set()
-    waiting: list[Any] = [x.grad_fn]
-    while waiting:
-        node = waiting.pop()
-        if node is not None and node not in nodes:
-            nodes.add(node)
-            if node is not until:
-                waiting += [following for following, _ in node.next_functions]
-    return nodes
-
-
-def _leaves(nodes: set[Any]) -> set[Tensor]:
-    return {node.variable for node in nodes if hasattr(node, "variable")}
-
-
-def _on_gradient(loss: Tensor, x_s: Tensor, receive: Callable[[Tensor], None]) -> None:
-    """Hand over the loss's gradient at x_s during the update's backward pass. A compiled or checkpointed reward may
-    not allow a second pass."""
-    loss_weights: list[float] = []
-    loss.register_hook(lambda gradient: loss_weights.append(gradient.item()))
-    x_s.register_hook(lambda gradient: receive(gradient / loss_weights[0]))
-
-
-def _factor_between(gradient: Tensor, plain_gradient: Tensor) -> float | None:
-    """The factor by which a gradient is a multiple of the plain one; None if it has another direction."""
-    own, plain = gradient.cpu().double(), plain_gradient.cpu().double()
-    factor = float((own * plain).sum() / plain.square().sum()) if plain.any() else 1.0
-    return factor if (own - factor * plain).norm() <= SAME_GRADIENT * own.norm() else None

@@ -38,7 +38,7 @@ class RunTrainer(Trainer):
     teacher: Teacher
     _pdmd_overrides: Overrides
     #: Set while a checkpoint takes or restores the subclass's state (subclass_state.py).
-    _pdmd_saves_subclass_only = False
+    _pdmd_saves_subclass_only: bool
     #: Whether the subclass has made a schedule for the learning rate in its first update (subclass_watch.py).
     _pdmd_has_late_schedule = False
     #: By role, the factor by which the last update changed each group's learning rate before its step.

@@ -1,0 +1,50 @@
+"""Examines the autograd graph of a user's loss: whether it reaches the student, and with which gradient."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from torch import Tensor, nn
+
+#: Two gradients are the same up to this fraction of their norm.
+SAME_GRADIENT = 1e-5
+
+
+def paths_to_student(loss: Tensor, x_s: Tensor, student: nn.Module) -> tuple[bool, bool]:
+    """Whether the loss's graph reaches x_s, and whether it reaches the student's weights by another path."""
+    nodes = _graph(loss, until=x_s.grad_fn)
+    weights = _leaves(_graph(x_s)) | set(student.parameters())  # a sharded network computes with gathered copies
+    return x_s.grad_fn in nodes, not weights.isdisjoint(_leaves(nodes))
+
+
+def _graph(x: Tensor, until: object = None) -> set[Any]:
+    """The nodes of a tensor's graph, without those that only `until` leads to."""
+    nodes: set[Any] = set()
+    waiting: list[Any] = [x.grad_fn]
+    while waiting:
+        node = waiting.pop()
+        if node is not None and node not in nodes:
+            nodes.add(node)
+            if node is not until:
+                waiting += [following for following, _ in node.next_functions]
+    return nodes
+
+
+def _leaves(nodes: set[Any]) -> set[Tensor]:
+    return {node.variable for node in nodes if hasattr(node, "variable")}
+
+
+def on_gradient(loss: Tensor, x_s: Tensor, receive: Callable[[Tensor], None]) -> None:
+    """Hand over the loss's gradient at x_s during the update's backward pass. A compiled or checkpointed reward may
+    not allow a second pass."""
+    loss_weights: list[float] = []
+    loss.register_hook(lambda gradient: loss_weights.append(gradient.item()))
+    x_s.register_hook(lambda gradient: receive(gradient / loss_weights[0]))
+
+
+def factor_between(gradient: Tensor, plain_gradient: Tensor) -> float | None:
+    """The factor by which a gradient is a multiple of the plain one; None if it has another direction."""
+    own, plain = gradient.cpu().double(), plain_gradient.cpu().double()
+    factor = float((own * plain).sum() / plain.square().sum()) if plain.any() else 1.0
+    return factor if (own - factor * plain).norm() <= SAME_GRADIENT * own.norm() else None
