@@ -68,14 +68,7 @@ TOPICS = {
     "prompt accuracy": ("fidelity", "prompt_match"),
     "sharpness": (SHARPNESS,),
 }
-#: The topics that the answer reports as a percentage of the base, and the word that it uses for each.
-TOPIC_NOUNS = {
-    "motion": "motion",
-    "diversity": "diversity",
-    "text": "readable words",
-    "prompt accuracy": "prompt accuracy",
-}
-#: The table of several models has more topics. A headline that has passed gives the first of them that has a gate.
+#: The topics in a table of several models, and their nouns. A headline that has passed gives the first with a gate.
 TABLE_NOUNS = {
     "camera": "camera accuracy",
     "motion": "motion",
@@ -85,6 +78,8 @@ TABLE_NOUNS = {
     "prompt accuracy": "prompt accuracy",
     "sharpness": "sharpness",
 }
+#: The topics that the answer reports as a percentage of the base.
+TOPIC_NOUNS = {topic: TABLE_NOUNS[topic] for topic in ("motion", "diversity", "text", "prompt accuracy")}
 
 
 def spec(name: str) -> MetricSpec:

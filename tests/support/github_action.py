@@ -22,8 +22,8 @@ ACTION = Path(__file__).parents[2] / ".github" / "actions" / "compare"
 
 @dataclass
 class Api:
-    """GitHub's comments of one pull request. `forbidden`: the token may only read. `broken`: so many requests get no
-    answer, or a page."""
+    """GitHub's comments of one pull request. With `forbidden`, the token may only read. The first `broken` requests
+    for the comments get no answer, or HTML instead of JSON."""
 
     comments: list[dict[str, Any]] = field(default_factory=list)
     forbidden: bool = False
