@@ -73,6 +73,8 @@ def one_pass(
         return score_group(folder, scorer, metrics, samples, task)
 
     versions = {metric.name: metric.user.cache_key if metric.user else metric.spec.version for metric in metrics}
+    if folder.reader and folder.reader.choices_name != folder.reader.name:  # the cache also holds each sample's factors
+        versions[folder.reader.name] = folder.reader.choices_name
     seeds = 1 if scorer.scores_clips else folder.seeds
     by_path = any(metric.user for metric in metrics)
     cache = ScoreCache(scorer.provenance(folder, metrics), versions, seeds, scorer.gathered, by_path)

@@ -56,6 +56,24 @@ def test_its_diversity_is_that_of_clips_and_of_the_camera_s_three_factors(tmp_pa
     assert metrics["factor_diversity"]["estimator"] != "pdmd.pans.reader"  # pdmd 0.11 counted only the heading
 
 
+@pytest.mark.integration
+def test_a_score_of_the_heading_alone_is_neither_reused_nor_judged_against_three_factors(tmp_path, monkeypatch):
+    """pdmd 0.11 has left such scores in people's caches and baselines."""
+    monkeypatch.setenv("PDMD_CACHE", str(tmp_path / "cache"))
+    with monkeypatch.context() as earlier:
+        earlier.setattr("pdmd.domains.pans.PansReader.choices_name", "pdmd.pans.reader")
+        earlier.setattr("pdmd.pans.reader.MOTION_FACTORS", {})
+        (old,) = pdmd.bench("diversity", ["pans"], tmp_path / "old", limit=2, steps=[4], quiet=True)
+    (new,) = pdmd.bench("diversity", ["pans"], tmp_path / "new", limit=2, steps=[4], quiet=True)
+    metrics = {metric["name"]: metric for metric in json.loads(new.read_text())["metrics"]}
+    assert list(metrics["factor_diversity"]["details"]["by_factor"]) == ["heading", "direction", "speed"]
+
+    (tmp_path / "gates.toml").write_text("[gate.factor_diversity]\nmargin = 0.12")
+    comparison = pdmd.compare(old, new, gates=tmp_path / "gates.toml", quiet=True)
+    assert "factor_diversity" in comparison.failed
+    assert "an earlier pdmd counted fewer factors" in " ".join(str(comparison).split())
+
+
 @pytest.mark.parametrize(
     ("command", "problem"),
     [

@@ -18,7 +18,7 @@ from ...features.weights import SOURCES
 from ...metrics.table import DIS, FLOW, SHARPNESS, spec
 from ...results.compat import with_corrected_digests
 from ...results.judging import is_custom
-from ...results.result import HOW_TO_COMPLETE, SCHEMA_VERSION, Metric, Result, media_folder
+from ...results.result import HOW_TO_COMPLETE, SCHEMA_VERSION, Metric, Missing, Result, media_folder
 from ...results.saved import SavedResult, check_has_samples
 from ...results.user_metrics import measure_again, user_metrics_of
 from ...samples.frame_format import (
@@ -148,8 +148,12 @@ def _without_namesake(saved: SavedResult, other: SavedResult) -> SavedResult:
 def _without_other_factors(base: SavedResult, student: SavedResult) -> SavedResult:
     """The base without its `factor_diversity`, if a later reader of its world sees further factors."""
     before, after = base.result.metric("factor_diversity"), student.result.metric("factor_diversity")
-    has_fewer_factors = before and after and after.estimator.startswith(f"{before.estimator} with ")
-    return _without(base, "factor_diversity") if has_fewer_factors else base
+    if not (before and after and after.estimator.startswith(f"{before.estimator} with ")):
+        return base
+    base = _without(base, before.name)
+    reason = "an earlier pdmd counted fewer factors; repeat the base's pdmd bench"
+    missing = (*base.result.missing, Missing(before.name, reason, ""))
+    return replace(base, result=replace(base.result, missing=missing))
 
 
 def _without(saved: SavedResult, name: str) -> SavedResult:
