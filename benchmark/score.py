@@ -63,8 +63,7 @@ def score(folder: SampleFolder, scorer: Scorer, progress: Update = no_progress) 
     for metric in metrics:
         if metric.user:
             metric.user.warn_of_inputs(items)
-            if problem := metric.user.why_no_value(metric.name, groups):
-                raise MetricError(problem)
+            metric.user.check_has_values(metric.name, groups)
         if metric.spec.of_folder:
             images.score_among_all(groups, items, metric)
 

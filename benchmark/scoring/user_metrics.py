@@ -101,6 +101,15 @@ class UserMetric:
         if self.spec.of_seeds and any(item.frames > 1 for item in items):
             warn_once(f"{self.source} gets the middle frame of each clip; only of_sample gets whole clips")
 
+    def check_has_values(self, name: str, groups: Sequence[PromptScore]) -> None:
+        """Raises MetricError if no sample has a value. A metric that only lacks its prompts, and has no margin, gets a
+        warning instead."""
+        problem = self.why_no_value(name, groups)
+        if problem.endswith(NAME_THE_PROMPTS) and not self.spec.margin:
+            warn_once(problem)
+        elif problem:
+            raise MetricError(problem)
+
     def why_no_value(self, name: str, groups: Sequence[PromptScore]) -> str:
         """A message if no sample has a value under this `name`, although the formula was tried; else empty."""
         scores: list[Item | PromptScore] = [item for group in groups for item in group.items if item.frames]

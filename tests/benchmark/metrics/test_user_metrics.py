@@ -224,6 +224,18 @@ def test_a_sample_without_a_value_is_left_out_unless_all_are(nothing: str) -> No
         compared(f"{FILE}:never")
 
 
+def test_a_metric_that_needs_unknown_prompts_is_refused_only_if_it_has_a_gate(capsys) -> None:
+    add("words = MetricSpec('words', 'higher', of_sample=lambda sample: len(sample.prompt), needs_prompt=True)")
+    add("gated = MetricSpec('words', 'higher', of_sample=words.of_sample, needs_prompt=True, margin=1)")
+    assert compared(f"{FILE}:words").statuses == compared(out="plain").statuses
+    assert "name the prompts with --prompts" in " ".join(capsys.readouterr().err.split())
+    with pytest.raises(UserError, match="gated has no value for any sample"):
+        compared(f"{FILE}:gated", out="with-margin")
+    Path("gates.toml").write_text("[gate.words]\nmargin = 1")
+    with pytest.raises(UserError, match="neither result has 'words'"):
+        compared(f"{FILE}:words", out="with-gates", gates="gates.toml")
+
+
 def test_objects_and_partials_are_metrics_and_run_without_gradients() -> None:
     class Aesthetic(torch.nn.Linear):
         def forward(self, sample):
