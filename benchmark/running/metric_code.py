@@ -36,6 +36,8 @@ DESCRIPTIVE_FIELDS = frozenset(
 )
 #: Any other decorator may register its definition somewhere, so that it is used without being named.
 PLAIN_DECORATORS = frozenset("dataclass cache lru_cache contextmanager no_grad inference_mode".split())
+#: These calls only build their result, so they do not count if nothing uses it.
+PLAIN_CALLS = ("MetricSpec", "replace", "partial")
 WEIGHT_SUFFIXES = TENSORS | {".npy", ".onnx"}
 Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef
 ImportStatement = ast.Import | ast.ImportFrom
@@ -138,8 +140,11 @@ def _statements(tree: ast.Module, metric: str = "") -> list[ast.stmt]:
 
 
 def _function_called(node: ast.expr) -> str:
-    """The name of the function if the node is a call; empty otherwise."""
-    return ast.unparse(node.func).removeprefix("dataclasses.") if isinstance(node, ast.Call) else ""
+    """The name of the function if the node is a call; empty otherwise. PLAIN_CALLS are named without their modules."""
+    name = ast.unparse(node.func) if isinstance(node, ast.Call) else ""
+    if name.endswith(".MetricSpec"):
+        return "MetricSpec"
+    return name.removeprefix("dataclasses.").removeprefix("functools.")
 
 
 def _copies_of_specs(tree: ast.Module, metric: str) -> list[ast.expr]:
@@ -151,7 +156,7 @@ def _copies_of_specs(tree: ast.Module, metric: str) -> list[ast.expr]:
         if not isinstance(statement, ast.Assign | ast.AnnAssign) or not isinstance(statement.value, ast.Call):
             continue
         call = statement.value
-        names = _names_in(statement.targets if isinstance(statement, ast.Assign) else [statement.target])
+        names = _names_in(_targets(statement))
         copies_a_spec = bool(call.args) and ast.unparse(call.args[0]) in specs
         if _function_called(call) == "replace" and (metric in names or copies_a_spec):
             copies.append(call)
@@ -183,13 +188,18 @@ def _names_defined_by(statement: ast.stmt) -> set[str]:
         return {statement.name} if decorators <= PLAIN_DECORATORS else set()
     if isinstance(statement, ImportStatement):
         return {alias.asname or alias.name.partition(".")[0] for alias in statement.names}
-    if isinstance(statement, ast.Assign):
-        if any(isinstance(node, ast.Attribute | ast.Subscript) for node in ast.walk(ast.Tuple(statement.targets))):
+    if isinstance(statement, ast.Assign | ast.AnnAssign) and statement.value:
+        targets = _targets(statement)
+        if any(isinstance(node, ast.Attribute | ast.Subscript) for node in ast.walk(ast.Tuple(targets))):
             return set()
         has_calls = any(isinstance(node, ast.Call) for node in ast.walk(statement.value))
-        if _function_called(statement.value) in ("MetricSpec", "replace") or not has_calls:
-            return _names_in(statement.targets)
+        if _function_called(statement.value) in PLAIN_CALLS or not has_calls:
+            return _names_in(targets)
     return set()
+
+
+def _targets(assignment: ast.Assign | ast.AnnAssign) -> list[ast.expr]:
+    return assignment.targets if isinstance(assignment, ast.Assign) else [assignment.target]
 
 
 def _names_in(nodes: Sequence[Any]) -> set[str]:

@@ -98,8 +98,13 @@ def syntax_tree(file: Path) -> ast.Module:
 
 def without_main_block(tree: ast.Module) -> list[ast.stmt]:
     """A module's statements without those under `if __name__ == "__main__"`, which an import does not run."""
-    is_main = "__name__ == '__main__'"
-    return [node for node in tree.body if not (isinstance(node, ast.If) and ast.unparse(node.test) == is_main)]
+    statements = []
+    for node in tree.body:
+        if isinstance(node, ast.If) and ast.unparse(node.test) == "__name__ == '__main__'":
+            statements += node.orelse
+        else:
+            statements.append(node)
+    return statements
 
 
 def imports_of(file: Path) -> list[Import]:

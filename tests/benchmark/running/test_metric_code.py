@@ -64,6 +64,9 @@ def difference(tmp_path: Path):
     [
         ("mine.py", "0.03", "0.02"),
         ("mine.py", "POWER = 2", "POWER = 2\n@torch.no_grad()\ndef unused(): pass"),
+        ("mine.py", "POWER = 2", "POWER = 2\nLIMIT: float = 0.1\ncold: MetricSpec = MetricSpec('', 'lower')"),
+        ("mine.py", "POWER = 2", "POWER = 2\ncold = spec.MetricSpec('', 'lower')"),
+        ("mine.py", "POWER = 2", "POWER = 2\nblue = functools.partial(red, channel=2)"),
         ("mine.py", 'title="red"', 'title="warm"'),
         ("mine.py", "margin=MARGIN", "margin=0.1, diagnosis='too cold'"),
         ("mine.py", "(sample):\n", '(\n    sample,\n):\n    """The red channel."""\n    # a comment\n'),
@@ -89,6 +92,8 @@ def test_an_edit_that_changes_no_value_is_the_same_code(file: str, old: str, new
         ("mine.py", "..., 0", "..., 2", "other code"),
         ("mine.py", "POWER = 2", "POWER = 3", "other code"),
         ("mine.py", "POWER = 2", "POWER = 2\nif True:\n    POWER += 1", "other code"),
+        ("mine.py", "POWER = 2", "POWER = 2\nPOWER: int = 3", "other code"),
+        ("mine.py", "POWER = 2", "POWER = 2\nif __name__ == '__main__': pass\nelse: POWER = 3", "other code"),
         ("mine.py", "0.5)", "0.6)", "other code"),
         ("mine.py", "head.npy", "other.npy", "other code"),
         ("mine.py", "Net(settings)", "Net(settings)\nnet.scale = 100", "other code"),
