@@ -91,7 +91,15 @@ class UserMetric:
                 facts[self.name + LACKED_PROMPT] = 1
             return ""
 
-        watched = type(type(view).__name__, (type(view),), {"prompt": property(read_prompt, lambda *_: None)})
+        def reduce(watched_view: View, protocol: int) -> object:
+            """A copy stays watched. Pickle cannot find the watched class, so another process gets a plain view."""
+            if sys._getframe(1).f_globals["__name__"] == "copy":
+                return object.__reduce_ex__(watched_view, protocol)
+            warn_once(f"{self.source} pickles a sample with an empty prompt; if it needs that, {NAME_THE_PROMPTS}")
+            return partial(type(view), **vars(watched_view), prompt=""), ()
+
+        members = {"prompt": property(read_prompt, lambda *_: None), "__reduce_ex__": reduce}
+        watched = type(type(view).__name__, (type(view),), members)
         return watched(**vars(view))
 
     def warn_of_inputs(self, items: Sequence[Item]) -> None:

@@ -236,6 +236,18 @@ def test_a_metric_that_needs_unknown_prompts_is_refused_only_if_it_has_a_gate(ca
         compared(f"{FILE}:words", out="with-gates", gates="gates.toml")
 
 
+def test_a_sample_without_a_prompt_can_go_to_another_process_and_its_copy_stays_watched(capsys) -> None:
+    add("import copy, pickle")
+    add("def remote(sample): return pickle.loads(pickle.dumps(sample)).frames.mean()")
+    add("def copied(sample): return len(copy.copy(sample).prompt)")
+    comparison = compared(f"{FILE}:remote", f"{FILE}:copied")
+    expected = np.mean([read_video(file).frames.mean() for file in Path("student").iterdir()])
+    assert student_value(comparison, "remote") == pytest.approx(expected)
+    warnings = " ".join(capsys.readouterr().err.split())
+    assert "remote pickles a sample with an empty prompt" in warnings
+    assert "copied reads the prompt, but got an empty one" in warnings
+
+
 def test_objects_and_partials_are_metrics_and_run_without_gradients() -> None:
     class Aesthetic(torch.nn.Linear):
         def forward(self, sample):
