@@ -165,7 +165,17 @@ class Doubled(Trainer):
         return 2 * super().loss(*inputs) + inputs[2].mean()
 
 
-@pytest.mark.parametrize("copied", [copy.deepcopy, lambda trainer: pickle.loads(pickle.dumps(trainer))])
+def pickled(trainer):
+    return pickle.loads(pickle.dumps(trainer))
+
+
+def pickled_by_0_12(trainer):
+    older = copy.deepcopy(trainer)
+    older._pdmd_overrides.__dict__ = {f"_{name}": value for name, value in vars(older._pdmd_overrides).items()}
+    return pickled(older)
+
+
+@pytest.mark.parametrize("copied", [copy.deepcopy, pickled, pickled_by_0_12])
 def test_a_copy_of_a_subclass_continues_as_the_original(copied):
     trainer = Doubled(Gaussians(), sgts(), updates=3, batch=4)
     trainer.step()
