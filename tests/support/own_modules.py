@@ -66,3 +66,10 @@ def with_scalar() -> pdmd.FlowModel:
 def points() -> pdmd.FlowModel:
     """Points in the plane, without a condition."""
     return pdmd.FlowModel(seeded(size=2), (2,), steps=4)
+
+
+def frechet_distance(a: Tensor, b: Tensor) -> float:
+    a, b = a.flatten(1).double(), b.flatten(1).double()
+    cov_a, cov_b = a.T.cov(), b.T.cov()
+    overlap = torch.linalg.eigvals(cov_a @ cov_b).real.clamp(min=0).sqrt().sum()
+    return float((a.mean(0) - b.mean(0)).square().sum() + cov_a.trace() + cov_b.trace() - 2 * overlap)

@@ -16,7 +16,7 @@ from torch import Tensor, nn
 import pdmd
 from pdmd.sample import load_model
 from pdmd.teachers.solvers import noise
-from tests.support.own_modules import CLASSES, SHAPE, Net, images, labels_of, seeded
+from tests.support.own_modules import CLASSES, SHAPE, Net, frechet_distance, images, labels_of, seeded
 
 ROOT = Path(__file__).resolve().parents[2]
 MANUAL = (ROOT / "docs/python.md").read_text()
@@ -215,13 +215,6 @@ def noise_predictor(seed: int) -> pdmd.FlowModel:
         condition=lambda prompts: torch.tensor([int(prompt or 10) for prompt in prompts]),
         guidance=1.5,
     )
-
-
-def frechet_distance(a: Tensor, b: Tensor) -> float:
-    a, b = a.flatten(1).double(), b.flatten(1).double()
-    cov_a, cov_b = a.T.cov(), b.T.cov()
-    overlap = torch.linalg.eigvals(cov_a @ cov_b).real.clamp(min=0).sqrt().sum()
-    return float((a.mean(0) - b.mean(0)).square().sum() + cov_a.trace() + cov_b.trace() - 2 * overlap)
 
 
 @pytest.mark.long
