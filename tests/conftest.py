@@ -17,7 +17,8 @@ from tests.support import installation, sandbox
 from tests.support.preloaded import preloaded_python
 
 # pytest shows the values in a failed assertion only in the modules that it rewrites.
-for helpers in "github_action", "html_pages", "overviews", "parallel_runs", "stand_in_network", "stock_outputs":
+WITH_ASSERTIONS = "against_paper github_action html_pages overviews parallel_runs stand_in_network stock_outputs"
+for helpers in WITH_ASSERTIONS.split():
     pytest.register_assert_rewrite(f"tests.support.{helpers}")
 
 collect_ignore = ["acceptance"] if sys.platform == "win32" else []  # they need a pseudo-terminal

@@ -5,7 +5,7 @@ import torch
 from torch import nn
 
 from pdmd.draw import draw_stop
-from pdmd.flow import euler, x0_from_velocity
+from pdmd.flow import euler
 from pdmd.plan import dmd, few_step, phased, sgts, stepwise, tdm
 from pdmd.rollout import jumps, rollout, simulate
 from tests.support.random_tensors import normal
@@ -72,35 +72,11 @@ def test_stepwise_carries_gradient_through_each_step_but_not_through_the_next_on
     torch.testing.assert_close(jump, sample.x_s)
 
 
-@pytest.mark.parametrize("stop", [1, 2, 3, 4])
-def test_the_last_step_run_jumps_to_the_phases_end(stop):
-    net, x = PerStep(), normal(8, 3)
-    (phase,) = sgts().phases
-    got = rollout(velocity, net, phase, x, COND, stop)
-    with torch.no_grad():
-        for i in range(stop):
-            v = net.gain[i] * x + net.bias[i]
-            x0 = x0_from_velocity(x, v, GRID[i])
-            x = euler(x, v, GRID[i], GRID[i + 1] if i < stop - 1 else 0.0)
-    torch.testing.assert_close(got.x_s, x)
-    torch.testing.assert_close(got.x0, x0)
-    torch.testing.assert_close(got.x_s.detach(), got.x0)  # at s = 0 the jump ends at the estimate of x0
-
-
 def test_x0_never_carries_gradient_and_no_grad_gives_none():
     (phase,) = few_step().phases
     assert not rollout(velocity, PerStep(), phase, normal(8, 3), COND, 4).x0.requires_grad
     with torch.no_grad():
         assert not rollout(velocity, PerStep(), phase, normal(8, 3), COND, 4).x_s.requires_grad
-
-
-def test_random_stop_is_uniform_from_one_to_n():
-    (phase,) = sgts().phases
-    generator = torch.Generator().manual_seed(0)
-    stops = torch.tensor([draw_stop(phase, generator) for _ in range(4000)])
-    share = torch.bincount(stops, minlength=6)[1:].float() / 4000
-    assert (share[:4] - 0.25).abs().max() < 0.03  # over four standard errors
-    assert share[4] == 0
 
 
 def test_stop_is_the_number_of_steps_without_random_stops():

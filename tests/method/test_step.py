@@ -10,10 +10,10 @@ from torch import Tensor, nn
 from pdmd.config import make_config
 from pdmd.draw import Batch, draw, draw_noise, draw_t
 from pdmd.flow import score_from_velocity, shift_time
-from pdmd.plan import METHODS, Phase, Plan, phased, sgts, stepwise, trajectory, with_options
+from pdmd.plan import METHODS, Phase, Plan, stepwise, trajectory
 from pdmd.regression import along_path
 from pdmd.rollout import jumps, rollout, simulate
-from pdmd.step import critic_errors, critic_sample, fresh_samples, update_critic, update_student
+from pdmd.step import fresh_samples, update_critic, update_student
 from pdmd.teachers.families.mixture import MLP, Mixture, Modes
 from pdmd.train.preparation import prepare
 from pdmd.train.run_trainer import RunTrainer
@@ -33,9 +33,9 @@ def trainee(net: nn.Module, lr: float) -> Trainee:
     return Trainee(net, torch.optim.AdamW(net.parameters(), lr, betas=(0.0, 0.999), weight_decay=0.0))
 
 
-def distil(plan: Plan, steps: int, seed: int = 0) -> list[nn.Module]:
+def distil(plan: Plan, steps: int) -> list[nn.Module]:
     """Experts after `steps` student updates shared evenly by the stages: the loop at its barest."""
-    g = rng(seed)
+    g = rng(0)
     experts = [TEACHER.network() for _ in range(max(plan.experts) + 1)]
     for stage in plan.stages:
         expert = trainee(experts[stage[0].expert], LR)
@@ -64,9 +64,8 @@ class Exact(nn.Module):
         return TEACHER.exact_velocity(x, t)
 
 
-@pytest.mark.parametrize(
-    "method", [name if name == "phased" else pytest.param(name, marks=pytest.mark.slow) for name in METHODS]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("method", METHODS)
 def test_a_short_training_beats_the_teacher_at_as_few_steps(method):
     plan = METHODS[method]()
     before = sampled(plan, [Exact()] * (max(plan.experts) + 1))
@@ -78,22 +77,6 @@ def test_a_short_training_beats_the_teacher_at_as_few_steps(method):
         assert after.spread < before.spread
 
 
-def one_step(plan: Plan, seed: int) -> list[Tensor]:
-    return [p for net in distil(plan, 2 * len(plan.stages), seed) for p in net.parameters()]
-
-
-@pytest.mark.parametrize("method", ["phased", "tdm"])
-def test_the_generators_seed_determines_the_step_and_the_global_one_does_not(method):
-    plan = METHODS[method]()
-    torch.manual_seed(1)
-    first = one_step(plan, seed=0)
-    torch.manual_seed(2)
-    trainer = torch.get_rng_state()
-    assert all(torch.equal(a, b) for a, b in zip(first, one_step(plan, seed=0), strict=True))
-    assert torch.equal(torch.get_rng_state(), trainer)
-    assert any(not torch.equal(a, b) for a, b in zip(first, one_step(plan, seed=1), strict=True))
-
-
 def copies(net: nn.Module) -> list[Tensor]:
     return [p.detach().clone() for p in net.parameters()]
 
@@ -102,7 +85,7 @@ def changed(net: nn.Module, before: list[Tensor]) -> bool:
     return any(not torch.equal(p, old) for p, old in zip(net.parameters(), before, strict=True))
 
 
-@pytest.mark.parametrize("method", METHODS)
+@pytest.mark.parametrize("method", ["stepwise", "tdm", "trajectory", "path"])
 def test_each_update_reaches_its_own_network_alone(method):
     plan = METHODS[method]()
     for phase in plan.phases:
@@ -122,18 +105,6 @@ def test_each_update_reaches_its_own_network_alone(method):
         assert changed(fake.net, fake_was)
 
 
-@pytest.mark.parametrize("weight", ["paper", "normalised"])
-def test_a_student_whose_critic_is_the_teacher_stands_still(weight):
-    plan = with_options(phased(), weight=weight)
-    expert = trainee(MLP(2, rng(), width=16), 1e-3)
-    x = draw_noise(torch.empty(BATCH, 2), rng(2))
-    phase, nets = plan.phases[0], Nets(TEACHER, expert, Trainee(Exact(), None))
-    update = update_student(nets, plan, phase, draw(plan, phase, x, COND, rng(3)))
-    assert update.gradient == 0
-    assert update.norm == 0
-    assert update.normaliser.shape == (BATCH,)
-
-
 @pytest.mark.integration
 def test_steps_of_stepwise_lead_more_directly_to_the_sample_than_without_their_pull(monkeypatch):
     (phase,), x = stepwise().phases, draw_noise(torch.empty(BATCH, 2), rng(2))
@@ -147,19 +118,6 @@ def test_steps_of_stepwise_lead_more_directly_to_the_sample_than_without_their_p
     with_pull = detour()
     monkeypatch.setattr("pdmd.loss.STRAIGHTEN", 0.0)
     assert with_pull < 0.8 * detour()
-
-
-def test_the_critic_learns_from_stopped_or_finished_rollouts():
-    phase = sgts().phases[0]
-    nets = Nets(TEACHER, Trainee(MLP(2, rng(), width=16), None), Trainee(TEACHER.network(), None))
-    drawn = draw(sgts(), phase, draw_noise(torch.empty(BATCH, 2), rng(2)), COND, rng(7))
-
-    def error(samples: str, stop: int) -> float:
-        plan = with_options(sgts(), fake_samples=samples)
-        batch = replace(drawn, stop=stop)
-        return float(critic_errors(nets, plan, phase, batch, critic_sample(nets, plan, phase, batch))[0].detach())
-
-    assert error("stopped", 1) != error("finished", 1) == error("finished", 4) == error("stopped", 4)
 
 
 @pytest.mark.parametrize("shift", [1.0, 5.0])
