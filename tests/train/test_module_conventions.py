@@ -17,6 +17,7 @@ import pdmd
 from pdmd.sample import load_model
 from pdmd.teachers.solvers import noise
 from tests.support.own_modules import CLASSES, SHAPE, Net, frechet_distance, images, labels_of, seeded
+from tests.support.scaled_pans import scaled_pans
 
 ROOT = Path(__file__).resolve().parents[2]
 MANUAL = (ROOT / "docs/python.md").read_text()
@@ -123,10 +124,17 @@ def test_a_variance_is_dropped_also_where_frames_come_before_channels():
         (partial(ddpm, "sample"), {}, 'predicts="sample" and your betas'),
     ],
 )
-def test_a_wrong_convention_gets_a_warning_with_the_likely_argument(network, arguments, advice, capsys):
+@pytest.mark.parametrize("shift", [1, 5])
+def test_a_wrong_convention_gets_a_warning_with_the_likely_argument(network, arguments, advice, shift, capsys):
     """Such a run ends well, and its samples can even be legible."""
-    load_model(images(Exact(network), **arguments))
+    load_model(images(Exact(network), shift=shift, **arguments))
     assert f"its convention may be wrong; try {advice}" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("scale", "shift"), [(5, 5), (5, 3), (25, 25), (1, 5)])
+def test_a_trained_network_with_large_latents_or_a_high_shift_gets_no_warning(scale, shift, capsys):
+    load_model(scaled_pans(shift, scale))
+    assert capsys.readouterr().err == ""
 
 
 def test_a_network_too_large_for_that_test_still_samples(capsys):

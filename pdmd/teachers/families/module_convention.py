@@ -17,14 +17,17 @@ import torch
 from torch import Tensor, nn
 
 from pdmd.errors import out_of_memory
-from pdmd.flow import euler, renoise, time_grid
+from pdmd.flow import euler, renoise, shift_time, time_grid
 from pdmd.flow_model import VELOCITY, FlowModel
 from pdmd.teachers.families.ddpm_schedule import NOISE, PREDICTIONS
 from pdmd.teachers.families.module_calls import Caller
 
 #: The largest slope of the estimated x0 on the noise at t = 1, and the largest ratio of the two errors.
 MAX_SLOPE, MAX_ERROR_RATIO = 0.5, 1.15
-#: The Euler steps that make the network's own samples, and the noise levels at which it then denoises them.
+#: The slope grows with the size of the latents, and so does the shift that suits them.
+MAX_SLOPE_PER_SHIFT = 0.1
+#: The Euler steps that make the network's own samples, and the noise levels at which it then denoises them, before the
+#: module's time shift.
 STEPS, LEVELS = 8, (0.8, 0.6, 0.4, 0.2)
 #: The test's batch has about this many numbers, in 2 to MAX_SAMPLES samples.
 BATCH_ELEMENTS, MAX_SAMPLES = 2**15, 64
@@ -68,6 +71,7 @@ def _error_ratio(caller: Caller, net: nn.Module, cond: Any, device: torch.device
     """The network's squared error on its own samples over that of the best multiple of x, at the worst of LEVELS. It is
     infinite if x0 follows the noise, or if a velocity is not finite."""
     model, schedule, rng = caller.model, caller.schedule, torch.Generator().manual_seed(0)
+    shift = 1.0 if schedule else max(model.shift, 1.0)  # DDPM's schedule is for latents of unit size
 
     def velocity(x: Tensor, t: float) -> Tensor:
         return caller.velocity(net, x.clone(), x.new_full((len(x),), t), cond)
@@ -80,14 +84,14 @@ def _error_ratio(caller: Caller, net: nn.Module, cond: Any, device: torch.device
     slope = float((x0_difference * z).sum() / (2 * z * z).sum())
     if schedule and schedule.prediction == NOISE:  # converting noise to x0 has magnified the network's error
         slope *= (1 - schedule.top) / schedule.top
-    if not abs(slope) <= MAX_SLOPE:
+    if not abs(slope) <= max(MAX_SLOPE, MAX_SLOPE_PER_SHIFT * shift):
         return math.inf
 
     x0 = z
-    for t, s in pairwise(time_grid(STEPS)):
+    for t, s in pairwise(time_grid(STEPS, shift)):
         x0 = euler(x0, velocity(x0, t), t, s)
     ratios = []
-    for t in LEVELS:
+    for t in shift_time(torch.tensor(LEVELS), shift).tolist():
         eps = noise()
         x, v = renoise(x0, eps, 0.0, t), eps - x0
         best_multiple = x * (x * v).sum() / (x * x).sum()
