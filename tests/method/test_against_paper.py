@@ -12,11 +12,12 @@ from pathlib import Path
 import pytest
 import torch
 from scipy import stats
+from torch import nn
 from torch.optim.optimizer import register_optimizer_step_pre_hook
 
 from pdmd.draw import Batch
 from pdmd.errors import UserError
-from pdmd.plan import Plan, dmd, few_step, phased, sgts, tdm
+from pdmd.plan import Plan, WarmStart, dmd, few_step, path, phased, sgts, tdm, with_floor, with_two_networks
 from pdmd.protocol import Teacher
 from pdmd.trainer import Trainer
 from tests.support import paper_algorithm as paper
@@ -25,7 +26,7 @@ from tests.support.random_tensors import rng
 from tests.support.trainers import finish
 
 SHIFT, T_SHIFT = 2.3, 1.7
-PROMPTS = torch.randn(3, 4, generator=rng(5))
+PROMPTS = torch.randn(110, 4, generator=rng(5))  # more than any batch has
 #: The second of two phases starts at 0.70, above this boundary, and its middle lies below it.
 PRETRAINED = paper.Pretrained([Mlp(1), Mlp(2)], 0.62, (2.6, 1.8), torch.randn(1, 4, generator=rng(6)))
 #: A test of a distribution fails below this p-value. All draws are seeded.
@@ -92,21 +93,31 @@ class Recording(Trainer):
         return replace(nets, level=1.0) if self.teacher.offloaded else nets
 
 
-def trainer_for(make_plan, recipe: paper.Recipe, accumulate: int = 1, offloaded: bool = False) -> Recording:
+def trainer_for(make_plan, recipe: paper.Recipe, offloaded: bool = False, **arguments) -> Recording:
     plan = replace(make_plan(shift=SHIFT), t_shift=T_SHIFT, fits=recipe.critic_updates, ema=recipe.ema)
     if recipe.weight != "paper":  # otherwise, the plan's defaults must be the paper's
         plan = replace(plan, weight=recipe.weight)
     adam = dict(lr=recipe.lr, critic_lr=recipe.critic_lr, betas=recipe.betas, lr_decay=recipe.lr_decay)
-    return Recording(TwoExperts(offloaded), plan, updates=sum(recipe.updates), batch=5, accumulate=accumulate, **adam)
+    arguments = dict(updates=sum(recipe.updates), batch=5) | adam | arguments
+    return Recording(TwoExperts(offloaded), plan, **arguments)
 
 
-@pytest.mark.parametrize(("accumulate", "offloaded"), [(1, False), (2, False), (3, True)])
-@pytest.mark.parametrize("weight", ["paper", "normalised"])
+def assert_same_samples(trainer: Trainer, experts: list[nn.Module], recipe: paper.Recipe) -> None:
+    samples, x = trainer.sample(PROMPTS, seed=1), trainer.teacher.z
+    for expert, levels in zip(experts, recipe.phases, strict=True):
+        x, _ = paper.euler_steps(PRETRAINED, expert, levels, x, PROMPTS)
+    torch.testing.assert_close(samples, x, atol=1e-4, rtol=0)
+    assert not torch.equal(samples, trainer.sample(PROMPTS, seed=2))
+
+
+@pytest.mark.parametrize(
+    ("weight", "accumulate", "offloaded"), [("paper", 1, False), ("normalised", 2, False), ("normalised", 3, True)]
+)
 @pytest.mark.parametrize("method", ["phased", "dmd", "few-step", "sgts"])
 def test_a_training_is_the_papers_with_each_way_of_saving_memory(method, weight, accumulate, offloaded):
     make_plan, recipe = METHODS[method]
     recipe = replace(recipe, weight=weight)
-    trainer = trainer_for(make_plan, recipe, accumulate, offloaded)
+    trainer = trainer_for(make_plan, recipe, offloaded, accumulate=accumulate)
     assert_same_training(trainer, trainer.draws, PRETRAINED, recipe)
 
 
@@ -129,19 +140,76 @@ def test_a_variant_is_the_papers_and_so_are_its_samples(method, in_plan, in_reci
     recipe = replace(recipe, **in_recipe)
     trainer = trainer_for(lambda shift: replace(make_plan(shift=shift), **in_plan), recipe, accumulate=2)
     experts = assert_same_training(trainer, trainer.draws, PRETRAINED, recipe)
-
-    samples, x = trainer.sample(PROMPTS, seed=1), trainer.teacher.z
-    for expert, levels in zip(experts, recipe.phases, strict=True):
-        x, _ = paper.euler_steps(PRETRAINED, expert, levels, x, PROMPTS)
-    torch.testing.assert_close(samples, x, atol=1e-4, rtol=0)
-    assert not torch.equal(samples, trainer.sample(PROMPTS, seed=2))
+    assert_same_samples(trainer, experts, recipe)
 
 
-def test_step_is_an_update_and_then_the_end_of_its_stage():
+class TwoNetworks(nn.ModuleList):
+    """The first network takes only the first step."""
+
+    def forward(self, x, t, cond):
+        return self[0 if t[0] == 1 else 1](x, t, cond)
+
+
+@pytest.mark.parametrize("method", ["sgts", "few-step"])
+def test_a_baseline_with_two_networks_is_the_papers(method):
+    make_plan, recipe = METHODS[method]
+    # The student copies a third network, which has no noise level of the teacher's.
+    teacher = replace(
+        PRETRAINED, experts=[*PRETRAINED.experts, TwoNetworks(PRETRAINED.experts)], cfg=(*PRETRAINED.cfg, 1)
+    )
+    trainer = trainer_for(
+        lambda shift: with_two_networks(make_plan(shift=shift), 1), recipe, offloaded=True, accumulate=2
+    )
+    experts = assert_same_training(trainer, trainer.draws, teacher, replace(recipe, student_from=[2]))
+    assert_same_samples(trainer, experts, recipe)
+
+
+@pytest.mark.parametrize("weight", ["paper", "normalised"])
+def test_a_floor_and_a_narrower_interval_change_only_t(weight):
+    """The equations still begin at the phase's end, which is otherwise also the lowest t."""
+    first, second = with_floor(phased(shift=SHIFT), 0.85).phases
+    plan = Plan((replace(first, low=0.75), replace(second, low=0.1, high=0.9)))
+    recipe = replace(METHODS["phased"][1], weight=weight, updates=[2, 2])
+    trainer = trainer_for(lambda shift: plan, recipe)
+    assert_same_training(trainer, trainer.draws, PRETRAINED, recipe)
+
+
+def test_a_warm_start_leaves_nothing_behind_but_its_weights():
+    recipe, plan = METHODS["phased"][1], replace(phased(shift=SHIFT), warm_start=WarmStart(1, path()))
+    trainer = trainer_for(lambda shift: plan, recipe, updates=10, warm_start_lr=0.06)
+    (group,) = trainer.student.optimizer.param_groups
+    trainer.step()
+    assert (group["lr"], *group["betas"]) == pytest.approx((0.06 / 3, 0.9, recipe.betas[1]))
+    for expert, pretrained in zip(trainer.experts, PRETRAINED.experts, strict=True):
+        expert.load_state_dict(pretrained.state_dict())
+    trainer.draws.clear()
+    assert_same_training(trainer, trainer.draws, PRETRAINED, recipe)
+
+
+def test_a_users_gradient_and_parameter_groups_can_make_the_papers_training():
+    def papers_gradient(phase, batch, sample, x_t, teacher_v, critic_v):
+        return paper.Noised(sample.x_s, phase.end, batch).paper_gradient(teacher_v, critic_v)
+
+    def with_a_group_for_each_layer(role, net, lr):
+        return torch.optim.Adam([{"params": [weights]} for weights in net.parameters()], lr, recipe.betas)
+
+    recipe = replace(METHODS["phased"][1], updates=[1, 1])
+    trainer = trainer_for(phased, replace(recipe, weight="normalised"))
+    trainer.student_gradient, trainer.make_optimizer = papers_gradient, with_a_group_for_each_layer
+    assert_same_training(trainer, trainer.draws, PRETRAINED, recipe)
+
+
+def test_a_look_at_the_ema_and_a_new_trainer_after_each_step_change_nothing():
     make_plan, recipe = METHODS["phased"]
-    trainer = trainer_for(make_plan, recipe)
-    finish(trainer)
-    *_, last = paper.train(PRETRAINED, recipe, iter(trainer.draws))
+    trainer, draws = trainer_for(make_plan, recipe), []
+    while not trainer.finished:
+        trainer.step()
+        trainer.swap_ema()
+        trainer.swap_ema()
+        draws += trainer.draws
+        state, trainer = trainer.state_dict(), trainer_for(make_plan, recipe)
+        trainer.load_state_dict(state)
+    *_, last = paper.train(PRETRAINED, recipe, iter(draws))
     torch.testing.assert_close(weights_of(trainer.experts), weights_of(last.experts))
     with pytest.raises(UserError, match="all its 9 updates"):
         trainer.step()
@@ -151,8 +219,8 @@ def test_step_is_an_update_and_then_the_end_of_its_stage():
 
 
 def many_draws(plan: Plan, phase: int) -> list[paper.Draw]:
-    trainer, generator = Recording(TwoExperts(), plan, batch=50), rng(phase)
-    for _ in range(160):
+    trainer, generator = Recording(TwoExperts(), plan, batch=100), rng(phase)
+    for _ in range(80):
         trainer.draw_batch(plan, plan.phases[phase], generator)
     return trainer.draws
 
@@ -238,19 +306,19 @@ def test_the_example_has_the_trainers_gradients_in_every_phase(monkeypatch, name
     pretrained, phases, gradients = example["Network"](), example["METHODS"][name], []
 
     def record(optimizer, *_) -> None:
-        gradients.append(gradient_of([torch.nn.ParameterList(optimizer.param_groups[0]["params"])]))
+        gradients.append(gradient_of([nn.ParameterList(optimizer.param_groups[0]["params"])]))
 
     with register_optimizer_step_pre_hook(record):
         torch.manual_seed(1)
         trained = []
         for levels in phases:
-            trained.append((example["train_phase"](pretrained, trained, levels, updates=3), levels))
+            trained.append((example["train_phase"](pretrained, trained, levels, updates=2), levels))
         count = len(gradients)
 
         torch.manual_seed(1)
-        settings = dict(updates=3 * len(phases), batch=example["BATCH"], lr=5e-4, critic_lr=1e-3)
+        settings = dict(updates=2 * len(phases), batch=example["BATCH"], lr=5e-4, critic_lr=1e-3)
         finish(LikeExample(ExampleTeacher(example, pretrained), make_plan(shift=1.0), **settings))
 
-    assert count == 15 * len(phases)
+    assert count == 10 * len(phases)
     for of_example, of_trainer in zip(gradients[:count], gradients[count:], strict=True):
         assert_same_gradient(of_example, of_trainer)

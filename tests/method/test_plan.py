@@ -5,7 +5,7 @@ from itertools import pairwise
 import pytest
 
 from pdmd.flow import time_grid
-from pdmd.plan import dmd, few_step, phased, sgts, split, stepwise, tdm, with_options
+from pdmd.plan import dmd, few_step, on_grid, phased, sgts, split, stepwise, tdm, with_floor, with_options
 
 GRID = time_grid(4, 5.0)
 
@@ -102,3 +102,23 @@ def test_options_replace_only_what_is_given():
     assert other.phases == plan.phases
     with pytest.raises(TypeError, match="targt"):
         with_options(plan, targt="naive")
+
+
+def test_zero_and_false_are_options_too():
+    plan = with_options(sgts(), ema=0.9, reuse_sample=True)
+    assert with_options(plan, ema=0.0, reuse_sample=False) == sgts()
+
+
+@pytest.mark.parametrize(("interval", "second_high"), [("nested", 0.9), ("disjoint", 0.4)])
+def test_another_grid_moves_the_steps_and_both_ends_of_each_interval(interval, second_high):
+    first, second = on_grid(phased(interval=interval), (0.9, 0.7, 0.4, 0.1, 0.0)).phases
+    assert (first.times, first.low, first.high) == ((0.9, 0.7, 0.4), 0.4, 0.9)
+    assert (second.times, second.low, second.high) == ((0.4, 0.1, 0.0), 0.0, second_high)
+
+
+def test_a_floor_needs_all_steps_of_a_phase_above_it_and_raises_the_critics_range():
+    plan = with_floor(phased(steps=8, phases=4, shift=1.0), 0.7)  # the second phase has steps at 0.75 and 0.625
+    assert [phase.floor for phase in plan.phases] == [0.7, 0, 0, 0]
+    plan = with_floor(phased(shift=1.0), 0.7)
+    assert plan.fake_levels(0, [0.6]) == pytest.approx([0.85])
+    assert plan.fake_levels(1, [0.6]) == pytest.approx([0.8, 0.3])

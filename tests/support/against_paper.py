@@ -48,18 +48,19 @@ def assert_same_training(
     """
 
     def assert_same_weights(ours: Iterable[nn.Module], expected: Iterable[nn.Module]) -> None:
-        is_close = (weights_of(ours) - weights_of(expected)).abs() < 2e-3 * recipe.lr
+        weights = weights_of(expected)  # the paper has no experts yet for the later phases
+        is_close = (weights_of(ours)[: len(weights)] - weights).abs() < 2e-3 * recipe.lr
         assert (~is_close).float().mean() <= outliers
 
     states = paper.train(teacher, recipe, iter(lambda: draws.pop(0), None))
     for _ in range(sum(recipe.updates)):
         metrics, expected = trainer.update(), next(states)
         assert not draws
-        assert {name: metrics[name] for name in expected.metrics} == pytest.approx(expected.metrics, rel=1e-3)
+        assert metrics == pytest.approx({name: expected.metrics[name] for name in metrics}, rel=1e-3)
         assert_same_gradient(gradient_of([trainer.critic.net]), gradient_of(expected.critics))
         assert_same_gradient(gradient_of(trainer.experts), gradient_of(expected.experts[-1:]))
         assert_same_weights([trainer.critic.net], expected.critics)
-        assert_same_weights(trainer.experts[: len(expected.experts)], expected.experts)
+        assert_same_weights(trainer.experts, expected.experts)
         if trainer.stage_is_over:
             trainer.end_stage()
     assert trainer.finished

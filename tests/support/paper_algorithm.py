@@ -57,7 +57,7 @@ class Recipe:
     lr: float = 3e-3
     critic_lr: float = 7e-3
     lr_decay: bool = False
-    betas: tuple[float, float] = (0.3, 0.9)
+    betas: tuple[float, float] = (0.3, 0.8)
     ema: float = 0.6
 
 
@@ -132,10 +132,13 @@ class Noised:
         w_ts = self.alpha_t * self.alpha_ts / (self.alpha_t * self.sigma_t + self.sigma_t**2)
         return w_ts * (teacher_v - critic_v)
 
+    def normaliser(self, teacher_v: Tensor, x0: Tensor) -> Tensor:
+        teacher_x0 = self.x_t - self.sigma_t * teacher_v
+        return (x0 - teacher_x0).abs().mean(tuple(range(1, x0.ndim)), keepdim=True)
+
     def normalised_gradient(self, teacher_v: Tensor, critic_v: Tensor, x0: Tensor) -> Tensor:
         teacher_x0, critic_x0 = self.x_t - self.sigma_t * teacher_v, self.x_t - self.sigma_t * critic_v
-        distance = (x0 - teacher_x0).abs().mean(tuple(range(1, x0.ndim)), keepdim=True)
-        return (critic_x0 - teacher_x0) / distance
+        return (critic_x0 - teacher_x0) / self.normaliser(teacher_v, x0)
 
 
 def descend(net: nn.Module, optimizer: torch.optim.Optimizer, loss: Tensor) -> float:
@@ -189,7 +192,9 @@ class PhaseTraining:
             "normalised": noised.normalised_gradient(teacher_v, critic_v, x0),
         }[self.recipe.weight]
         norm = descend(self.student, self.student_optimizer, (gradient * x_s).mean())
-        return {"gradient": float(gradient.square().mean()), "gradient_norm": norm}
+        normaliser = noised.normaliser(teacher_v, x0)
+        quantiles = {f"normaliser/{percent}%": float(normaliser.quantile(percent / 100)) for percent in (10, 50, 90)}
+        return {"gradient": float(gradient.square().mean()), "gradient_norm": norm, **quantiles}
 
     def update(self, draws: Iterator[Draw]) -> dict[str, float]:
         recipe, errors = self.recipe, []

@@ -124,7 +124,7 @@ def test_the_saved_student_of_a_module_is_the_papers(tmp_path, recorded):
     """By the user's whole route: settings, the run's loop, and the student's files."""
     table = dict(zip([*PROMPTS, NEGATIVE_PROMPT, ""], torch.randn(5, 4, generator=rng()), strict=True))
     model = pdmd.FlowModel(
-        Mlp(1), (2, 3), prompts=PROMPTS, condition=lambda texts: torch.stack([*map(table.get, texts)])
+        Mlp(1), (2, 3), prompts=PROMPTS, condition=lambda texts: torch.stack([table[text] for text in texts])
     )
     recipe = paper.Recipe(paper.noise_levels([3, 2], SHIFT), [3, 5], [0, 0], [[0], [0]], lr_decay=True)
     recipe = replace(recipe, finished_rollouts=True)
@@ -134,6 +134,14 @@ def test_the_saved_student_of_a_module_is_the_papers(tmp_path, recorded):
     teacher = paper.Pretrained([model.net], 0.0, CFG[:1], table[NEGATIVE_PROMPT])
     *_, last = paper.train(teacher, recipe, iter(recorded.draws))
     torch.testing.assert_close(weights_of(student.experts), weights_of(last.experts))
+
+
+def test_the_settings_that_these_runs_lack_reach_the_trainer_too():
+    task = prepare(make_config("phased", "pans", None, dict(warm_start=1, warm_start_lr=0.03, seed=7, accumulate=3)))
+    trainer = RunTrainer(task)
+    assert (trainer.student.optimizer.param_groups[0]["lr"], trainer.seed, trainer.accumulate) == (0.03, 7, 3)
+    trainer = RunTrainer(replace(task, config=replace(task.config, context=2)), done=1)
+    assert trainer.student.loss_scale == trainer.critic.loss_scale == 2  # each process has half of the tokens
 
 
 # Where a later phase starts
@@ -202,6 +210,23 @@ def test_pool_refresh_replaces_the_whole_pool_or_nothing(refresh, new):
     assert [len(later - earlier) for earlier, later in pairwise(pools)] == new
 
 
+def test_a_new_phase_has_a_new_pool():
+    config = make_config("phased", "pans", None, dict(phases=3, generator_steps=3, batch=4, pool=4, pool_refresh=0))
+    trainer = RunTrainer(prepare(config), done=1)
+    (second,) = next_batches(trainer, 1)
+    trainer.begin_stage()
+    (third,) = next_batches(trainer, 1)
+    assert not torch.isin(third.start, second.start).any()
+
+
+def test_only_its_own_updates_refresh_the_pool_of_a_size(wan, recorded):
+    trainer = run_trainer(wan, done=2, generator_steps=20, pool=9, image_every=2)
+    next_batches(trainer, 2)
+    recorded.noise.clear()
+    next_batches(trainer, 2)
+    assert [(len(z), z.shape[2]) for z in recorded.noise] == [(3, 2), (3, 1)]  # a batch of clips, and one of images
+
+
 # Prompts, sizes and noise levels
 
 
@@ -229,12 +254,14 @@ def test_t_lies_in_its_critics_range_and_keeps_the_papers_distribution(wan, fake
     assert stats.chisquare(torch.tensor(prompts).bincount(minlength=len(PROMPTS))).pvalue > UNLIKELY
 
 
-def test_updates_have_the_stated_sizes_and_single_frames_their_own_critic_updates(wan, recorded):
-    sizes = dict(sizes=["32x48", "16x32"], size_shares=[3, 1])
-    trainer = run_trainer(wan, image_every=3, image_fits=1, generator_steps=100, early_steps=90, **sizes)
+@pytest.mark.parametrize("image_fits", [0, 1])
+def test_updates_have_the_stated_sizes_and_single_frames_their_own_critic_updates(wan, recorded, image_fits):
+    settings = dict(sizes=["32x48", "16x32"], size_shares=[0.3, 0.1], reuse_sample=True)
+    trainer = run_trainer(wan, image_every=3, image_fits=image_fits, generator_steps=100, early_steps=90, **settings)
     for _ in range(3):
         trainer.step()
-    assert [draw.z.shape[2] for draw in recorded.draws] == [2, 2, 2, 2, 2, 2, 1, 1]
+    assert [draw.z.shape[2] for draw in recorded.draws] == [2, 2, 2, 2, 1]  # latent frames
+    assert {int(moments["step"]) for moments in trainer.critic.optimizer.state.values()} == {4 + image_fits}
     latent_sizes = [batch.start.shape[3:] for batch in next_batches(trainer, 40)]
     assert [latent_sizes.count((4, 6)), latent_sizes.count((2, 4))] == pytest.approx([30, 10], abs=1)
 

@@ -1,7 +1,6 @@
 """A student with two networks that train together, as the paper's baseline on Wan2.2 has."""
 
 import json
-from dataclasses import replace
 
 import pytest
 import torch
@@ -24,15 +23,14 @@ def flat(net: torch.nn.Module) -> torch.Tensor:
     return torch.nn.utils.parameters_to_vector(net.parameters()).detach().clone()
 
 
-def changed_by_update(method: str, stops: list[int]) -> list[bool]:
-    """Whether the last of several updates, whose rollouts stop after these steps, changes each of two networks."""
-    config = make_config(method, "mixture", None, ["boundary=2", "beta1=0.9"])
+def changed_by_update(method: str) -> list[bool]:
+    """Whether an update changes each of two networks."""
+    config = make_config(method, "mixture", None, ["boundary=2"])
     teacher, plan, rng = load_teacher("mixture"), config.plan(), torch.Generator().manual_seed(0)
     trainer, (phase,) = trainer_at(teacher, config), plan.phases
-    for stop in stops:
-        before = [flat(net) for net in trainer.experts]
-        batch = draw(plan, phase, torch.randn(4, *teacher.shape(1), generator=rng), teacher.encode([""] * 4), rng)
-        update_student(Nets(teacher, trainer.student, trainer.critic), plan, phase, replace(batch, stop=stop))
+    before = [flat(net) for net in trainer.experts]
+    batch = draw(plan, phase, torch.randn(4, *teacher.shape(1), generator=rng), teacher.encode([""] * 4), rng)
+    update_student(Nets(teacher, trainer.student, trainer.critic), plan, phase, batch)
     return [not torch.equal(flat(net), old) for net, old in zip(trainer.experts, before, strict=True)]
 
 
@@ -43,15 +41,9 @@ def test_the_first_steps_run_on_one_network_and_the_rest_on_another():
     assert (plan.level(0), plan.level(1)) == (1.0, plan.grid[1] / 2)
 
 
-@pytest.mark.parametrize("stop", [1, 2, 3, 4])
-def test_only_the_expert_of_the_trained_step_changes(stop):
-    """Not even the momentum of earlier updates moves the other expert."""
-    assert changed_by_update("sgts", [1, 4, stop]) == [stop <= 2, stop > 2]
-
-
-@pytest.mark.parametrize("method", ["few-step", "stepwise", "trajectory"])
+@pytest.mark.parametrize("method", ["stepwise", "trajectory"])
 def test_both_experts_change_if_every_step_is_trained(method):
-    assert changed_by_update(method, [4]) == [True, True]
+    assert changed_by_update(method) == [True, True]
 
 
 @pytest.mark.parametrize(
