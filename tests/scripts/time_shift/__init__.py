@@ -2,5 +2,6 @@
 
     python -m tests.scripts.time_shift [--runs DIR] [--out DIR]
 
-It first trains the students without saved results. A stopped run resumes, and several processes can share the work.
+It trains the students without saved results, prints the page's tables, and draws its figure. A stopped run resumes, and
+several processes can share the work.
 """

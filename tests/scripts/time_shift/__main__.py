@@ -3,10 +3,14 @@ from pathlib import Path
 
 from pdmd.reproduce.students import ReproduceOptions
 
+from .page import plot, tables
 from .students import Study, complete
 
 parser = argparse.ArgumentParser()
 parser.add_argument("--runs", type=Path, default=ReproduceOptions.runs)
 parser.add_argument("--out", type=Path, default=ReproduceOptions.out)
-options = ReproduceOptions(command="python -m tests.scripts.time_shift", **vars(parser.parse_args()))
-complete(options, Study(options).all_students())
+options = ReproduceOptions(**vars(parser.parse_args()))
+study = Study(options)
+complete(options, study.all_students())  # all at once, so that several processes can share them
+print(*tables(study), sep="\n\n")
+plot(study, options.out / "shift.png")
