@@ -79,7 +79,6 @@ def generate(
     inputs = []
     for batch in batches:
         inputs.append([planned[key] for key in batch])
-    trial = generation.trial
     with SampleWriter(generation, out, shard.rank) as writer:
         outputs = generate_batches(generation, inputs, is_warm, without_copy=is_function)
         for batch, videos in zip(batches, outputs, strict=True):
@@ -90,8 +89,6 @@ def generate(
                 if key not in samples:
                     new_samples.append(NewSample(key, *planned[key], video))
             writer.save(new_samples)
-            if trial and trial(writer.finished()):
-                trial = None
             done += len(missing.intersection(batch))
             progress(done, total)
     samples = finish_on_all_ranks(out, wanted, shard, samples | writer.saved)

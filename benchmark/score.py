@@ -24,7 +24,7 @@ from functools import partial
 
 import numpy as np
 
-from pdmd.errors import UserError, warn
+from pdmd.errors import UserError
 from pdmd.io.progress import Update, no_progress
 from pdmd.media import Clip
 
@@ -45,7 +45,7 @@ from .scoring.details import estimator_and_details
 from .scoring.for_comparisons import with_features_for_comparisons
 from .scoring.items import Item, PromptScore, Scored, record, unscored
 from .scoring.kept_frames import KeptFrames
-from .scoring.passes import cached_scores, one_pass, split_progress
+from .scoring.passes import cached_scores, split_progress
 from .scoring.prompts import averaged_prompts
 from .scoring.scorer import READING_ERRORS, ActiveMetric, Scorer
 from .scoring.user_metrics import MetricError
@@ -80,16 +80,6 @@ def score_groups(
     """The values of each group, which is one clip or all images of a prompt. Those that are not cached are measured in
     parallel."""
     return cached_scores(folder, groups, scorer, score_clip if scorer.scores_clips else score_images, progress)
-
-
-def try_user_metrics(folder: SampleFolder, scorer: Scorer) -> None:
-    """Score a model's first samples by the user's metrics, so that a MetricError comes before the other samples."""
-    metrics = [metric for metric in scorer.metrics_for(folder) if metric.user]
-    score_group = score_clip if scorer.scores_clips else score_images
-    groups = one_pass(folder, scorer.groups(folder), scorer, metrics, score_group, no_progress) if metrics else []
-    for metric in metrics:
-        if metric.user and (problem := metric.user.why_no_value(metric.name, groups)):
-            warn(f"so far, {problem}")
 
 
 def average(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -15,7 +15,6 @@ from pdmd.media import CODEC, Codec, as_fraction, codec_record
 from pdmd.prompt_files.prompt_set import Prompt, PromptSet, first_frames_record, prompts_record
 from pdmd.teachers.sources.model_files import pin_record
 
-from ..samples.manifest import Sample
 from ..samples.rounds import PLANNED
 from ..suites import SEED_BLOCK, Suite
 from .earlier import (
@@ -41,8 +40,6 @@ class Generation:
     batch_size: int = BATCH_SIZE
     codec: Codec = CODEC
     round_ids: frozenset[str] | None = None  # in a benchmark of several rounds: the prompts of the rounds so far
-    #: Gets the finished samples after each batch, until it returns True. It may raise UserError to stop the run early.
-    trial: Callable[[Sequence[Sample]], bool] | None = None
 
     def samples(self) -> list[tuple[Prompt, int]]:
         """The prompt and the seed of each sample, in order. Further seeds come last, so earlier batches stay whole."""

@@ -83,11 +83,6 @@ class SampleWriter:
             self._wait()
         self._model_started = _clocks()
 
-    def finished(self) -> list[Sample]:
-        """Wait until the last batch is written, and return all samples so far."""
-        self._wait()
-        return list(self.saved.values())
-
     def __enter__(self) -> Self:
         return self
 

@@ -9,7 +9,6 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -36,7 +35,6 @@ from ..scoring.scorer import Scorer
 from ..suites import load_prompts
 from .first_frames import unused_sources, with_first_frames
 from .like_base import check_weights, with_chosen_flow
-from .metric_trial import try_on_first
 from .networks import (
     announce,
     check_sizes,
@@ -140,9 +138,6 @@ class Session:
             if round:
                 ids = ids_in(round, generation.prompts, request.suite, request.batch_size)
                 generation = replace(generation, round_ids=ids)
-            if request.metrics and request.shard.rank == 0 and name not in self.generated:
-                scorer = make_scorer(request, self.networks, generation.model.domain)
-                generation = replace(generation, trial=partial(try_on_first, generation, scorer, request.out / name))
             rounds = self.earlier_rounds.setdefault(name, EarlierRounds())
             rounds.is_warm &= is_in_memory(generation.model)
             bar = add_bar(bars, f"{name}: samples{_rank_note(request)}")

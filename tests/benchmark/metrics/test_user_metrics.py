@@ -182,9 +182,18 @@ def test_a_baseline_without_the_metric_or_with_other_code_is_named() -> None:
 def test_a_failure_names_the_file_and_the_sample_and_keeps_the_samples(body, problem, renderer) -> None:
     add(f"def broken(sample):\n    {body}")
     with pytest.raises(UserError, match=f"--metric my_metrics.py:broken {problem}") as refusal:
-        run_suite(Request(MOTION, [renderer], Path("out"), limit=5, batch_size=1, metrics=[f"{FILE}:broken"]))
-    (sample,) = Path("out").glob("*/media/*")  # the other four were not made
-    assert str(sample) in str(refusal.value)
+        run_suite(Request(MOTION, [renderer], Path("out"), limit=2, batch_size=1, metrics=[f"{FILE}:broken"]))
+    samples = list(Path("out").glob("*/media/*"))
+    assert len(samples) == 2
+    assert any(str(sample) in str(refusal.value) for sample in samples)
+    assert "reuses the samples" in str(refusal.value)
+
+
+def test_a_metric_that_lists_the_folder_once_sees_all_samples(renderer) -> None:
+    add("import functools, os\nfiles_in = functools.cache(os.listdir)")
+    add("def listed(sample): return sample.path.name in files_in(sample.path.parent)")
+    (file,) = run_suite(Request(MOTION, [renderer], Path("out"), limit=3, batch_size=1, metrics=[f"{FILE}:listed"]))
+    assert load(file).metric("listed").value == 1
 
 
 @pytest.mark.parametrize(
