@@ -125,7 +125,8 @@ def test_only_known_weights_carry_their_name(encoder, monkeypatch) -> None:
     ],
 )
 def test_another_size_or_network_is_refused(network, change, says: str, state, tmp_path, images) -> None:
-    torch.save(change(state), tmp_path / "other.pth")
+    tensors = {name: tensor[:1].clone() for name, tensor in change(state).items()}  # a small file is enough
+    torch.save(tensors, tmp_path / "other.pth")
     with pytest.raises(UserError) as caught:
         network(tmp_path / "other.pth").embed(images)
     assert says in str(caught.value)

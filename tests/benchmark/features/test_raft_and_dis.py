@@ -1,4 +1,4 @@
-"""RAFT: weight formats, padding, equality with torchvision's own forward. DIS: the truth on renders."""
+"""RAFT: its label and its use of a GPU; metrics/test_references.py has its values. DIS: the truth on renders."""
 
 from __future__ import annotations
 
@@ -10,12 +10,11 @@ import pytest
 import torch
 from matplotlib import cbook
 from PIL import Image
-from torchvision.models.optical_flow import raft_large
 
 from pdmd.benchmark.features import estimators
 from pdmd.benchmark.features import raft as raft_module
 from pdmd.benchmark.features.dis import Dis, Dis1, PlainDis
-from pdmd.benchmark.features.raft import Raft, from_raft_names, padding
+from pdmd.benchmark.features.raft import Raft
 from pdmd.benchmark.metrics.dynamic_degree import dynamic, pair_score
 from pdmd.benchmark.metrics.optical_flow import clip_magnitude, mean_magnitude
 from pdmd.media import read_video, write_video
@@ -31,103 +30,11 @@ def weights(random_weights) -> Path:
     return random_weights("raft")
 
 
-@pytest.fixture(scope="module")
-def state(weights) -> dict[str, torch.Tensor]:
-    return torch.load(weights)
-
-
-def raft_names(state: dict[str, torch.Tensor]) -> dict[str, torch.Tensor]:
-    """The inverse of from_raft_names, written from the module names of princeton-vl/RAFT, core/*.py."""
-    gru = {f"recurrent_block.convgru{i}.conv{g}": f"gru.conv{g}{i}" for i in (1, 2) for g in "zrq"}
-    update = gru | {
-        "motion_encoder.convcorr1.0": "encoder.convc1",
-        "motion_encoder.convcorr2.0": "encoder.convc2",
-        "motion_encoder.convflow1.0": "encoder.convf1",
-        "motion_encoder.convflow2.0": "encoder.convf2",
-        "motion_encoder.conv.0": "encoder.conv",
-        "flow_head.conv1": "flow_head.conv1",
-        "flow_head.conv2": "flow_head.conv2",
-    }
-    whole = {f"update_block.{a}": f"update_block.{b}" for a, b in update.items()}
-    whole |= {"mask_predictor.convrelu.0": "update_block.mask.0", "mask_predictor.conv": "update_block.mask.2"}
-    for ours, theirs in (("feature_encoder", "fnet"), ("context_encoder", "cnet")):
-        whole |= {f"{ours}.convnormrelu.0": f"{theirs}.conv1", f"{ours}.convnormrelu.1": f"{theirs}.norm1"}
-        whole[f"{ours}.conv"] = f"{theirs}.conv2"
-        for block in (f"layer{i}.{j}" for i in (1, 2, 3) for j in (0, 1)):
-            for k in (1, 2):
-                whole[f"{ours}.{block}.convnormrelu{k}.0"] = f"{theirs}.{block}.conv{k}"
-                whole[f"{ours}.{block}.convnormrelu{k}.1"] = f"{theirs}.{block}.norm{k}"
-            whole |= {f"{ours}.{block}.downsample.{k}": f"{theirs}.{block}.downsample.{k}" for k in (0, 1)}
-    renamed = {}
-    for name, tensor in state.items():
-        module, leaf = name.rsplit(".", 1)
-        renamed[f"module.{whole[module]}.{leaf}"] = tensor
-        if "downsample.1" in whole[module]:  # RAFT registers the shortcut's norm twice
-            renamed[f"module.{whole[module].replace('downsample.1', 'norm3')}.{leaf}"] = tensor
-    return renamed
-
-
-def test_raft_names_there_and_back_are_bit_equal(state) -> None:
-    back = from_raft_names(raft_names(state))
-    assert set(back) == set(state)
-    assert all(torch.equal(back[name], state[name]) for name in state)
-
-
-def test_both_weight_formats_give_the_same_network(state, weights, tmp_path, parity) -> None:
-    old = {k: v for k, v in raft_names(state).items() if not k.endswith("num_batches_tracked")}
-    torch.save(old, tmp_path / "raft-things.pth")
-    a, b = Raft(weights).net.state_dict(), Raft(tmp_path / "raft-things.pth").net.state_dict()
-    names = [name for name in state if not name.endswith("num_batches_tracked")]
-    assert all(torch.equal(a[name], b[name]) for name in names)
-    flat = [torch.cat([net[name].flatten() for name in names]) for net in (a, b)]
-    parity("RAFT's weights: VBench's file, torchvision's", *flat, 0)
-
-
-def test_raft_equals_torchvisions_own_forward(state, weights, parity, monkeypatch) -> None:
-    monkeypatch.setattr(raft_module, "ITERATIONS", 2)
-    video = np.random.default_rng(0).integers(0, 256, (3, 132, 130, 3), dtype=np.uint8)
-    pairs = list(Raft(weights).pairs(video))
-    left, right, top, bottom = padding(132, 130)
-    assert (left, right, top, bottom) == (3, 3, 2, 2)
-    x = torch.from_numpy(np.pad(video, ((0, 0), (top, bottom), (left, right), (0, 0)), mode="edge"))
-    x = x.permute(0, 3, 1, 2) / 127.5 - 1
-    net = raft_large(weights=None)
-    net.load_state_dict(state)
-    with torch.no_grad():
-        expected = net.eval()(x[:-1], x[1:], num_flow_updates=2)[-1].permute(0, 2, 3, 1).numpy()
-    scale = abs(expected).max()
-    assert scale > 0
-    padded = [pair.padded for pair in pairs]
-    parity("RAFT's flow, of its largest value: torchvision's own forward", padded, expected, 1e-5, scale)
-    for pair in pairs:
-        np.testing.assert_array_equal(pair.flow, pair.padded[2:134, 3:133])
-
-
-def test_raft_on_small_frames_is_raft_on_upscaled_ones(weights, monkeypatch) -> None:
-    monkeypatch.setattr(raft_module, "ITERATIONS", 1)
-    video = np.random.default_rng(0).integers(0, 256, (2, 64, 64, 3), dtype=np.uint8)
+def test_rafts_label_names_upscaling_and_no_unknown_training(weights) -> None:
     raft = Raft(weights)
-    small = next(iter(raft.pairs(video)))
-    large = next(iter(raft.pairs(np.stack([estimators.upscale(frame, 2) for frame in video]))))
-    np.testing.assert_array_equal(small.flow * 2, large.flow)
     assert "upscaled x2" in raft.label(64, 64)
     assert "upscaled" not in raft.label(128, 256)
     assert "C_T_V1" not in raft.label(64, 64)
-
-
-def test_pairs_of_both_strides_are_those_of_each(weights, monkeypatch) -> None:
-    monkeypatch.setattr(raft_module, "ITERATIONS", 1)
-    video = np.random.default_rng(0).integers(0, 256, (4, 64, 64, 3), dtype=np.uint8)
-    raft = Raft(weights)
-    separate = {1: list(raft.pairs(video)), 2: list(raft.pairs(video[::2]))}
-    together = list(raft.pairs(video, 2))
-    assert [pair.stride for pair in together] == [1, 2, 1, 1]
-    monkeypatch.setattr(raft_module, "BATCH_BYTES", 1)  # a pair at a time
-    for which in together, list(raft.pairs(video, 2)):
-        for stride, expected in separate.items():
-            pairs = [pair for pair in which if pair.stride == stride]
-            for a, b in zip(pairs, expected, strict=True):
-                np.testing.assert_allclose(a.padded, b.padded, atol=1e-5 * abs(b.padded).max())
 
 
 @pytest.mark.parametrize(

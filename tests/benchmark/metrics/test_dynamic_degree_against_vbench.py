@@ -1,12 +1,10 @@
-"""Parity with VBench's own DynamicDegree, on the same files and the same seeded random weights."""
+"""`--dynamic-degree vbench` is VBench's own class. test_references.py compares pdmd's implementation with it."""
 
 from __future__ import annotations
 
 import sys
-from fractions import Fraction
 from pathlib import Path
 
-import av
 import cv2
 import numpy as np
 import pandas as pd
@@ -19,7 +17,7 @@ from pdmd.benchmark.features import estimators
 from pdmd.benchmark.features import raft as raft_module
 from pdmd.benchmark.features.raft import Raft
 from pdmd.benchmark.features.vbench import INSTALL, VBench
-from pdmd.benchmark.metrics.dynamic_degree import Dynamic, frame_interval
+from pdmd.benchmark.metrics.dynamic_degree import Dynamic
 from pdmd.benchmark.results import result
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.manifest import Sample
@@ -31,6 +29,7 @@ from pdmd.benchmark.suites import MOTION
 from pdmd.cli import app
 from pdmd.errors import UserError
 from tests.support.added_metrics import without_added
+from tests.support.exact_clips import write_exact
 
 pytestmark = [pytest.mark.integration, pytest.mark.filterwarnings("ignore")]  # VBench calls PyTorch in old ways
 
@@ -82,74 +81,16 @@ def textured(frames: int, height: int, width: int, speed: float, seed: int = 0) 
     return np.stack([wide[:, int(i * speed) : int(i * speed) + width] for i in range(frames)])
 
 
-def grey(frames: int, height: int, width: int) -> np.ndarray:
-    return np.full((frames, height, width, 3), 90, np.uint8)
-
-
-def write_exact(path: Path, frames: np.ndarray, fps: float) -> Path:
-    """A file that any decoder reads back bit by bit, odd sides too: lossless H.264 in RGB."""
-    with av.open(str(path), "w", format="mp4") as container:
-        stream = container.add_stream("libx264rgb", rate=Fraction(fps).limit_denominator(1001))
-        stream.height, stream.width, stream.pix_fmt = *frames.shape[1:3], "rgb24"
-        stream.options = {"qp": "0", "preset": "ultrafast"}
-        for frame in frames:
-            container.mux(stream.encode(av.VideoFrame.from_ndarray(np.ascontiguousarray(frame), format="rgb24")))
-        container.mux(stream.encode())
-    return path
-
-
 def ours(raft: Raft, path: Path) -> Dynamic:
     """Dynamic degree as `pdmd.dynamic_degree` computes it, with the scores of all pairs."""
     video = media.read_video(path)
     return dynamic_verdict(video.frames, video.fps, raft)
 
 
-CASES = {
-    "12 fps": (12, textured(5, 128, 136, 3)),
-    "23.976 fps, two kept frames, odd sides": (24000 / 1001, textured(6, 131, 141, 2)),
-    "24 fps, grey": (24, grey(7, 128, 128)),
-    "25 fps, two kept frames, odd sides, grey": (25, grey(4, 129, 131)),
-    "one frame": (8, textured(1, 128, 128, 0)),
-    "one kept frame": (30, textured(3, 128, 128, 9)),
-}
-
-
 def refine(patch: pytest.MonkeyPatch, net: torch.nn.Module, times: int) -> None:
     """VBench's network refines the flow this often instead of 20 times, to save time."""
     forward = net.forward
     patch.setattr(net, "forward", lambda *images, iters, **options: forward(*images, iters=times, **options))
-
-
-@pytest.fixture(scope="module")
-def both(oracle, checkpoint, tmp_path_factory) -> dict[str, tuple[bool, list[float], dict, Dynamic]]:
-    """VBench's verdict, scores and parameters, and ours, of every case. Both refine the flow 6 times; another test
-    compares a clip with all 20."""
-    folder, raft, verdicts = tmp_path_factory.mktemp("clips"), Raft(checkpoint), {}
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(raft_module, "ITERATIONS", 6)
-        refine(patch, oracle.model, 6)
-        for i, (name, (fps, frames)) in enumerate(CASES.items()):
-            path = write_exact(folder / f"{i}.mp4", frames, fps)
-            verdicts[name] = oracle.infer(str(path)), oracle.scores, oracle.params, ours(raft, path)
-    return verdicts
-
-
-@pytest.mark.parametrize("name", CASES)
-def test_scores_threshold_and_verdict_are_vbenchs(name: str, both, parity) -> None:
-    verdict, scores, params, own = both[name]
-    fps, frames = CASES[name]
-    assert len(scores) == -(-len(frames) // frame_interval(fps)) - 1
-    said = f"both {'dynamic' if verdict else 'static'}"
-    parity(f"dynamic degree's scores: vbench's class, {name}, {len(frames)} frames; {said}", own.scores, scores, 1e-5)
-    assert (own.threshold, own.needed) == (params["thres"], params["count_num"])
-    assert own.dynamic is verdict
-
-
-def test_the_cases_show_both_verdicts_and_the_quirks(both) -> None:
-    assert {name for name in CASES if not both[name][0]} == {"24 fps, grey", "one frame", "one kept frame"}
-    verdict, scores, params, _ = both["25 fps, two kept frames, odd sides, grey"]
-    assert verdict  # by the quirk of two frames, though no pair is over the threshold
-    assert max(scores) < params["thres"]
 
 
 def test_the_second_implementation_is_the_class_itself(checkpoint, oracle, raft, tmp_path) -> None:

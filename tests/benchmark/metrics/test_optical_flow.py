@@ -5,8 +5,7 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from pdmd.benchmark.metrics.common.inputs import ClipView, PairFlow
-from pdmd.benchmark.metrics.optical_flow import OpticalFlow, clip_magnitude, mean_magnitude
+from pdmd.benchmark.metrics.optical_flow import clip_magnitude, mean_magnitude
 
 
 def test_mean_magnitude_and_clip_mean() -> None:
@@ -21,12 +20,3 @@ def test_mean_magnitude_and_clip_mean() -> None:
 def test_nan_is_an_error() -> None:
     with pytest.raises(ValueError, match="nan"):
         mean_magnitude(np.full((10, 10, 2), np.nan, np.float32))
-
-
-def test_only_consecutive_frames_count() -> None:
-    """The shared pass over the flow also yields the wider pairs that dynamic degree needs."""
-    meter = OpticalFlow(ClipView(3, 4, 4, fps=None))
-    for length, stride in (1, 1), (3, 1), (4, 2):
-        flow = np.full((4, 4, 2), (length, 0), np.float32)
-        meter.add(PairFlow(flow, flow, stride))
-    assert meter.value() == 2
