@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import ast
 import filecmp
 import sys
 from collections.abc import Mapping, Sequence
@@ -20,6 +21,8 @@ from pdmd.io.python_imports import (
     syntax_tree,
     users_imports,
     without_main_block,
+    without_unused,
+    words_in,
 )
 
 
@@ -34,11 +37,16 @@ class UserFile:
     deferred: Sequence[str]
 
 
-def user_file(file: Path, folders: Sequence[Path], added: Sequence[Path], earlier: Sequence[UserFile]) -> UserFile:
+def user_file(
+    file: Path, folders: Sequence[Path], added: Sequence[Path], earlier: Sequence[UserFile], called: Sequence[str] = ()
+) -> UserFile:
     """Describe a file that has just run, and that looks for its modules in these `folders` first."""
     of_others = {folder for other in earlier for folder in other.added}
     search_path = [*folders, *(folder for folder in _sys_path() if folder not in of_others)]
     statements = without_main_block(syntax_tree(file))
+    if called:  # of the file's functions, only these run, and those that they name
+        functions = {s: {s.name} for s in statements if isinstance(s, ast.FunctionDef) and not s.decorator_list}
+        statements = without_unused({s: set[str]() for s in statements} | functions, called, words_in)
     imports = imports_in(statements)
     for importer in users_imports(file, find=partial(folders_among, folders), imports=list(imports)):
         imports += imports_of(importer)

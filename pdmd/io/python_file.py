@@ -6,7 +6,7 @@ import re
 import sys
 import traceback
 import weakref
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, chdir, contextmanager, nullcontext
 from itertools import islice
 from pathlib import Path
@@ -52,9 +52,9 @@ def _module_name(file: Path) -> str:
     return name
 
 
-def run_file(file: Path) -> ModuleType:
+def run_file(file: Path, called: Sequence[str] = ()) -> ModuleType:
     """Run a Python file, and return its module. Raises UserError if it fails, or if it and an earlier file import
-    different modules of one name."""
+    different modules of one name. `called` names what pdmd will take from the module, if that is known."""
     if not file.is_file():
         raise UserError(f"there is no file {file}")
     path, earlier = file.resolve(), _earlier_files()
@@ -71,7 +71,7 @@ def run_file(file: Path) -> ModuleType:
     finally:  # also after an error, which a wrong module may have caused
         stand_in = sys.modules[module.__name__] = _WeakModule(module)
         added = _added_since(sys_path_before)
-        described = user_file(path, [*added, *own_folders], added, earlier)
+        described = user_file(path, [*added, *own_folders], added, earlier, called)
         check_no_clash(described, earlier)
         vars(stand_in)["_pdmd_file"] = described
     return module
@@ -120,13 +120,15 @@ def _execute(file: Path, module: ModuleType) -> None:
     except UserError as error:
         if isinstance(error.__cause__, ImportError) and has_relative_imports and not module.__package__:
             raise UserError(f"{error}; for relative imports, put an __init__.py into each of its folders") from error
+        if isinstance(error.__cause__, ModuleNotFoundError):
+            raise UserError(f"{error}; install it, or add the folder that holds it to PYTHONPATH") from error
         raise
 
 
 def function_in(file: Path, name: str, kind: str = "function") -> Callable[..., Any]:
     """Run a Python file, and return one of its functions, or another `kind` of callable. Raises UserError if it fails,
     or does not have that name."""
-    module = run_file(file)
+    module = run_file(file, [name])
     functions = [key for key, value in vars(module).items() if callable(value) and not key.startswith("_")]
     if not callable(getattr(module, name, None)):
         raise UserError(f"{file} has no {kind} {name!r}; {suggest(name, functions)}")

@@ -5,10 +5,11 @@ from __future__ import annotations
 import ast
 import json
 import os
+import re
 import sys
 import sysconfig
 import warnings
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import cache, lru_cache
 from importlib.util import find_spec
@@ -105,6 +106,21 @@ def without_main_block(tree: ast.Module) -> list[ast.stmt]:
         else:
             statements.append(node)
     return statements
+
+
+def without_unused(
+    defined: Mapping[ast.stmt, set[str]], wanted: Iterable[str], names_in: Callable[[list[ast.stmt]], set[str]]
+) -> list[ast.stmt]:
+    """The statements without those whose `defined` names are neither `wanted` nor used by a remaining statement."""
+    used, unused = {*wanted, "*"}, set(defined)
+    while needed := [each for each in unused if not defined[each] or defined[each] & used or "globals" in used]:
+        unused.difference_update(needed)
+        used |= names_in(needed)
+    return [statement for statement in defined if statement not in unused]
+
+
+def words_in(statements: list[ast.stmt]) -> set[str]:
+    return set(re.findall(r"\w+", ast.unparse(ast.Module(statements, []))))
 
 
 def imports_of(file: Path) -> list[Import]:

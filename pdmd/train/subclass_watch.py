@@ -107,7 +107,7 @@ class SubclassWatch:
             self.trainer._pdmd_overrides.warn_once(
                 f"{type(self.trainer).__name__} changes {', '.join(unsaved)}, which checkpoints do not save; if "
                 "the loss or the learning rate depends on that, a resumed run may differ, so add it to state_dict and "
-                "load_state_dict"
+                "load_state_dict, and make any scheduler in make_optimizer (docs/extend.md)"
             )
 
     def _values(self) -> dict[str, Set[Hashable]]:

@@ -5,6 +5,7 @@ import pickle
 import subprocess
 import sys
 import weakref
+from pathlib import Path
 
 import cloudpickle
 import pytest
@@ -13,6 +14,7 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
 from pdmd.io.python_file import checking_imports, function_in
 from pdmd.io.python_imports import sha256_with_imports
+from pdmd.sample import load_model
 
 SOURCE = """
 import torch
@@ -147,3 +149,23 @@ def test_a_folder_that_a_call_puts_on_the_path_is_checked_too(tmp_path, monkeypa
         make(str(tmp_path / "base"))
     with pytest.raises(UserError, match="two modules are called late_engine"), checking_imports(file):
         make(str(tmp_path / "fast"))
+
+
+def test_an_import_in_a_function_that_never_runs_is_no_clash(tmp_path, monkeypatch):
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    function_in(repository(tmp_path / "base", IMPORTS["at_the_top"], 3, "idle_engine"), "make")
+    source = "def main():\n    import {name}\ndef score(): return 1\ndef indirect(): main()"
+    scorer = repository(tmp_path / "scorer", source, 0, "idle_engine")
+    assert function_in(scorer, "score")() == 1
+    with pytest.raises(UserError, match="two modules are called idle_engine"):
+        function_in(scorer, "indirect")
+
+
+def test_a_model_runs_in_the_directory_that_its_file_has_chosen(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("engine").mkdir()
+    Path("engine/level.txt").write_text("7")
+    make = "def make(prompt, seed): return numpy.full((8, 8, 3), numpy.loadtxt('level.txt'), 'uint8')"
+    Path("engine/model.py").write_text(f"import os, numpy\nos.chdir('engine')\n{make}")
+    assert (load_model("engine/model.py:make").generate(["a cat"], [0]) == 7).all()
+    assert Path.cwd() == tmp_path

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import inspect
 from collections.abc import Callable, Sequence
-from contextlib import nullcontext
+from contextlib import chdir, nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -40,6 +40,7 @@ class FunctionModel:
     network_calls = None
     sampling = "your own function"
     stopwatch: Stopwatch | None = None
+    directory: Path | None = None  # where its calls run, if its file has changed the working directory
 
     def __init__(self, make: Callable[..., Any], name: str, compute: Compute, file: Path | None = None) -> None:
         """`compute` says where the function runs, and `file` has its code. Raises UserError unless the function takes a
@@ -111,7 +112,8 @@ class FunctionModel:
         arguments: dict[str, Any] = {"image": image} if self.first_frames else {}
         if frames and "frames" in self.parameters:
             arguments["frames"] = frames
-        with explained(f"{self.name}, with seed {seed}"), checking_imports(self.file):
+        in_directory = chdir(self.directory) if self.directory else nullcontext()
+        with explained(f"{self.name}, with seed {seed}"), checking_imports(self.file), in_directory:
             pixels = as_pixels(self.make(prompt, seed, **arguments))
         if frames and len(pixels) != frames:
             raise UserError(
@@ -136,8 +138,10 @@ def of_file(file: Path, function: str, compute: Compute) -> FunctionModel:
     """Run a Python file, and return the model of one of its functions. Raises UserError if the file fails, or has no
     such function."""
     with keeping_directory(file):
-        make = function_in(file, function)
-    return FunctionModel(make, f"{file.stem}-{function}", compute, file)
+        make, directory = function_in(file, function), Path.cwd()
+    model = FunctionModel(make, f"{file.stem}-{function}", compute, file)
+    model.directory = None if directory == Path.cwd() else directory
+    return model
 
 
 def _parameters(make: Callable[..., Any], name: str) -> set[str]:
