@@ -126,12 +126,9 @@ def results(folder: Folder, **settings: Any) -> DataFrame:
     path, settings = as_path("folder", folder), _settings("pdmd.results", settings, ("gates", "same_noise"))
     saved = saved_in(path)
     if saved and settings.get("metrics"):
-        from .results.saved import read_saved
-        from .running.user_metrics import check_measured, load_metrics
+        from .compare.steps import checked_metrics
 
-        metrics = load_metrics(settings["metrics"])
-        for file in saved:
-            check_measured(read_saved(file), metrics)
+        checked_metrics(settings["metrics"], *saved)
     if not saved:
         from .compare.pair.sides import pair
         from .compare.steps import results_of

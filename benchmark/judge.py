@@ -12,8 +12,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from pdmd.errors import UserError
+from pdmd.errors import UserError, warn_once
 
+from .judging.align.paired_values import why_other_code
 from .judging.align.values import Aligned, align_saved, with_first_baseline
 from .judging.caveats import caveats_of
 from .judging.changes import changes_of, tone_of
@@ -40,6 +41,7 @@ from .judging.missing_samples import check_missing
 from .judging.paired_tests import MIN_PROMPTS, PairedValues, Ratio
 from .judging.votes import Ballots, count_votes
 from .results.saved import SavedResult
+from .results.user_metrics import code_in
 from .samples.rounds import MIN_PROMPTS_TO_PASS, Round
 from .samples.speed import speedup
 from .stats import ROUNDING, Interval
@@ -114,6 +116,7 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
     by_metric = {values.metric: values for values in aligned.values}
     fitted = for_small_frames(gates) if results.has_small_frames else gates
     outcomes = decide(fitted, by_metric, unjudged_gates(gates, results))
+    outcomes = tuple(_without_doubtful_gain(outcome, fitted, aligned) for outcome in outcomes)
     changes, inflated = without_merit(changes_of(aligned, outcomes, gates.level), results)
     timing = speedup(results.base.result.speed, results.student.result.speed)
     checks = [outcome.as_check() for outcome in (*outcomes, *decide_speed(gates, timing))]
@@ -210,6 +213,25 @@ def status_of(interval: Interval | None, margin: float) -> str:
 def for_round(gates: Gates, round: Round) -> Gates:
     """The gates with a round's share of the error rates."""
     return replace(gates, level=1 - round.error_share * (1 - gates.level), is_early=round.is_early)
+
+
+def _without_doubtful_gain(outcome: Outcome, gates: Gates, aligned: Aligned) -> Outcome:
+    """A gain beyond the margin may be a loss if the metric states no direction, and a new scale if its file was edited
+    since a result of 0.11.0. Such a gate must hold in both directions. Raises UserError if it needs the direction."""
+    name, code = outcome.metric, code_in(aligned.results.student, outcome.metric)
+    edit = why_other_code(aligned.results, name, counts="possible")
+    if not (code and outcome.rows) or (code.states_direction and not edit):
+        return outcome
+    swapped = {values.metric: replace(values, base=values.student, student=values.base) for values in aligned.values}
+    status = next(gate.status for gate in decide(gates, {name: swapped[name]}, {}) if gate.metric == name)
+    if WORST_FIRST.index(status) >= WORST_FIRST.index(outcome.status):
+        return outcome
+    line = f'{name} = MetricSpec(unit="no unit", direction=..., of_sample={name})'
+    question = f'{name} may have risen, so its gate needs the better direction, "higher" or "lower"; write {line}'
+    if status == FAILED and not edit:
+        raise UserError(f"gates {gates.source}: {question} below the function (docs/extend.md)")
+    warn_once(f"{name}: {edit}" if edit else question)
+    return Outcome(name, outcome.margin, outcome.require, status, edit or question)
 
 
 def _against_both_baselines(aligned: Aligned, first: Aligned | str, gates: Gates) -> Comparison:

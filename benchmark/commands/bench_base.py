@@ -14,7 +14,7 @@ from pdmd.teachers.sources.names import FUNCTION
 from ..generating.generation import Generation
 from ..judging.align.comparable import check_planned
 from ..judging.gate_files import check_suite, default_gates, needed, read_gates
-from ..judging.gate_fit import check_directions, check_planned_gates
+from ..judging.gate_fit import check_planned_gates
 from ..results.saved import SavedResult, is_result, locate, read_saved
 from ..running.request import Request, suite_in
 from ..samples.frame_format import format_of
@@ -41,20 +41,12 @@ def with_base(request: Request, model_names: Mapping[Path, str], is_dry_run: boo
         request = _with_gated_metrics(request, request.gates)
     elif request.until_decided:
         default_gates(request.suite.name)  # refuses a suite without any
-    if not is_dry_run:  # which loads no metric of --metric
-        _check_user_gates(request)
-    return request
-
-
-def _check_user_gates(request: Request) -> None:
-    """Raises UserError if a gate on a metric of --metric could not be judged after the run."""
-    gates = read_gates(request.gates) if request.gates else None
-    codes = {metric.name: metric.code for metric in request.metrics}
-    if gates:
-        check_directions(gates, codes)
-    if request.base_file and request.base not in request.names:
+    if request.base_file and request.base not in request.names and not is_dry_run:  # which loads no --metric
+        gates = read_gates(request.gates) if request.gates else None
+        codes = {metric.name: metric.code for metric in request.metrics}
         gated = [metric.name for metric in request.metrics if metric.spec.margin]
         check_planned_gates(read_saved(request.base_file), gates, codes, gated)
+    return request
 
 
 def _with_named_base(request: Request, base: str, model_names: Mapping[Path, str]) -> Request:

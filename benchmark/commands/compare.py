@@ -193,9 +193,7 @@ def compare(
         ballots = read_ballots(votes) if votes else None
         outputs = Outputs(markdown, html, blind, junit, write_json, fail_if_undecided and not accept)
         if reason is not None:
-            if metric:
-                _check_measured(new, metric)
-            _accept(baseline, new, reason, gates, not other_noise, outputs)
+            _accept(baseline, new, reason, outputs, gates=gates, same_noise=not other_noise, metrics=metric or ())
             return
         settings: dict[str, Any] = {"suite": suite, "clips": clips, "prompts": prompts, "out": out, "device": device}
         settings |= {"weights": named_files("--weights", weights or []), "fetch": fetch, "name_patterns": names or ()}
@@ -246,19 +244,11 @@ def _warn_of_shared_files(files: dict[str, Path | None]) -> None:
             written[place] = option
 
 
-def _check_measured(new: Path, metrics: Sequence[str]) -> None:
-    from ..results.saved import is_result, read_saved
-    from ..running.user_metrics import check_measured, load_metrics
-
-    if is_result(new):  # else --accept refuses it
-        check_measured(read_saved(new), load_metrics(metrics))
-
-
-def _accept(baseline: Path, new: Path, reason: str, gates: Path | None, same_noise: bool, outputs: Outputs) -> None:
+def _accept(baseline: Path, new: Path, reason: str, outputs: Outputs, **options: Any) -> None:
     from ..compare.accept import accept
     from ..render.comparison_reporter import ComparisonReporter
 
-    accepted = accept(baseline, new, reason, gates, same_noise=same_noise)
+    accepted = accept(baseline, new, reason, **options)
     if accepted.comparison is not None:
         outputs.write(ComparisonReporter(accepted.comparison))
     print(visible(f"baseline: {accepted.path} ({accepted.entry['comparison']})"))

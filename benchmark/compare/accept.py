@@ -41,7 +41,7 @@ from ..results.saved import (
 )
 from ..samples.folder_files import has_images, has_videos
 from .pair.sides import check_not_above_results
-from .steps import with_flow_of_base
+from .steps import checked_metrics, with_flow_of_base
 
 HAS_SAMPLES = (
     "{} has samples, but --accept replaces one result by another; compare without --accept or use pdmd bench --media, "
@@ -62,12 +62,14 @@ class Accepted:
     set_aside: Mapping[str, Path] = field(default_factory=dict)
 
 
-def accept(baseline: Path, new: Path, reason: str, gates: Path | None = None, *, same_noise: bool = True) -> Accepted:
+def accept(
+    baseline: Path, new: Path, reason: str, gates: Path | None = None, *, same_noise: bool = True, metrics: Any = ()
+) -> Accepted:
     """Replace the baseline by `new`: first the other files that a comparison reads, then result.json.
 
     The two results are compared first, but neither a failed gate nor another version of the prompts or estimators stops
     the replacement. provenance["accepted"] keeps the old baseline's history and gains an entry. Raises UserError if the
-    new result is incomplete, the suites differ, or the baseline is not a result.
+    new result is incomplete or needs its `metrics` again, the suites differ, or the baseline is not a result.
     """
     if not reason.strip():
         raise UserError("a new baseline needs a reason: --reason TEXT")
@@ -75,6 +77,7 @@ def accept(baseline: Path, new: Path, reason: str, gates: Path | None = None, *,
     _check_not_samples(new)
     target, saved = locate(baseline), read_saved(new)
     check_has_samples(saved)
+    metrics = checked_metrics(metrics, new) if metrics else ()
     if saved.result.stopped_early:
         raise UserError(f"{new} stopped after {saved.result.round}, but a baseline needs all; {result.HOW_TO_COMPLETE}")
     _check_first_folder(baseline, saved)
@@ -91,8 +94,10 @@ def accept(baseline: Path, new: Path, reason: str, gates: Path | None = None, *,
             raise UserError(
                 f"the baseline {target} is of the suite {old.suite!r}, {saved.path} of {saved.result.suite!r}"
             )
+        base = None
         with suppress(UserError):  # a damaged baseline can be replaced too
-            saved = with_flow_of_base(read_saved(target), saved)
+            base = read_saved(target)
+        saved = with_flow_of_base(base, saved, metrics) if base else saved
         history = list(old.provenance.get("accepted", []))
         origin = {key: old.provenance.get(key) for key in ("created", "git")}
         replaced = {"model": old.model, "sha256": sha256(target), **origin, "metrics": summary(old)}

@@ -13,14 +13,16 @@ from ..features.dis import VERSIONS
 from ..judge import judge
 from ..judging.align.estimators import flow_of
 from ..judging.align.values import align
+from ..judging.caveats import Caveat
 from ..judging.comparison import Comparison
 from ..judging.gate_files import Gates
-from ..judging.gate_fit import check_directions
 from ..judging.votes import Ballots
+from ..metrics.table import DIS
 from ..render.headline import with_summary
 from ..results.causes import causes_of
 from ..results.saved import SavedResult, is_result, locate, read_saved
 from ..results.stale import STALE, why_stale
+from ..results.user_metrics import user_metrics_of
 from .pair.sides import Sides, pair
 
 
@@ -37,24 +39,31 @@ def compare_sides(
 
     Raises NoPairsError if no prompt or name is on both sides, and UserError for other bad input.
     """
-    if settings.get("metrics"):
-        from ..running.user_metrics import check_measured, load_metrics  # slow to import
-
-        settings["metrics"] = load_metrics(settings["metrics"])
-        if gates:
-            check_directions(gates, {metric.name: metric.code for metric in settings["metrics"]})
-        if is_result(student):  # a base that lacks them gets a caveat
-            check_measured(read_saved(student), settings["metrics"])
+    metrics = settings["metrics"] = checked_metrics(settings["metrics"], student) if settings.get("metrics") else ()
     sides = pair([base, student], gates, same_noise, **settings)
     base_result, student_result = results_of(sides)
     aligned = align(base_result, student_result, same_noise)
     comparison = judge(aligned, gates, ballots)
+    measured = {name.removesuffix(DIS) for name in user_metrics_of(aligned.results.student.result)}
+    for metric in metrics:
+        if metric.spec.margin and metric.name not in measured:
+            comparison = comparison.with_caveats(Caveat(f"{metric.name} was not judged", "it is for another suite"))
     if comparison.is_unfinished:  # exit code 0 would let a student through that the other prompts may fail
         raise UserError(
             f"{student} stopped after {comparison.round}, which do not decide this comparison; continue it with "
             "pdmd bench --until-decided, and give both commands the same base and --gates"
         )
     return with_summary(comparison)
+
+
+def checked_metrics(metrics: Any, *students: Path) -> tuple[Any, ...]:
+    """Load the metrics of --metric. Raises UserError if a stored student was not measured with them."""
+    from ..running.user_metrics import check_measured, load_metrics  # slow to import
+
+    loaded = load_metrics(metrics)
+    for student in filter(is_result, students):
+        check_measured(read_saved(student), loaded)
+    return loaded
 
 
 def results_of(sides: Sides) -> list[Path]:
@@ -73,11 +82,11 @@ def results_of(sides: Sides) -> list[Path]:
     return [measured.get(path.resolve(), locate(path)) for path in sides.paths]
 
 
-def with_flow_of_base(base: SavedResult, student: SavedResult) -> SavedResult:
+def with_flow_of_base(base: SavedResult, student: SavedResult, metrics: Any = ()) -> SavedResult:
     """The student's result by the base's version of DIS, if the two differ only because the default of their world has
     changed since the base was stored. Otherwise, or if its clips are gone, the result stays as it is."""
     world = domain_of(student.result.generation.get("prompts", {}).get("domain") or "open")
     is_by_default = world.is_world and flow_of(student) == world.flow and not causes_of(student.result).chose_flow
     if not is_by_default or flow_of(base) not in VERSIONS or flow_of(base) == world.flow:
         return student
-    return read_saved(results_of(pair([base.path, student.path]))[1])
+    return read_saved(results_of(pair([base.path, student.path], metrics=metrics))[1])

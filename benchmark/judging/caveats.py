@@ -25,7 +25,7 @@ from ..metrics.table import (
 from ..results.causes import causes_of, reasons_of
 from ..results.judging import is_custom, recorded_judging
 from ..results.stale import why_stale
-from ..results.user_metrics import user_metrics_of
+from ..results.user_metrics import STATE_A_VERSION, user_metrics_of
 from ..samples.matching.file_names import listed
 from ..suites import SUITES
 from .align.aligned_results import AlignedResults
@@ -208,6 +208,9 @@ def _changed_metrics(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat
     base, student = aligned.results.base.result, aligned.results.student.result
     if is_custom(base, SHARPNESS) != is_custom(student, SHARPNESS) and SHARPNESS not in judged:
         yield Caveat("sharpness was not judged", "only one result has your own metric of that name")
+    for saved in aligned.results.base, aligned.results.student:
+        if saved.stored and saved.stored.result.metric("factor_diversity") != saved.result.metric("factor_diversity"):
+            yield Caveat("factor diversity has only the factors that an earlier pdmd read", "measure both again")
     for values in aligned.values:
         metric, name = values.metric, title(values.metric)
         before, after = recorded_judging(base, metric), recorded_judging(student, metric)
@@ -216,6 +219,8 @@ def _changed_metrics(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat
             if values.user_spec and why_other_code(aligned.results, metric):
                 if metric not in judged:  # else its gate has failed
                     yield Caveat(f"the base has other code for {name}", "measure both with the same --metric")
+            elif values.user_spec and why_other_code(aligned.results, metric, counts="all"):
+                yield Caveat(f"the base may have other code for {name}", STATE_A_VERSION)
             elif before.version != after.version and not values.user_spec:
                 yield Caveat(
                     f"{name} has changed from version {before.version} to {after.version}", "measure both again"

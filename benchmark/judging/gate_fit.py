@@ -16,13 +16,7 @@ from ..metrics.table import CONTENT, DIS, MISSING_REASON_FROM, PROMPT_FIDELITY_M
 from ..results.causes import causes_of, reasons_of
 from ..results.judging import is_custom, judging_of
 from ..results.saved import SavedResult
-from ..results.user_metrics import (
-    MetricCode,
-    code_in,
-    measure_again,
-    other_code,
-    user_metrics_of,
-)
+from ..results.user_metrics import MetricCode, measure_again, other_code, user_metrics_of
 from .align.aligned_results import AlignedResults
 from .align.paired_values import can_compare, why_incomparable
 from .caveats import why_one_sided
@@ -51,9 +45,8 @@ def with_user_gates(gates: Gates, results: AlignedResults) -> Gates:
 
 
 def check_gates(gates: Gates, results: AlignedResults) -> None:
-    """Raise UserError for gates of another suite, on metrics that neither result has, or without a direction."""
+    """Raise UserError for gates of another suite, or on metrics that neither result has."""
     check_suite(gates, results.base.result.suite)
-    check_directions(gates, {gate.metric: code_in(results.student, gate.metric) for gate in gates.gates})
     computed = {metric.name for metric in (*results.base.result.metrics, *results.student.result.metrics)}
     computed |= {name for name in MISSING_REASON_FROM if can_compare(results.base, name)}
     others = [gate for gate in gates.gates if gate.metric not in PROMPT_FIDELITY_METRICS]
@@ -71,18 +64,6 @@ def check_gates(gates: Gates, results: AlignedResults) -> None:
     if others and not computed & {gate.metric for gate in others}:
         names = ", ".join(gate.metric for gate in others)
         raise UserError(f"gates {gates.source}: neither result has any of {names}; there is nothing to compare")
-
-
-def check_directions(gates: Gates, codes: Mapping[str, MetricCode | None]) -> None:
-    """Raises UserError for a gate on a plain function. `codes` are those of the student's metrics, by name."""
-    for gate in gates.gates:
-        name, code = gate.metric, codes.get(gate.metric)
-        if code and not code.states_direction:
-            example = f'{name} = MetricSpec(unit="score", direction="lower", of_sample={name})'
-            raise UserError(
-                f'gates {gates.source}: a gate on {name} needs its direction, "higher" or "lower" for better; write '
-                f"{example} below the function (docs/extend.md)"
-            )
 
 
 def unjudged_gates(gates: Gates, results: AlignedResults) -> dict[str, str]:
@@ -121,7 +102,8 @@ def check_planned_gates(
             lacking.append(name)
         has_gate = row.margin or name in gated or metric in named
         if has_gate and (difference := other_code(base, metric, codes.get(name))):
-            raise UserError(f"{base.path.parent} was measured with {difference} for {name}; {measure_again(base)}")
+            advice = measure_again(base, codes[name])
+            raise UserError(f"{base.path.parent} was measured with {difference} for {name}; {advice}")
     if lacking:
         options = " ".join(map(_option_for, lacking))
         raise UserError(f"{base.path.parent} has a gate on {' and '.join(lacking)}, which would fail; add {options}")

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
-from typing import Any
+from typing import Any, Literal
 
 from pdmd.errors import UserError
 from pdmd.io.strict import Positive, read
 
 from ..metrics.common.spec import MetricSpec
-from ..metrics.table import DIS, gate_spec, spec
+from ..metrics.table import gate_spec, spec
 from .judging import is_custom, recorded_judging
 from .result import Result
 from .saved import SavedResult
@@ -19,9 +19,12 @@ from .saved import SavedResult
 USER_METRICS = "user_metrics"
 #: The key of each such metric's MetricCode. Results of version 0.11.0 lack it.
 USER_CODE = "user_metric_code"
-#: Ends the name of the column of items.csv that marks the samples whose unknown prompt a metric has read.
+#: Ends the name of the column of items.csv that marks the samples whose unknown prompt a metric has relied on.
 LACKED_PROMPT = "_lacked_prompt"
 NAME_THE_PROMPTS = "name the prompts with --prompts FILE"
+STATE_A_VERSION = "with version=1 in the MetricSpec of both sides, only a new version counts as other code"
+#: Changes in what a metric is "known" to reach, also "possible" ones (any edit since a result of 0.11.0), or "all".
+Changes = Literal["known", "possible", "all"]
 
 
 @dataclass(frozen=True)
@@ -43,10 +46,13 @@ class MetricCode:
     """What a custom metric's values depend on (running/metric_code.py).
 
     version           the checksum of its files' bytes, or the version that its program has stated
-    checksum          the checksum of its syntax trees; empty if only the `version` is known
+    checksum          the checksum of its syntax trees; empty in results of 0.11.0
     weights           the sha256 of the weights that its code names, by file name
     states_direction  False for a plain function, which does not say whether higher or lower values are better
     had_middle_frames version 0.11.0 gave a metric only the middle frames of the diversity suite's clips
+    stated_version    the version that its MetricSpec states. Results up to 0.12.0 lack this field and the next two
+    reached           the checksum of only those statements that the metric reaches
+    unreached_weights the `weights` that only other statements name
     """
 
     version: str
@@ -54,18 +60,25 @@ class MetricCode:
     weights: Mapping[str, str] = field(default_factory=dict)
     states_direction: bool = True
     had_middle_frames: bool = False
+    stated_version: str = ""
+    reached: str = ""
+    unreached_weights: Sequence[str] = field(default_factory=list)
 
-    def difference(self, other: MetricCode) -> str:
+    def difference(self, other: MetricCode, counts: Changes = "known") -> str:
         """What makes the values of the two incomparable, in words that follow "measured with"; empty if nothing."""
+        if self.stated_version and other.stated_version:
+            return "" if self.stated_version == other.stated_version else f"other code (version {self.stated_version})"
         if self.checksum and other.checksum:
-            if self.checksum != other.checksum:
+            reaches_same = (self.reached or self.checksum) == (other.reached or other.checksum)
+            if self.checksum != other.checksum and (counts == "all" or not reaches_same):
                 return "other code"
-        elif self.version != other.version:
-            return "other code (pdmd 0.11.0 counts any edit)" if self.checksum or other.checksum else "other code"
+        elif counts != "known" and self.version != other.version:
+            return "other code (pdmd 0.11.0 counts any edit)"
         if self.had_middle_frames != other.had_middle_frames:
             return "other frames (pdmd 0.11.0 passed only the middle frame of a clip)"
-        changed = [name for name, sha256 in self.weights.items() if other.weights.get(name, sha256) != sha256]
-        return f"other weights in {changed[0]}" if changed else ""
+        changed = {name for name, sha256 in self.weights.items() if other.weights.get(name, sha256) != sha256}
+        changed -= set() if counts == "all" else {*self.unreached_weights, *other.unreached_weights}
+        return f"other weights in {min(changed)}" if changed else ""
 
 
 def code_in(saved: SavedResult, metric: str) -> MetricCode | None:
@@ -77,25 +90,24 @@ def code_in(saved: SavedResult, metric: str) -> MetricCode | None:
     record = records.get(metric) if isinstance(records, Mapping) else records
     if record is not None:
         return read(MetricCode, record, f"the result of {result.model}, {USER_CODE}.{metric}")
-    is_of_sample = metric in user_metrics_of(result) and any(metric in row for row in saved.items[:1])
+    if metric not in user_metrics_of(result):  # a program has added it to the table
+        return MetricCode(judging.version, stated_version=judging.version)
+    is_of_sample = any(metric in row for row in saved.items[:1])
     has_clips = any(row["frames"] not in ("0", "1") for row in saved.items)
     return MetricCode(judging.version, had_middle_frames=bool(saved.prompts) and is_of_sample and has_clips)
 
 
-def other_code(saved: SavedResult, metric: str, code: MetricCode | None) -> str:
+def other_code(saved: SavedResult, metric: str, code: MetricCode | None, counts: Changes = "known") -> str:
     """How the code behind a result's metric differs from this `code`; empty if it does not, or if either is unknown."""
     recorded = code_in(saved, metric)
-    return recorded.difference(code) if recorded and code else ""
+    return recorded.difference(code, counts) if recorded and code else ""
 
 
-def measure_again(base: SavedResult) -> str:
-    """How a base gets the student's metrics."""
+def measure_again(base: SavedResult, code: MetricCode | None = None) -> str:
+    """How a base gets the student's metrics, and how later edits of this `code` can keep the base valid."""
     advice = "repeat the base's pdmd bench with today's --metric, which reuses its samples"
-    return f"{advice}, and --accept that result" if base.result.is_baseline else advice
-
-
-def lacked_prompts(saved: SavedResult, metric: str) -> bool:
-    return any(row.get(metric.removesuffix(DIS) + LACKED_PROMPT) for row in saved.items)
+    advice += ", and --accept that result" if base.result.is_baseline else ""
+    return f"{advice}; {STATE_A_VERSION}" if code and not code.stated_version else advice
 
 
 def record_of(row: MetricSpec) -> dict[str, Any]:

@@ -1,16 +1,20 @@
 """What the values of a user's metric depend on: its file, the modules that it imports, and the weights that they name.
 
-The checksum is that of syntax trees, so it stays the same after a new comment, docstring, type hint, layout or margin.
-Definitions that nothing uses are left out, so that another metric can be added to the file. Any other statement counts.
+Both checksums are of syntax trees, so they stay the same after a new comment, docstring, type hint, layout or margin.
+`checksum` leaves out only the unused definitions of the metric's file; baselines hold it, so it must never change.
+`reached` also leaves out the unused definitions of imported modules, and the setup of objects such as a model.
 """
 
 from __future__ import annotations
 
 import ast
+import dis
 import inspect
 import os
 import textwrap
-from collections.abc import Callable, Iterable, Sequence
+from collections import ChainMap
+from collections.abc import Callable, Iterable, Sequence, Set
+from dataclasses import replace
 from functools import partial
 from itertools import product
 from pathlib import Path
@@ -25,6 +29,8 @@ from pdmd.io.python_imports import (
     syntax_tree,
     users_imports,
     without_main_block,
+    without_unused,
+    words_in,
 )
 from pdmd.media.kinds import TENSORS
 
@@ -45,19 +51,31 @@ ImportStatement = ast.Import | ast.ImportFrom
 
 def code_in_file(file: Path, name: str, version: str) -> MetricCode:
     """The code behind a top-level name of a file that has run."""
-    file, root = file.resolve(), package_root(file)
-    statements = _without_unused(_statements(syntax_tree(file), name), name)
+    checksum, weights = _checksum_and_weights(file.resolve(), name, only_reached=False)
+    reached, used = _checksum_and_weights(file.resolve(), name, only_reached=True)
+    return MetricCode(version, checksum, weights, reached=reached, unreached_weights=sorted({*weights} - {*used}))
+
+
+def _checksum_and_weights(file: Path, name: str, only_reached: bool) -> tuple[str, dict[str, str]]:
+    root, fields = package_root(file), DESCRIPTIVE_FIELDS | {"version"} if only_reached else DESCRIPTIVE_FIELDS
+    statements = _statements(syntax_tree(file), name, fields)
+    defined = _names_set_up(statements) if only_reached else {each: _names_defined_by(each) for each in statements}
+    statements = without_unused(defined, {name}, _names_in)
 
     def find(module: str) -> list[Path]:
         return folders_among([file.parent, root], module) or folders_with(module)
 
-    by_file = {file: statements}
-    for helper in users_imports(file, root, find, imports_in(statements), with_packages=False):
-        by_file[helper] = _statements(syntax_tree(helper))
+    helpers = users_imports(file, root, find, imports_in(statements), with_packages=False)
+    by_file = {helper: _statements(syntax_tree(helper)) for helper in helpers}
+    if only_reached:  # a module's definition may be named in an import, as an attribute, or in a string
+        reached = set(without_unused(ChainMap(*map(_names_set_up, by_file.values())), words_in(statements), words_in))
+        for helper in helpers:
+            by_file[helper] = [statement for statement in by_file[helper] if statement in reached]
     weights: dict[str, str] = {}
-    for path, of_file in by_file.items():
+    for path, of_file in (file, statements), *by_file.items():
         weights |= _named_weights(of_file, [path.parent, Path()])
-    return MetricCode(version, json_sha256(sorted(map(_checksum, by_file.values()))), weights)
+    counted = filter(None, by_file.values()) if only_reached else by_file.values()
+    return json_sha256(sorted(map(_checksum, [statements, *counted]))), weights
 
 
 def code_in_memory(formula: Callable[..., Any], version: str) -> MetricCode:
@@ -71,11 +89,16 @@ def code_in_memory(formula: Callable[..., Any], version: str) -> MetricCode:
         else:  # the rest of a script changes from run to run
             code = MetricCode(version, _checksum(_statements(ast.parse(textwrap.dedent(source)))))
             if inspect.isfunction(definition):
-                constants = inspect.getclosurevars(definition).globals.values()
-                bound += plain_values([*(definition.__defaults__ or ()), *constants])
+                variables = inspect.getclosurevars(definition).globals
+                bound += [*enumerate(definition.__defaults__ or ()), *variables.items()]
     except (OSError, TypeError, SyntaxError):  # it was typed at Python's prompt
         code = MetricCode(version, version)
-    return MetricCode(version, json_sha256([code.checksum, bound]), code.weights) if bound else code
+    instructions = dis.get_instructions(definition) if inspect.isfunction(definition) else ()
+    assigned = {step.argval for step in instructions if step.opname in ("STORE_GLOBAL", "STORE_DEREF")}  # counters
+    values, constants = plain_values(v for _, v in bound), plain_values(v for name, v in bound if name not in assigned)
+    checksum = json_sha256([code.checksum, values]) if values else code.checksum
+    reached = code.reached or code.checksum
+    return replace(code, checksum=checksum, reached=json_sha256([reached, constants]) if constants else reached)
 
 
 def definition_of(formula: Any) -> Any:
@@ -85,14 +108,15 @@ def definition_of(formula: Any) -> Any:
     return formula if hasattr(formula, "__name__") else type(formula)
 
 
-def _bound_values(formula: Any) -> list[str]:
+def _bound_values(formula: Any) -> list[tuple[int | str, object]]:
+    """Each value with its variable's name, or with its position among a partial's arguments."""
     if isinstance(formula, partial):
         keywords = [value for _, value in sorted(formula.keywords.items())]
-        return plain_values([*formula.args, *keywords]) + _bound_values(formula.func)
+        return [*enumerate([*formula.args, *keywords]), *_bound_values(formula.func)]
     if inspect.isfunction(formula):
-        return plain_values(inspect.getclosurevars(formula).nonlocals.values())
+        return [*inspect.getclosurevars(formula).nonlocals.items()]
     attributes = {} if hasattr(formula, "__name__") else getattr(formula, "__dict__", {})
-    return plain_values(value for name, value in attributes.items() if not name.startswith("_"))
+    return [(name, value) for name, value in attributes.items() if not name.startswith("_")]
 
 
 def plain_values(values: Iterable[object]) -> list[str]:
@@ -117,9 +141,9 @@ def _named_weights(statements: Sequence[ast.stmt], folders: Sequence[Path]) -> d
     return {file.name: cached_sha256(file) for file in reversed(files)}  # of equal names, the first counts
 
 
-def _statements(tree: ast.Module, metric: str = "") -> list[ast.stmt]:
+def _statements(tree: ast.Module, metric: str = "", fields: Set[str] = DESCRIPTIVE_FIELDS) -> list[ast.stmt]:
     """The statements that run when a module is imported, with one for each imported name. Docstrings, the type hints of
-    functions and the descriptive fields of each MetricSpec are left out."""
+    functions and these `fields` of each MetricSpec are left out."""
     copies = _copies_of_specs(tree, metric)
     for node in ast.walk(tree):
         if isinstance(node, ast.Module | Definition) and ast.get_docstring(node) is not None:
@@ -129,7 +153,7 @@ def _statements(tree: ast.Module, metric: str = "") -> list[ast.stmt]:
         elif isinstance(node, ast.arg):
             node.annotation = None
         elif isinstance(node, ast.Call) and (_function_called(node) == "MetricSpec" or node in copies):
-            node.keywords = [keyword for keyword in node.keywords if keyword.arg not in DESCRIPTIVE_FIELDS]
+            node.keywords = [keyword for keyword in node.keywords if keyword.arg not in fields]
     statements: list[ast.stmt] = []
     for statement in without_main_block(tree):
         if isinstance(statement, ImportStatement):
@@ -165,22 +189,6 @@ def _copies_of_specs(tree: ast.Module, metric: str) -> list[ast.expr]:
     return copies
 
 
-def _without_unused(statements: Sequence[ast.stmt], metric: str) -> list[ast.stmt]:
-    """The statements without the definitions that neither the `metric` nor any other remaining statement uses."""
-    defined = {statement: _names_defined_by(statement) for statement in statements}
-    used, remaining = {metric, "*"}, set[ast.stmt]()
-    has_grown = True
-    while has_grown:
-        has_grown = False
-        for statement, names in defined.items():
-            is_needed = not names or not names.isdisjoint(used) or "globals" in used
-            if is_needed and statement not in remaining:
-                remaining.add(statement)
-                used |= _names_in([statement])
-                has_grown = True
-    return [statement for statement in statements if statement in remaining]
-
-
 def _names_defined_by(statement: ast.stmt) -> set[str]:
     """The names of an import, a function, a class, a constant or a MetricSpec; empty for any other statement."""
     if isinstance(statement, Definition):
@@ -196,6 +204,24 @@ def _names_defined_by(statement: ast.stmt) -> set[str]:
         if _function_called(statement.value) in PLAIN_CALLS or not has_calls:
             return _names_in(targets)
     return set()
+
+
+def _names_set_up(statements: Sequence[ast.stmt]) -> dict[ast.stmt, set[str]]:
+    """Also the names that `pipe = load()`, `pipe.to(device)` or `make.fps = 8` may change, with any object in them."""
+    names, objects = {each: _names_defined_by(each) for each in statements}, set[str]()
+    functions = {each.name for each in statements if isinstance(each, Definition)}
+    imported = set[str]().union(*(names[each] for each in statements if isinstance(each, ast.ImportFrom)))
+    for statement in statements:
+        if isinstance(statement, ast.Assign | ast.AnnAssign) and statement.value:
+            targets = _targets(statement)
+            owner = _function_called(statement.value).split(".")[:-1]  # as in `missing = net.load_state_dict(state)`
+            if isinstance(targets[0], ast.Name | ast.Tuple) and isinstance(statement.value, ast.Call | ast.Dict):
+                objects |= _names_in(targets)
+            if not names[statement] and _names_in(targets) <= objects | functions:
+                names[statement] = _names_in(targets) | (objects & _names_in([statement])) | (imported & {*owner})
+        elif isinstance(statement, ast.Expr) and _function_called(statement.value).partition(".")[0] in objects:
+            names[statement] = objects & _names_in([statement])
+    return names
 
 
 def _targets(assignment: ast.Assign | ast.AnnAssign) -> list[ast.expr]:

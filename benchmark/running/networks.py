@@ -221,14 +221,14 @@ def announce(request: Request, networks: Mapping[str, Any], folders: Sequence[Sa
 
 def _check_user_metrics(request: Request, scorer: Scorer, media: SampleFolder) -> None:
     """Warn of each metric of --metric that a folder cannot get. Raises UserError if the metric has a gate, unless it is
-    meant for another suite of a benchmark."""
+    meant for another suite."""
     measured = [metric.user for metric in scorer.metrics_for(media)]
     for metric in request.metrics:
         if metric in measured:
             continue
         problem = f"{metric.source} is not measured for {media.name}: {_why_unfit(metric.spec, request)}"
         is_for_other_suite = metric.spec.of_seeds if scorer.scores_clips else metric.spec.of_flow
-        if metric.spec.margin and not (is_for_other_suite and request.reports):
+        if metric.spec.margin and not is_for_other_suite:
             raise UserError(f"{problem}; its gate could not be judged, so leave it out")
         warn(problem)
 

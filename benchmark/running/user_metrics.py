@@ -24,11 +24,11 @@ from ..artefacts.clip_statistics import ClipStatistics
 from ..artefacts.faults import names_of_counts
 from ..features.weights import SOURCES
 from ..judging.gate_files import check_margin
-from ..metrics.common.spec import MetricSpec
+from ..metrics.common.spec import DefaultVersion, MetricSpec
 from ..metrics.table import DIS, METRICS
 from ..results.judging import recorded_judging
 from ..results.saved import SavedResult
-from ..results.user_metrics import USER_CODE, other_code, record_of, user_metrics_of
+from ..results.user_metrics import USER_CODE, MetricCode, other_code, record_of, user_metrics_of
 from ..scoring.items import Item
 from ..scoring.user_metrics import UserMetric
 from .metric_code import code_in_file, code_in_memory, definition_of, plain_values, weights_in
@@ -46,9 +46,10 @@ def load_metrics(metrics: Sequence[Any]) -> tuple[UserMetric, ...]:
     modules: dict[Path, ModuleType] = {}
     by_name: dict[str, UserMetric] = {}
     imported_before = list(sys.modules.values())
+    called = [str(metric).rpartition(":")[2] for metric in metrics if isinstance(metric, str | Path)]
     for metric in metrics:
         if isinstance(metric, str | Path):
-            metric = _from_file(str(metric), modules, imported_before)
+            metric = _from_file(str(metric), modules, imported_before, called)
         elif not isinstance(metric, UserMetric):
             metric = _from_memory(metric)
         if metric.name in by_name:
@@ -69,14 +70,16 @@ def file_and_name(text: str) -> tuple[Path, str]:
     return file, match[2]
 
 
-def _from_file(text: str, modules: dict[Path, ModuleType], imported_before: Sequence[ModuleType]) -> UserMetric:
+def _from_file(
+    text: str, modules: dict[Path, ModuleType], imported_before: Sequence[ModuleType], called: Sequence[str]
+) -> UserMetric:
     """Python does not import a module twice. If the file needs one that a program or a notebook has imported already,
     the code that runs may not be the code on disk, so its scores stay out of the cache."""
     file, name = file_and_name(text)
     if file not in modules:
         directory = Path.cwd()
         with keeping_directory(file):
-            modules[file] = run_file(file)
+            modules[file] = run_file(file, called)
         if Path.cwd() != directory:
             warn(f"{file} changes the working directory to {Path.cwd()}; give all other paths as absolute paths too")
     names = vars(modules[file])
@@ -85,11 +88,17 @@ def _from_file(text: str, modules: dict[Path, ModuleType], imported_before: Sequ
         raise UserError(f"--metric {text}: {file} has no {name!r}; {suggest(name, known)}")
     source, checksum = f"--metric {text}", sha256_with_imports(file)
     spec = replace(_checked_spec(names[name], name, source), version=checksum[:CHECKSUM_LENGTH])
-    code = replace(code_in_file(file, name, str(spec.version)), states_direction=isinstance(names[name], MetricSpec))
+    code = _as_declared(code_in_file(file, name, str(spec.version)), names[name])
     helpers = users_imports(file)
-    inputs = [checksum, code.weights, *map(sha256, helpers), *_weights_beside([file, *helpers])]
+    inputs = [checksum, code.stated_version, code.weights, *map(sha256, helpers), *_weights_beside([file, *helpers])]
     cache_key = uuid.uuid4().hex if _any_among(helpers, imported_before) else json_sha256(inputs)
     return UserMetric(name, spec, source, str(file), cache_key, code)
+
+
+def _as_declared(code: MetricCode, metric: Any) -> MetricCode:
+    if not isinstance(metric, MetricSpec):
+        return replace(code, states_direction=False)
+    return code if isinstance(metric.version, DefaultVersion) else replace(code, stated_version=str(metric.version))
 
 
 def _weights_beside(files: Sequence[Path]) -> list[tuple[str, int, int]]:
@@ -117,7 +126,7 @@ def _from_memory(metric: Any) -> UserMetric:
         raise UserError("metrics: give FILE.py:NAME, a function with a __name__ (no lambda), or a MetricSpec with one")
     source, file = f"the metric {name}", getattr(getattr(definition, "__code__", None), "co_filename", "")
     spec = replace(_checked_spec(metric, name, source), version=_checksum_of(definition)[:CHECKSUM_LENGTH])
-    code = replace(code_in_memory(formula, str(spec.version)), states_direction=isinstance(metric, MetricSpec))
+    code = _as_declared(code_in_memory(formula, str(spec.version)), metric)
     return UserMetric(name, spec, source, file, uuid.uuid4().hex, code)
 
 
@@ -177,18 +186,15 @@ def _taken_names() -> set[str]:
 def check_measured(saved: SavedResult, metrics: Sequence[UserMetric]) -> None:
     """Raises UserError unless a stored result has each of these metrics, from the same code and with the same gate."""
     for metric in metrics:
-        if how := _how_else_measured(saved, metric):
-            advice = f"repeat its benchmark with {metric.source}, which reuses the samples"
-            raise UserError(f"{saved.path.parent} was measured {how} {metric.name}; {advice}")
-
-
-def _how_else_measured(saved: SavedResult, metric: UserMetric) -> str:
-    """The words between "was measured" and the metric's name; empty if the result has this very metric."""
-    name = metric.name if saved.result.metric(metric.name) else metric.name + DIS
-    judging, stored = recorded_judging(saved.result, name), user_metrics_of(saved.result).get(name)
-    if judging is None or stored is None:
-        return "without"
-    if difference := other_code(saved, name, metric.code):
-        return f"with {difference} for"
-    is_same_gate = record_of(stored) == record_of(metric.spec) and judging.scale == metric.spec.scale
-    return "" if is_same_gate else "with another margin or description of"
+        name = metric.name if saved.result.metric(metric.name) else metric.name + DIS
+        judging, stored = recorded_judging(saved.result, name), user_metrics_of(saved.result).get(name)
+        if judging is None or stored is None:
+            how = "without"
+        elif difference := other_code(saved, name, metric.code, counts="possible"):
+            how = f"with {difference} for"
+        elif record_of(stored) != record_of(metric.spec) or judging.scale != metric.spec.scale:
+            how = "with another margin or description of"
+        else:
+            continue
+        advice = f"repeat its benchmark with {metric.source}, which reuses the samples"
+        raise UserError(f"{saved.path.parent} was measured {how} {metric.name}; {advice}")

@@ -69,9 +69,12 @@ def test_a_score_of_the_heading_alone_is_neither_reused_nor_judged_against_three
     assert list(metrics["factor_diversity"]["details"]["by_factor"]) == ["heading", "direction", "speed"]
 
     (tmp_path / "gates.toml").write_text("[gate.factor_diversity]\nmargin = 0.12")
-    comparison = pdmd.compare(old, new, gates=tmp_path / "gates.toml", quiet=True)
-    assert "factor_diversity" in comparison.failed
-    assert "an earlier pdmd counted fewer factors" in " ".join(str(comparison).split())
+    stored = pdmd.results(old.parent)["factor_diversity"].mean()
+    for sides in (old, new), (new, old):
+        comparison = pdmd.compare(*sides, gates=tmp_path / "gates.toml", quiet=True)
+        (change,) = (change for change in comparison.changes if change.metric == "factor_diversity")
+        assert (change.base, change.student) == pytest.approx((stored, stored))
+        assert "only the factors that an earlier pdmd read" in " ".join(comparison.caveats)
 
 
 @pytest.mark.parametrize(

@@ -225,6 +225,7 @@ def _is_same_model(base: SavedResult, student: SavedResult) -> bool:
     """Whether two results with the same files are meant to be of one model. pdmd's students may be trained again under
     any name. Of another tool's samples only the folder is known. Other models keep their name, weights and LoRAs."""
     before, after = base.result.generation.get("model", {}), student.result.generation.get("model", {})
+    before, after = before.get("made_by", before), after.get("made_by", after)  # its samples were measured again
     if before.get("kind") == after.get("kind") == "student":
         return True
     base_folder, student_folder = media_folder(base.result, base.path), media_folder(student.result, student.path)

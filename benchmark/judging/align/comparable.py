@@ -6,19 +6,23 @@ import json
 import os
 import shlex
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from itertools import chain
 from pathlib import Path
+from statistics import fmean
 from typing import Any, Literal, NamedTuple
 
+from pdmd.domains import domain_of
 from pdmd.errors import UserError
 from pdmd.io.files import relative_path
 
 from ...features.weights import SOURCES
 from ...metrics.table import DIS, FLOW, SHARPNESS, spec
+from ...metrics.world.factor_diversity import open_entropies
 from ...results.compat import with_corrected_digests
 from ...results.judging import is_custom
-from ...results.result import HOW_TO_COMPLETE, SCHEMA_VERSION, Metric, Missing, Result, media_folder
+from ...results.result import HOW_TO_COMPLETE, SCHEMA_VERSION, Metric, Result, media_folder
 from ...results.saved import SavedResult, check_has_samples
 from ...results.user_metrics import measure_again, user_metrics_of
 from ...samples.frame_format import (
@@ -91,7 +95,7 @@ def check_comparable(
     check_has_samples(student)
     base = replace(base, result=with_corrected_digests(base.result, student.result))
     student = replace(student, result=with_corrected_digests(student.result, base.result))
-    base = _without_other_factors(base, student)
+    base, student = _with_factors_of(student, base), _with_factors_of(base, student)
     formats = formats_of(base), formats_of(student)
     results = with_same_ids(_without_namesake(base, student), _without_namesake(student, base))
     base, student = results.base, results.student
@@ -142,23 +146,28 @@ def _without_namesake(saved: SavedResult, other: SavedResult) -> SavedResult:
     """A result without pdmd's `sharpness`, if the other result has a user's own metric of that name."""
     if is_custom(saved.result, SHARPNESS) or not is_custom(other.result, SHARPNESS):
         return saved
-    return _without(saved, SHARPNESS)
-
-
-def _without_other_factors(base: SavedResult, student: SavedResult) -> SavedResult:
-    """The base without its `factor_diversity`, if a later reader of its world sees further factors."""
-    before, after = base.result.metric("factor_diversity"), student.result.metric("factor_diversity")
-    if not (before and after and after.estimator.startswith(f"{before.estimator} with ")):
-        return base
-    base = _without(base, before.name)
-    reason = "an earlier pdmd counted fewer factors; repeat the base's pdmd bench"
-    missing = (*base.result.missing, Missing(before.name, reason, ""))
-    return replace(base, result=replace(base.result, missing=missing))
-
-
-def _without(saved: SavedResult, name: str) -> SavedResult:
-    metrics = tuple(metric for metric in saved.result.metrics if metric.name != name)
+    metrics = tuple(metric for metric in saved.result.metrics if metric.name != SHARPNESS)
     return replace(saved, result=replace(saved.result, metrics=metrics))
+
+
+def _with_factors_of(other: SavedResult, saved: SavedResult) -> SavedResult:
+    """A result whose `factor_diversity` has only the `other` result's factors, if an earlier reader saw fewer there."""
+    earlier, metric = other.result.metric("factor_diversity"), saved.result.metric("factor_diversity")
+    if not (earlier and metric and metric.estimator.startswith(f"{earlier.estimator} with ")):
+        return saved
+    reader = domain_of(saved.result.generation["prompts"]["domain"]).reader
+    assert reader
+    factors = [name for name in reader.choices(clips=True) if name in other.items[0]]
+    rows = [dict(row) for row in saved.prompts]
+    for row in (row for row in rows if row[metric.name]):
+        items, readings = saved.by_prompt[row["id"]], []
+        for item in items:
+            readings.append({name: item[name] or None for name in factors})
+        row[metric.name] = ""
+        with suppress(ValueError):  # the prompt leaves none of these factors open
+            row[metric.name] = str(fmean(open_entropies(reader, items[0]["prompt"], readings).values()))
+    metrics = tuple(replace(m, estimator=earlier.estimator) if m is metric else m for m in saved.result.metrics)
+    return replace(saved, result=replace(saved.result, metrics=metrics), prompts=rows, stored=saved)
 
 
 def _difference(agreement: Agreement, base: SavedResult, student: SavedResult) -> str:
@@ -197,7 +206,8 @@ def _measure_again(saved: SavedResult, base: SavedResult, flow: str) -> str:
     }
     command = shlex.join(["pdmd", "bench", *chain(*options.items()), *["--fetch"] * (flow == RAFT)])
     are_gone = not any((clips / row["file"]).exists() for row in saved.items)
-    return f"{'put its clips back, and ' * are_gone}compare the result of: {command}"
+    without_clips = f"add --base {relative_path(base.path.parent)} to its pdmd bench, or put its clips back, and "
+    return f"{without_clips if are_gone else ''}compare the result of: {command}"
 
 
 def _settings(base: SavedResult, student: SavedResult, same_noise: bool) -> Agreements:

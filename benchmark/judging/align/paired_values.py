@@ -30,6 +30,7 @@ from ...metrics.quality.dinov3_likeness import likeness
 from ...metrics.quality.sharpness import MIN_SHARPNESS
 from ...metrics.table import (
     CONTENT,
+    DIS,
     LIKENESS,
     MISSING_REASON_FROM,
     PICTURES_ALIKE,
@@ -43,9 +44,10 @@ from ...results.embeddings import Embeddings
 from ...results.judging import is_custom, judging_of
 from ...results.saved import Key, SavedResult, key_of
 from ...results.user_metrics import (
+    LACKED_PROMPT,
     NAME_THE_PROMPTS,
+    Changes,
     code_in,
-    lacked_prompts,
     measure_again,
     other_code,
     spec_in,
@@ -181,15 +183,17 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
 
 def why_incomparable(results: AlignedResults, metric: str) -> str:
     """Why the values that both results have of a custom metric must not be judged, with the remedy; else empty."""
-    if lacked_prompts(results.base, metric) or lacked_prompts(results.student, metric):
+    column = metric.removesuffix(DIS) + LACKED_PROMPT
+    if any(row.get(column) == "1" for row in (*results.base.items, *results.student.items)):
         return f"it reads the prompt, but got an empty one; {NAME_THE_PROMPTS}"
     return why_other_code(results, metric)
 
 
-def why_other_code(results: AlignedResults, metric: str) -> str:
+def why_other_code(results: AlignedResults, metric: str, counts: Changes = "known") -> str:
     """Why the values of a custom metric are not paired, with the remedy; empty if both come from the same code."""
-    difference = other_code(results.base, metric, code_in(results.student, metric))
-    return difference and f"the base was measured with {difference}; {measure_again(results.base)}"
+    code = code_in(results.student, metric)
+    difference = other_code(results.base, metric, code, counts)
+    return difference and f"the base was measured with {difference}; {measure_again(results.base, code)}"
 
 
 def _means_without(skipped: Set[Key], values: Mapping[Key, float]) -> dict[str, float]:

@@ -42,6 +42,10 @@ def bounded(low: float, high: float) -> MeanInterval:
 UNBOUNDED = bounded(-math.inf, math.inf)
 
 
+class DefaultVersion(int):
+    """Tells the default version from a stated `version=1`."""
+
+
 @dataclass(frozen=True)
 class MetricSpec:
     """A metric's row: what its numbers mean, what it needs, and how it is measured.
@@ -63,7 +67,7 @@ class MetricSpec:
     everywhere     whether all suites measure `of_sample`, and not only the suites that name the metric
     max_margin     a gate's margin must be below this, which catches a percentage that was meant as a share
     version        raise it if you change the metric's numbers, so that cached scores are measured again. With
-                   --metric, the checksum of your code takes its place
+                   --metric, it alone says whether two results that state one have the same code
 
     A row has at most one formula. Only `of_sample` is measured by all suites; the others need a suite that names them
     (suites.py). A metric that needs two results, or a whole set, has no formula in its row, and its file says why.
@@ -101,7 +105,7 @@ class MetricSpec:
     needs_prompt: bool = False
     everywhere: bool = True
     max_margin: float = 1.0
-    version: int | str = 1
+    version: int | str = DefaultVersion(1)
     of_seeds: Callable[[SeedsView], float] | None = None
     of_flow: Callable[[ClipView], FlowMeter] | None = None
     details: Callable[[ClipsByPrompt], dict[str, Any]] | None = None

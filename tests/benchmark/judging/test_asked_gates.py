@@ -66,7 +66,7 @@ def compared(results: Path, base: str, student: str, gates: str = "default"):
 @given(*[st.sampled_from(list(FILES))] * 2, st.sampled_from(list(GATES)))
 def test_a_job_is_green_only_if_its_gate_was_judged(results: Path, base: str, student: str, gates: str) -> None:
     is_asked = bool(GATES[gates]) or bool({base, student} & WITH_MARGIN)
-    is_comparable = {base, student} <= SAME_CODE or base == student == "percent"
+    is_comparable = {base, student} <= SAME_CODE or (base == student and base in ("percent", "plain"))
     is_new_metric = base == "none" and gates != "named"  # the baseline keeps its caveat
     try:
         comparison = compared(results, base, student, gates)
@@ -96,11 +96,6 @@ def test_a_gate_that_cannot_be_judged_names_its_remedy(results: Path, base: str,
     assert remedy in str(comparison)
 
 
-def test_a_gate_on_a_plain_function_shows_how_to_state_a_direction(results: Path) -> None:
-    with pytest.raises(UserError, match=r'glow = MetricSpec\(unit="score", direction="lower", of_sample=glow\)'):
-        compared(results, "plain", "plain", "named")
-
-
 def test_results_of_0_11_are_judged_by_what_they_recorded(results: Path, tmp_path: Path) -> None:
     """They have the checksum of the file's bytes, and no record of a missing direction."""
     for name in "same", "reworded", "plain":
@@ -109,7 +104,9 @@ def test_results_of_0_11_are_judged_by_what_they_recorded(results: Path, tmp_pat
         del content["provenance"][USER_CODE]
         file.write_text(json.dumps(content))
     assert pdmd.compare(tmp_path / "same", results / "same" / "clips").statuses["glow"] == "passed"
-    assert pdmd.compare(tmp_path / "reworded", results / "same" / "clips").failed == ["glow"]
+    edited = pdmd.compare(tmp_path / "reworded", results / "same" / "clips")
+    assert edited.statuses["glow"] == "passed"
+    assert "the base may have other code for glow" in " ".join(edited.caveats)
     assert pdmd.compare(tmp_path / "plain", tmp_path / "plain", gates=results / "named.toml").passed
 
 

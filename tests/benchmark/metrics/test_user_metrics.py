@@ -172,6 +172,7 @@ def test_a_baseline_without_the_metric_or_with_other_code_is_named() -> None:
     [
         ("raise ValueError('no face')", r"failed on \S+ \(ValueError in line \d+: no face\)"),
         ("import pdmd; pdmd.lpips([])", r"failed on \S+ \(UserError in line"),
+        ("raise RuntimeError('no kernel')", r"failed on \S+ \(RuntimeError in line \d+: no kernel\)"),
         ("raise SystemExit(0)", "failed on"),
         ("return float('inf')", "returned inf for"),
         ("import os; os.chdir('..'); open('weights.txt')", "failed on .* open files by absolute paths"),
@@ -212,6 +213,7 @@ def test_a_metric_that_lists_the_folder_once_sees_all_samples(renderer) -> None:
             "m = MetricSpec('', 'higher', scale='ratio', of_sample=redness, margin=20)",
             "out of range",
         ),
+        (REDNESS, "import no_such_project", "No module named 'no_such_project'; .* PYTHONPATH"),
         (lambda sample: 1, "", "no lambda"),
     ],
 )
@@ -255,6 +257,81 @@ def test_a_sample_without_a_prompt_can_go_to_another_process_and_its_copy_stays_
     warnings = " ".join(capsys.readouterr().err.split())
     assert "remote pickles a sample with an empty prompt" in warnings
     assert "copied reads the prompt, but got an empty one" in warnings
+
+
+def test_only_a_metric_that_relies_on_an_unknown_prompt_fails_its_gate() -> None:
+    sound = {
+        "printed": "repr(s)",
+        "captioned": "replace(s, prompt='a cat').prompt[4]",
+        "by_vars": "vars(s)['prompt']",
+        "by_name": "s.prompt or s.path.stem",
+    }
+    blind = {"with_file": "(s.prompt, s.path)", "or_nothing": "(s.path, s.prompt or '')"}
+    add("from dataclasses import replace")
+    for name, use in (sound | blind).items():
+        add(f"{name} = MetricSpec('', 'higher', of_sample=lambda s: bool({use}), margin=0.1)")
+    statuses = compared(*(f"{FILE}:{name}" for name in sound | blind)).statuses
+    assert {statuses[name] for name in sound} == {"passed"}
+    assert {statuses[name] for name in blind} == {"failed"}
+
+
+def test_stated_versions_alone_say_whether_the_code_is_the_same() -> None:
+    source = FILE.read_text()
+    for out, version, divisor in ("first", 1, 255), ("edited", 1, 250), ("raised", 2, 255):
+        FILE.write_text(source.replace("margin=0.1", f"margin=0.1, version={version}").replace("255", str(divisor)))
+        pdmd.results("base", metrics=[EXPOSURE], out=out, quiet=True)
+    edited = pdmd.compare("first/base", "edited/base")
+    assert edited.statuses["exposure"] == "passed"
+    assert "other code" not in str(edited)
+    assert (pdmd.results("edited/base")["exposure"] > pdmd.results("first/base")["exposure"]).all()
+    assert pdmd.compare("first/base", "raised/base").failed == ["exposure"]
+
+
+def test_a_gate_on_a_plain_function_needs_a_direction_only_for_a_rise(capsys) -> None:
+    Path("gates.toml").write_text("gate.redness.margin = 0.1")
+    comparison = compared(REDNESS, gates="gates.toml")
+    assert comparison.statuses["redness"] == "failed"
+    with pytest.raises(UserError, match='"higher" or "lower"; write redness = MetricSpec'):
+        pdmd.compare("results/student", "results/base", gates="gates.toml")
+    rise = next(change.base - change.student for change in comparison.changes if change.metric == "redness")
+    for margin, status in (rise, "undecided"), (0.9, "passed"):
+        Path("gates.toml").write_text(f"gate.redness.margin = {margin}")
+        brighter = pdmd.compare("results/student", "results/base", gates="gates.toml")
+        assert brighter.statuses["redness"] == status
+        assert ("MetricSpec" in capsys.readouterr().err) == (status == "undecided")
+
+
+def test_a_new_scale_does_not_pass_against_a_result_of_0_11() -> None:
+    compared(EXPOSURE, out="earlier")
+    content = json.loads(Path("earlier/base/result.json").read_text())
+    del content["provenance"]["user_metric_code"]
+    Path("earlier/base/result.json").write_text(json.dumps(content))
+    FILE.write_text(FILE.read_text().replace("/ 255", "/ 2.55"))
+    comparison = pdmd.compare("earlier/base", "student", metrics=[EXPOSURE], quiet=True)
+    assert "exposure" in comparison.failed
+    assert "pdmd 0.11.0 counts any edit" in str(comparison)
+
+
+def test_a_black_student_gets_its_verdict_although_a_metric_has_no_value() -> None:
+    add("lit = MetricSpec('', 'higher', of_sample=lambda sample: sample.frames.max() > 9 or None, margin=0.1)")
+    for file in Path("student").iterdir():
+        write_video(file, np.zeros((3, 32, 32, 3), np.uint8), 8)
+    assert {"lit", "blank"} <= set(compared(f"{FILE}:lit").failed)
+
+
+def test_a_gate_for_the_other_suite_gets_a_caveat() -> None:
+    add("variety = MetricSpec('', 'higher', of_seeds=lambda seeds: seeds.images.std(), margin=5)")
+    assert "variety was not judged (it is for another suite)" in compared(f"{FILE}:variety").caveats
+
+
+def test_a_metric_that_needs_gradients_gets_them_with_fresh_frames() -> None:
+    def slope(sample):
+        assert sample.frames.any()
+        sample.frames[:] = 0
+        x = torch.ones(1, requires_grad=True)
+        return torch.autograd.grad(3 * x, x)[0]
+
+    assert student_value(compared(slope), "slope") == 3
 
 
 def test_objects_and_partials_are_metrics_and_run_without_gradients() -> None:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from pdmd.benchmark.running.metric_code import code_in_file
+from pdmd.benchmark.running.metric_code import code_in_file, code_in_memory
 
 SOURCE = """
 import numpy as np
@@ -80,6 +80,10 @@ def difference(tmp_path: Path):
         ("project/model.py", "1", "2"),
         ("units.py", "255", "255  # levels"),
         ("other.npy", "1", "2"),
+        ("mine.py", 'title="red"', "version=1"),
+        ("mine.py", "POWER = 2", "POWER = 2\npipe = load(steps=4)\npipe.to('cpu')\npipe.shift = 3"),
+        ("mine.py", "POWER = 2", "POWER = 2\ndef make(prompt, seed): return 1\nmake.fps = 8"),
+        ("units.py", "255", "255\nimport torch\ndef timesteps(): return torch.ones(4)"),
     ],
 )
 def test_an_edit_that_changes_no_value_is_the_same_code(file: str, old: str, new: str, difference) -> None:
@@ -102,7 +106,8 @@ def test_an_edit_that_changes_no_value_is_the_same_code(file: str, old: str, new
         ("mine.py", "scale=10", "scale=100", "other code"),
         ("mine.py", "import numpy as np", "import cupy as np", "other code"),
         ("mine.py", "POWER = 2", "POWER = 2\nimport units\nunits.WHITE = 1", "other code"),
-        ("mine.py", "POWER = 2", "POWER = 2\nmissing = load(model=net)", "other code"),
+        ("mine.py", "0.5)", "0.5)\nmissing = load(model=net)", "other code"),
+        ("mine.py", "0.5)", "0.5)\nmissing = WHITE.load_state_dict({})", "other code"),
         ("project/sizes.py", "1", "2", "other code"),
         ("checkpoints/trunk.npy", "1", "2", "other weights in trunk.npy"),
         ("units.py", "255", "2.55", "other code"),
@@ -111,3 +116,48 @@ def test_an_edit_that_changes_no_value_is_the_same_code(file: str, old: str, new
 )
 def test_an_edit_that_may_change_values_is_noticed(file: str, old: str, new: str, words: str, difference) -> None:
     assert difference(file, old, new) == words
+
+
+@pytest.mark.parametrize(
+    "use",
+    [
+        "from tools import to_unit as unit",
+        "from tools import *\nunit = to_unit",
+        "import tools as t\nunit = t.to_unit",
+        "import tools\nunit = getattr(tools, 'to_unit')",
+        "def unit(x):\n    from tools import to_unit\n    return to_unit(x)",
+    ],
+)
+def test_of_a_shared_module_only_what_the_metric_reaches_is_known_to_count(use: str, tmp_path: Path) -> None:
+    def code(white: int = 255, steps: int = 4, checkpoint: str = "1"):
+        tools = f"WHITE = {white}\ndef to_unit(x): return x / WHITE\npipe = build('model.npy', {steps})"
+        (tmp_path / "tools.py").write_text(tools)
+        (tmp_path / "model.npy").write_text(checkpoint)
+        return code_in_file(tmp_path / "mine.py", "level", "")
+
+    (tmp_path / "mine.py").write_text(f"{use}\ndef level(sample): return unit(sample.frames)")
+    before = code()
+    assert before.difference(code(white=1)) == "other code"
+    for after in code(steps=2), code(checkpoint="22"):
+        assert not before.difference(after)
+        assert before.difference(after, counts="all")
+
+
+def test_the_checksum_is_the_one_that_0_12_stored(difference, tmp_path: Path) -> None:
+    difference("mine.py", "", "")
+    assert code_in_file(tmp_path / "mine.py", "warmth", "").checksum.startswith("72ed519691b7608e")
+
+
+def test_a_counter_is_no_code_but_a_constant_is() -> None:
+    calls, factor = 0, 1
+
+    def level(sample):
+        nonlocal calls
+        calls += 1
+        return factor
+
+    before = code_in_memory(level, "")
+    level(None)
+    assert before.difference(code_in_memory(level, "")) == ""
+    factor = 2
+    assert before.difference(code_in_memory(level, "")) == "other code"
