@@ -19,7 +19,7 @@ nox -s site             the same with the live page, site/live/; the first time 
 nox -s torture          the tests of faults and hostile files at full size: an hour
 nox -s audit            known vulnerabilities of the tested set of versions, by pip-audit
 nox -s gpu              does the trainer run on this machine's GPU, and how fast? Minutes; writes reports/gpu/
-nox -s regression       train the default students, run the suites; fails where one is worse than reports/baselines/
+nox -s regression       train the default students, run the suites; fails if one is worse than its baseline or teacher
 
 The first run of a session installs the versions in constraints.txt, which takes some minutes; later runs take seconds.
 Without a GPU, set PIP_EXTRA_INDEX_URL as docs/install.md says: the package index's torch brings gigabytes of CUDA.
@@ -74,8 +74,11 @@ DECIDING_SEEDS = 6
 DEMO_SUITES = {"motion": (Path("bench/demo"), 20), "diversity": (Path("bench/demo/diversity"), 24)}
 #: The steps times the batch of the recipe `sprites`.
 DEFAULT_TRAINING_SAMPLES = 320 * 16
-#: RAFT takes seconds for a clip on a CPU, so the regression session limits it to this number of prompts.
-RAFT_PROMPTS = 64
+#: RAFT takes seconds for a clip on a CPU, so the regression session limits it to this number of prompts, by teacher.
+RAFT_PROMPTS = {"sprites": 64, "pans": 32}
+PAPER_METRICS = "optical_flow", "dynamic_degree", "lpips", "dinov3_similarity"
+#: The JSON of `pdmd compare`, by the path of its reports without their endings.
+Comparisons = dict[Path, dict[str, Any]]
 
 #: The systems and processors that decord has wheels for. It has no source distribution.
 DECORD_PLATFORMS = {("Linux", "x86_64"), ("Windows", "AMD64")}
@@ -117,6 +120,7 @@ VERSIONS += [
     f"tests/benchmark/metrics/test_{name}.py"
     for name in ("optical_flow", "dynamic_degree", "dinov3_similarity", "lpips", "factor_diversity", "prompt_match")
 ]
+VERSIONS += ["tests/benchmark/metrics/test_references.py"]
 #: What `nox -s lowest -- --quick` runs, without the tests of other sessions.
 QUICK_VERSIONS = ["tests/libraries", "tests/media", "tests/method", "tests/benchmark/same_seed/test_same_seed.py"]
 QUICK_VERSIONS += [f"tests/teachers/test_{name}.py" for name in ("families", "lora")]
@@ -554,69 +558,87 @@ def gpu(session: nox.Session) -> None:
     session.run("python", "-m", "pdmd.gpu_test", *session.posargs)
 
 
-def measure_paper_metrics(session: nox.Session, run: Path, out: Path) -> None:
-    """Measure a student and its teacher by the paper's four metrics, if their weights can be fetched. No gate judges
-    these, because the baselines are by metrics that need no download. But a crash fails the session."""
-    if not fetch_paper_weights(session, Path(session.create_tmp()) / "weights"):
-        session.warn("continuing without the paper's metrics, whose weights cannot be fetched")
-        return
-    for suite in "motion", "diversity":
-        options = [f"--suite={suite}", f"--model={run}", f"--limit={RAFT_PROMPTS}", f"--out={out / suite}"]
-        session.run("pdmd", "bench", *options, "--with-teacher", "--quiet", env=ENV)
-
-
-def check_control(session: nox.Session, run: Path, out: Path) -> None:
-    """Train a student that really loses its motion, SGTS on `pans`. Fails the session unless the gate of flow fails."""
-    session.run("pdmd", "train", "--teacher=pans", "--method=sgts", f"--out={run}", "--resume", env=ENV)
-    options = [f"--model={run}", f"--out={out}", "--with-teacher", "--flow=dis-2", "--quiet"]
-    session.run("pdmd", "bench", "--suite=motion", *options, env=ENV)
-    verdict = out / "comparison.json"
-    session.run(
-        "pdmd", "compare", str(out / "pans"), str(out / run.name), f"--json={verdict}", success_codes=[0, 1], env=ENV
-    )
-    if not any("optical_flow_dis" in failure for failure in json.loads(verdict.read_text())["failures"]):
-        session.error(f"the control {run} has passed the gate of optical flow; SGTS or the gate has changed")
-
-
-def holds_baseline(session: nox.Session, baseline: Path, result: Path, report: Path) -> bool:
-    """Whether a result fails none of its baseline's gates. Prints the table, and writes `report` with each ending in
-    REPORTS."""
+def compare(session: nox.Session, base: Path, student: Path, report: Path, *options: str) -> Comparisons:
+    """Compare two results. Prints the table, and writes `report` with each ending in REPORTS."""
+    json_file = Path(f"{report}.json")
+    json_file.unlink(missing_ok=True)  # a resumed session must not read an earlier verdict
     files = [f"--{kind}={report}.{end}" for kind, end in REPORTS.items()]
     try:
-        session.run("pdmd", "compare", baseline, result, f"--gates={baseline / 'gates.toml'}", *files, env=ENV)
-    except CommandFailed:
-        return False
-    return True
+        session.run("pdmd", "compare", base, student, *options, *files, env=ENV, success_codes=[0, 1])
+        return {report: json.loads(json_file.read_text(encoding="utf-8"))}
+    except (CommandFailed, FileNotFoundError):
+        return {report: {"verdict": "not comparable", "outcomes": []}}
 
 
-def regress_pans(session: nox.Session, run: Path, out: Path, settings: list[str]) -> list[str]:
-    """Train the default student of `pans`, and measure its motion. Returns its baseline's name if a gate fails."""
+def compare_with_baseline(session: nox.Session, name: str, result: Path, report: Path) -> Comparisons:
+    return compare(session, BASELINES / name, result, report, f"--gates={BASELINES / name / 'gates.toml'}")
+
+
+def regress_pans(session: nox.Session, run: Path, out: Path, settings: list[str]) -> Comparisons:
+    """Train the default student of `pans`, and compare its motion with its baseline."""
     session.run("pdmd", "train", "--method=phased", "--teacher=pans", *settings, f"--out={run}", "--resume", env=ENV)
     options = [f"--model={run}", f"--out={out}", "--flow=dis-2", "--quiet"]  # also where RAFT's weights are cached
     session.run("pdmd", "bench", "--suite=motion", *options, env=ENV)
-    return [] if holds_baseline(session, BASELINES / "pans", out / run.name, out / "regression") else ["pans"]
+    return compare_with_baseline(session, "pans", out / run.name, out / "regression")
 
 
-def regress_sprites(session: nox.Session, runs: Path, out: Path) -> list[str]:
-    """Train the default students of both `sprites` teachers, and run their suites. Returns the suites that fail."""
-    failed = []
+def regress_sprites(session: nox.Session, runs: Path, out: Path) -> Comparisons:
+    """Train the default students of both `sprites` teachers, and compare each suite with its baseline."""
+    comparisons: Comparisons = {}
     for teacher, suites in {"sprites": ["diversity", "motion"], "sprites-i2v": ["motion-i2v"]}.items():
         train(session, runs / teacher, str(out), teacher)
         options = [f"--model={runs / teacher}", f"--out={out}", "--flow=dis-1", "--quiet"]
         session.run("pdmd", "bench", "--suite=all", *options, env=ENV)
         for suite in suites:
-            if not holds_baseline(session, BASELINES / suite, out / suite / teacher, out / suite):
-                failed.append(suite)
-    return failed
+            comparisons |= compare_with_baseline(session, suite, out / suite / teacher, out / suite)
+    return comparisons
+
+
+def regress_control(session: nox.Session, run: Path, out: Path) -> Comparisons:
+    """Train a student that really loses its motion, SGTS on `pans`, and compare it with its teacher by DIS."""
+    session.run("pdmd", "train", "--teacher=pans", "--method=sgts", f"--out={run}", "--resume", env=ENV)
+    options = [f"--model={run}", f"--out={out}", "--with-teacher", "--flow=dis-2", "--quiet"]
+    session.run("pdmd", "bench", "--suite=motion", *options, env=ENV)
+    return compare(session, out / "pans", out / run.name, out / "comparison")
+
+
+def compare_by_paper_metrics(session: nox.Session, teacher: str, run: Path, suite: str, out: Path) -> Comparisons:
+    """Measure a student and its teacher with the cached weights, and compare them by the default gates."""
+    options = [f"--suite={suite}", f"--model={run}", f"--limit={RAFT_PROMPTS[teacher]}", f"--out={out}"]
+    session.run("pdmd", "bench", *options, "--with-teacher", "--quiet", env=ENV)
+    base = f"{teacher}-teacher" if run.name == teacher else teacher  # as `pdmd bench` names it
+    return compare(session, out / base, out / run.name, out)
+
+
+def conclude(session: nox.Session, students: Comparisons, controls: Comparisons, lacks_weights: bool) -> None:
+    """Print a line for each comparison. The session fails if a student fails, or a control's gate of flow does not."""
+    problems = []
+    for report, comparison in (students | controls).items():
+        verdict = comparison["verdict"]
+        gates = {gate["metric"]: gate["status"] for gate in comparison["outcomes"] if gate["status"] != "not measured"}
+        named = [f"{name} {status}" for name, status in gates.items() if name in PAPER_METRICS or status != "passed"]
+        if report in controls:
+            if gates.get("optical_flow", gates.get("optical_flow_dis")) != "failed":
+                problems.append(f"the control {report} has not failed on optical flow, so SGTS or the gate has changed")
+            verdict += " (a control, which has to fail)"
+        elif verdict not in ("passed", "undecided"):
+            problems.append(f"{report}: {verdict}")
+        print(f"{report}: {verdict}", *named, sep="; ", flush=True)
+    if lacks_weights:
+        session.warn("the paper's metrics were not measured, since their weights cannot be fetched")
+        problems += ["CI must not skip the paper's metrics"] if os.environ.get("CI") else []
+    if problems:
+        session.error("; ".join(problems))
 
 
 @nox.session
 def regression(session: nox.Session) -> None:
     """Train the default phased students, run their suites, compare each with its baseline; a failed gate fails it.
 
-    Everything lands under bench/regression/: a Markdown, an HTML and a JUnit file a baseline, and in paper/ the paper's
-    four metrics. A last student, the control, has to fail. `-- --pans` runs only the student of `pans`, as CI does.
-    `--set KEY=VALUE` then goes to its training, and otherwise to those of `sprites`.
+    Everything lands under bench/regression/: Markdown, HTML, JUnit and JSON for each comparison. Those in paper/ are
+    with the teacher, by the paper's four metrics; if their weights cannot be fetched, the session warns, and in CI it
+    fails. A last student, the control, has to fail. `-- --pans` only compares the student of `pans` with its baseline,
+    as .ci/run does. `--set KEY=VALUE` then goes to its training, and otherwise to those of `sprites`.
 
     It begins anew, since what another state of the code has left there would be judged in place of this one;
     `-- --resume` continues.
@@ -627,16 +649,24 @@ def regression(session: nox.Session) -> None:
     settings, others = split_arguments(session)
     chosen = parser.parse_args(others)
     install(session)
+    if not session.run("pdmd", "--version"):  # with --install-only, there will be nothing to judge
+        return
     runs, out = Path("runs/regression"), Path("bench/regression")
     pans_run, pans_out = runs / "pans-phased", out / "pans"
     if not chosen.resume:
         for folder in (pans_run, pans_out) if chosen.pans else (runs, out):
             shutil.rmtree(folder, ignore_errors=True)
 
-    failed = regress_pans(session, pans_run, pans_out, settings if chosen.pans else [])
-    if not chosen.pans:
-        failed += regress_sprites(session, runs, out)
-        measure_paper_metrics(session, runs / "sprites", out / "paper")
-        check_control(session, runs / "pans-sgts", out / "control")
-    if failed:
-        session.error(f"worse than the baseline, or not comparable with it: {', '.join(failed)}")
+    students = regress_pans(session, pans_run, pans_out, settings if chosen.pans else [])
+    if chosen.pans:
+        conclude(session, students, {}, lacks_weights=False)
+        return
+    students |= regress_sprites(session, runs, out)
+    controls = regress_control(session, runs / "pans-sgts", out / "control")
+    has_weights = fetch_paper_weights(session, Path(session.create_tmp()) / "weights")
+    if has_weights:
+        for suite in "motion", "diversity":
+            students |= compare_by_paper_metrics(session, "sprites", runs / "sprites", suite, out / "paper" / suite)
+            students |= compare_by_paper_metrics(session, "pans", pans_run, suite, out / "paper" / f"pans-{suite}")
+        controls |= compare_by_paper_metrics(session, "pans", runs / "pans-sgts", "motion", out / "paper" / "control")
+    conclude(session, students, controls, lacks_weights=not has_weights)

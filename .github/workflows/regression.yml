@@ -1,6 +1,7 @@
 name: regression
 # Trains the default students from fixed seeds, runs the suites, and compares with reports/baselines/.
-# If it can fetch their weights, it also measures the paper's four metrics, of the student and of its teacher.
+# It also compares students with their teachers by the paper's four metrics. GitHub sets CI, so the job fails if it
+# cannot fetch their weights.
 on:
   workflow_dispatch:
   schedule:
@@ -19,7 +20,7 @@ concurrency:
 jobs:
   regression:
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 120
     env:
       PIP_EXTRA_INDEX_URL: https://download.pytorch.org/whl/cpu
     steps:
@@ -30,7 +31,7 @@ jobs:
           cache: pip
           cache-dependency-path: constraints.txt
       - run: pip install -c constraints.txt nox && nox -s regression
-      - run: cat bench/regression/paper/*/report.md >> "$GITHUB_STEP_SUMMARY" || true
+      - run: cat bench/regression/paper/*.md >> "$GITHUB_STEP_SUMMARY" || true
         if: always()
       - run: echo "$PWD/.nox/regression/bin" >> "$GITHUB_PATH"
         if: always()
@@ -61,6 +62,7 @@ jobs:
           name: regression
           path: |
             bench/regression/*/*/
+            bench/regression/control/
             bench/regression/pans/
             bench/regression/paper/
             runs/regression/*/metrics.jsonl
