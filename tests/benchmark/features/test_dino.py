@@ -96,17 +96,21 @@ def test_dinov3_is_transformers_own_network(state, encoder, images, parity) -> N
     assert (embeddings[0] * embeddings[1]).sum() < 0.999  # the images are told apart
 
 
-@pytest.mark.integration
-def test_every_format_of_dinov3_is_one_network(state, tmp_path) -> None:
+def test_every_format_of_dinov3_is_one_network(state) -> None:
     old = {name.removeprefix("model."): t for name, t in hub_names(state).items()}  # as facebook's files have them
     for named in hub_names(state), old, meta_names(state):
         back = to_timm(named)
         assert set(back) == set(state)
         assert all(torch.equal(t, state[name]) for name, t in back.items())
+
+
+@pytest.mark.integration
+def test_dinov3_loads_without_the_biases_that_timms_files_lack(state, tmp_path) -> None:
     save_file({k: v for k, v in state.items() if not k.endswith("_bias")}, tmp_path / "plain.safetensors")
     assert "blocks.0.attn.q_bias" not in Dinov3(tmp_path / "plain.safetensors").net.state_dict()
 
 
+@pytest.mark.integration
 def test_only_known_weights_carry_their_name(encoder, monkeypatch) -> None:
     assert f"ViT-S/16 weights {encoder.digest[:8]}, CLS token, prep-1: whole frame to 256x256" in encoder.label(64, 64)
     monkeypatch.setitem(dino.RELEASED, encoder.digest[:8], "large")  # the hash of another size's file

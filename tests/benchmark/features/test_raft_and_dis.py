@@ -157,6 +157,7 @@ def test_dis_does_not_exaggerate_a_loss_of_slow_motion() -> None:
         assert slowed / whole == pytest.approx(0.6, abs=0.12)
 
 
+@pytest.mark.integration
 def test_each_frame_goes_to_the_gpu_once_as_bytes(weights, monkeypatch) -> None:
     """Each frame was converted to float32 twice on the CPU, while the GPU waited."""
     monkeypatch.setattr(raft_module, "ITERATIONS", 1)

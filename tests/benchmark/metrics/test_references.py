@@ -27,6 +27,8 @@ from torchvision.models.optical_flow import Raft_Large_Weights, raft_large
 import pdmd
 from pdmd.benchmark.api import free_networks
 from pdmd.benchmark.features import dino, raft
+from pdmd.benchmark.features.vbench import VBench
+from pdmd.benchmark.metrics.dynamic_degree import Dynamic
 from pdmd.benchmark.scoring.flow_pass import dynamic_verdict
 from tests.support.exact_clips import write_exact
 from tests.support.versions import skip_without
@@ -251,6 +253,16 @@ def test_frames_thresholds_and_means_are_vbenchs(fps, interval, size, clips, ben
     assert flow["direction"] == stored_metric(result, "dynamic_degree")["direction"] == "higher"
 
 
+def test_the_option_vbench_reports_what_vbench_found_in_each_clip(media, vbench, monkeypatch) -> None:
+    monkeypatch.setattr(type(vbench.model), "forward", lambda _, *pair, **__: (None, cheap_flow(*pair)))
+    wrapper = VBench(vbench.args.model)
+    for frames in 3, 2:
+        file = write_exact(media / f"{frames}.mp4", pan(frames, frames, 128, 136), 8)
+        verdict, limits = vbench.infer(str(file)), vbench.params
+        expected = Dynamic(verdict, tuple(vbench.scores), limits["thres"], frames, limits["count_num"])
+        assert wrapper.dynamic(file) == expected
+
+
 def test_a_single_kept_frame_is_static_as_in_vbench(media, vbench) -> None:
     file = write_exact(media / "short.mp4", pan(0, 3, 128, 128), 24)
     assert pdmd.dynamic_degree(file, weights=vbench.args.model) is vbench.infer(str(file)) is False
@@ -270,7 +282,8 @@ def lpips_package(net: str, trunk: str, weights: Path) -> lpips.LPIPS:
 
 
 def mean_distance(net: lpips.LPIPS, images: list[np.ndarray]) -> float:
-    return np.mean([net(*pair).item() for pair in combinations(map(lpips.im2tensor, images), 2)])
+    firsts, seconds = zip(*combinations(map(lpips.im2tensor, images), 2), strict=True)
+    return net(torch.cat(firsts), torch.cat(seconds)).mean().item()
 
 
 @pytest.fixture
@@ -293,9 +306,11 @@ def mean_cosine(net: torch.nn.Module, images: list[np.ndarray]) -> float:
     return np.mean([torch.cosine_similarity(*pair, dim=0).item() for pair in combinations(tokens, 2)])
 
 
+IMAGE_SIZE = 45, 347  # DINOv3 has to enlarge one side and shrink the other
+
+
 def write_image(stem: Path, seed: int) -> Path:
-    """DINOv3 has to enlarge one side and shrink the other."""
-    cv2.imwrite(f"{stem}.png", texture(seed, 53, 411))
+    cv2.imwrite(f"{stem}.png", texture(seed, *IMAGE_SIZE))
     return stem.with_suffix(".png")
 
 
@@ -308,14 +323,16 @@ def write_clip(stem: Path, seed: int) -> Path:
 @pytest.mark.parametrize(
     ("write", "options", "middle", "seeds"),
     [
-        pytest.param(write_image, [], 0, {"d00": [0, 1, 2, 3], "d01": [4, 5], "d02": [6, 7]}, id="images"),
-        pytest.param(write_clip, ["--clips"], 2, {"d00": [0, 1, 2]}, id="clips"),
+        pytest.param(write_image, [], 0, {"d00": [1, 2], "d01": range(3, 12), "d02": [12, 13]}, id="images"),
+        pytest.param(write_clip, ["--clips"], 2, {"d00": [1, 2, 3]}, id="clips"),
     ],
 )
 def test_diversity_is_that_of_lpips_and_transformers(
-    write, options, middle, seeds, bench, media, dinov3, random_weights, tmp_path, monkeypatch
+    write, options, middle, seeds, bench, media, dinov3, random_weights, tmp_path
 ) -> None:
-    monkeypatch.setattr(dino, "BATCH", 3)
+    """Nine images are more than the suite's seeds, and more than a batch of DINOv3."""
+    if write is write_image:  # a safety checker's black image does not count
+        cv2.imwrite(str(media / "d00_seed0.png"), np.zeros((*IMAGE_SIZE, 3), np.uint8))
     files, images = {}, {}
     for prompt in seeds:
         files[prompt] = [write(media / f"{prompt}_seed{seed}", seed) for seed in seeds[prompt]]
