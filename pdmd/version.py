@@ -2,7 +2,7 @@
 
 import re
 
-__version__ = "0.12.0"
+__version__ = "0.13.0"
 
 
 def is_newer(version: str) -> bool:

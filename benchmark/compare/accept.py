@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
@@ -69,7 +68,7 @@ def accept(
 
     The two results are compared first, but neither a failed gate nor another version of the prompts or estimators stops
     the replacement. provenance["accepted"] keeps the old baseline's history and gains an entry. Raises UserError if the
-    new result is incomplete or needs its `metrics` again, the suites differ, or the baseline is not a result.
+    new result is incomplete or lacks its `metrics`, the suites differ, or the baseline is not a result.
     """
     if not reason.strip():
         raise UserError("a new baseline needs a reason: --reason TEXT")
@@ -94,10 +93,10 @@ def accept(
             raise UserError(
                 f"the baseline {target} is of the suite {old.suite!r}, {saved.path} of {saved.result.suite!r}"
             )
-        base = None
-        with suppress(UserError):  # a damaged baseline can be replaced too
-            base = read_saved(target)
-        saved = with_flow_of_base(base, saved, metrics) if base else saved
+        try:
+            saved = with_flow_of_base(read_saved(target), saved, metrics)
+        except UserError as error:  # a damaged baseline can be replaced too
+            warn(f"{new} is accepted as it is: {error}")
         history = list(old.provenance.get("accepted", []))
         origin = {key: old.provenance.get(key) for key in ("created", "git")}
         replaced = {"model": old.model, "sha256": sha256(target), **origin, "metrics": summary(old)}

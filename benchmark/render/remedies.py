@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import get_args
 
 from pdmd.errors import UserError
-from pdmd.plan import Regression
+from pdmd.plan import DEFAULT_SHIFT, Regression
 
 from ..artefacts.faults import FAULTS
 from ..metrics.common.diagnoses import ALIKE, BURNT, DECAYS, FAR, OFF_PROMPT, STILL, UNFINISHED, UNSTABLE
@@ -26,6 +26,8 @@ class Training:
     guidance: float | None = None
     checkpoints: int | None = None
     finished_rollouts: bool = False  # whether its critic learnt from them
+    shift: float | None = None  # None also if the teacher's scheduler has fixed the steps
+    t_shift: float = 1.0
 
 
 def remedy(name: str, student: Result, most: int | None = None) -> str:
@@ -59,6 +61,7 @@ def _ways(student: Result, training: Training) -> dict[str, dict[str, bool]]:
     than_now = "" if training.guidance is None else f" than {training.guidance:g}"
     more_fits = " (--set fits=N)" if method else ", if it has a critic"
     keeps_motion = method in ("phased", "trajectory")
+    is_shifted = (training.shift or 1) > 1
     lower_guidance = {f"train with a lower guidance{than_now}": was_guided}
     more_steps = {"give it several steps, with --method phased": student.sampling.steps == 1}
     return {
@@ -66,6 +69,7 @@ def _ways(student: Result, training: Training) -> dict[str, dict[str, bool]]:
             f"use --method phased or trajectory in place of {method or 'another method'}": not keeps_motion,
             "keep sgts, and add --set fake_samples=finished": method == "sgts" and not training.finished_rollouts,
             "give it several steps, with --set steps=4": keeps_motion and student.sampling.steps == 1,
+            **_higher_shift(training, student.sampling.steps),
             f"train with a higher guidance{than_now}": has_prompts and keeps_motion,
             "if you already use one of these two, train with a higher guidance": has_prompts and method is None,
         },
@@ -82,6 +86,7 @@ def _ways(student: Result, training: Training) -> dict[str, dict[str, bool]]:
         UNFINISHED: {
             "check its steps and shift when sampling": not is_by_pdmd,
             "train longer, or with a higher lr": True,
+            "if it is blurred, train with a lower shift and t_shift": method in ("phased", "sgts") and is_shifted,
         },
         BURNT: {
             "sample the student without guidance": not is_by_pdmd and student.sampling.guidance != 1,
@@ -100,6 +105,18 @@ def _ways(student: Result, training: Training) -> dict[str, dict[str, bool]]:
             "take an earlier checkpoint": is_by_pdmd and may_have_earlier,
         },
         FAR: {"train longer": True, "take another checkpoint": may_have_earlier},
+    }
+
+
+def _higher_shift(training: Training, steps: int | None) -> dict[str, bool]:
+    """Phased DMD loses motion if `shift` or `t_shift` is too low for the latents (reports/paper/shift.md)."""
+    if training.method != "phased" or training.shift is None or steps == 1:
+        return {}
+    lower, higher = sorted([training.shift, training.t_shift])
+    shift = max(DEFAULT_SHIFT, 2 * lower, higher)
+    return {
+        f"train with a higher time shift, which may blur (--set shift={shift:g} --set t_shift={shift:g})": True,
+        "use --method trajectory, which depends less on the shift": True,
     }
 
 
@@ -122,4 +139,5 @@ def training_of(student: Result) -> Training:
     weights = recorded if isinstance(recorded, list) else [recorded]
     guidance = max((weight for weight in weights if isinstance(weight, int | float)), default=None)
     checkpoints = len(list((folder.parent / CHECKPOINTS).glob("step-*")))
-    return Training(config.method, guidance, checkpoints, config.fake_samples == "finished")
+    shift = None if config.grid else config.shift
+    return Training(config.method, guidance, checkpoints, config.fake_samples == "finished", shift, config.t_shift)

@@ -9,6 +9,7 @@ import pytest
 import torch
 from safetensors.torch import save_file
 
+import pdmd
 from pdmd.benchmark.features import weights
 from pdmd.benchmark.render.remedies import remedy
 from pdmd.benchmark.results.result import load
@@ -18,6 +19,7 @@ from pdmd.errors import UserError
 from pdmd.media import read_video, write_png, write_video
 from pdmd.sample import Guided
 from tests.support.hub import serving
+from tests.support.own_modules import images
 from tests.support.short_settings import FOUR_UPDATE_RUN, TINY_OPTIONS
 from tests.support.two_folders import write_clips
 
@@ -196,3 +198,13 @@ def test_a_first_baseline_may_lie_beside_pictures_clips_and_other_baselines(meas
     for baseline in "baseline", "baseline/nightly", "shown":
         assert (tmp_path / baseline / "result.json").is_file()
         assert cli("compare", baseline, "bench/motion/student") == 0
+
+
+@pytest.mark.parametrize(("shift", "t_shift", "advised"), [(1, 1, 5), (5, 1, 5), (5, 5, 10)])
+def test_a_slow_phased_student_is_first_told_to_raise_both_shifts(tmp_path, shift, t_shift, advised):
+    settings = dict(shift=shift, t_shift=t_shift, generator_steps=2, batch=2, ema=0, probe_every=0, quiet=True)
+    model = pdmd.distill(images(), "phased", out=tmp_path / "run", **settings)
+    baseline = load(Path(__file__).parents[2] / "reports/baselines/pans/result.json")
+    student = replace(baseline, generation={**baseline.generation, "model": model.identity})
+    assert f"--set shift={advised} --set t_shift={advised}" in remedy("optical_flow_dis", student, most=1)
+    assert ("a lower shift" in remedy("sharpness", student)) == (shift > 1)

@@ -1,5 +1,6 @@
 """Version 0.11.0 measured `pans` by dis-2. Its stored results must gate a student that today's default has measured."""
 
+import shutil
 from pathlib import Path
 
 import pytest
@@ -9,7 +10,6 @@ from pdmd.benchmark.commands.report import report_on
 from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.results.result import load
 from pdmd.benchmark.suites import suites_for
-from pdmd.errors import UserError
 
 
 @pytest.mark.integration
@@ -33,14 +33,14 @@ def test_a_student_keeps_its_speed_and_its_caveats_when_it_is_measured_again(tmp
 
 
 @pytest.mark.integration
-def test_a_result_with_a_users_metric_does_not_replace_the_first_baseline(tmp_path, monkeypatch) -> None:
+def test_a_result_with_a_users_metric_does_not_replace_the_first_baseline(tmp_path, monkeypatch, capsys) -> None:
     monkeypatch.chdir(tmp_path)
     Path("mine.py").write_text("def level(sample): return sample.frames.mean()")
     settings = {"limit": 2, "steps": [4], "metrics": ["mine.py:level"], "quiet": True}
     accept(Path("baseline"), pdmd.bench("motion", ["pans"], "earlier", flow="dis-2", **settings)[0], "first")
     (student,) = pdmd.bench("motion", ["pans"], "today", **settings)
-    with pytest.raises(UserError, match=r"add --metric FILE\.py:level"):
-        accept(Path("baseline"), student, "second")
+    assert accept(shutil.copytree(Path("baseline"), Path("copy")), student, "without its metric").anew
+    assert "add --metric FILE.py:level" in " ".join(capsys.readouterr().err.split())
     accepted = accept(Path("baseline"), student, "second", metrics=settings["metrics"])
     assert not accepted.anew
     assert accepted.comparison.results.is_unchanged

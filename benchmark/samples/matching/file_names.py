@@ -184,6 +184,13 @@ def counting_order(file: str) -> tuple[list[str | int], str]:
     return [int(part) if place % 2 else part for place, part in enumerate(parts)], file
 
 
+def prompt_in(stem: str) -> str:
+    """The prompt in a name such as VBench's "a dog runs-0". It is empty unless spaces separate words, since
+    "wan_output_3" and "clip 3" are no prompts."""
+    text = re.sub(r"[-_](seed[-_]?)?\d+$", "", stem)
+    return text if re.search(r"[^\W\d_],? [^\W\d_]", text) else ""
+
+
 def in_file_name(text: str) -> str:
     return text.replace(" ", "_").replace("/", "_")
 

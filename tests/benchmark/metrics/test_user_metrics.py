@@ -264,7 +264,6 @@ def test_only_a_metric_that_relies_on_an_unknown_prompt_fails_its_gate() -> None
         "printed": "repr(s)",
         "captioned": "replace(s, prompt='a cat').prompt[4]",
         "by_vars": "vars(s)['prompt']",
-        "by_name": "s.prompt or s.path.stem",
     }
     blind = {"with_file": "(s.prompt, s.path)", "or_nothing": "(s.path, s.prompt or '')"}
     add("from dataclasses import replace")
@@ -273,6 +272,18 @@ def test_only_a_metric_that_relies_on_an_unknown_prompt_fails_its_gate() -> None
     statuses = compared(*(f"{FILE}:{name}" for name in sound | blind)).statuses
     assert {statuses[name] for name in sound} == {"passed"}
     assert {statuses[name] for name in blind} == {"failed"}
+
+
+@pytest.mark.parametrize(("name", "status"), [("a {} runs-0", "passed"), ("wan_{}_0", "failed"), ("{} 0", "failed")])
+def test_a_metric_gets_the_prompt_that_a_files_name_spells_out(name: str, status: str, capsys) -> None:
+    for side in "base", "student":
+        for file, animal in zip(sorted(Path(side).iterdir()), "cat dog fox owl hen elk".split(), strict=True):
+            file.rename(file.with_stem(name.format(animal)))
+    add("letters = MetricSpec('', 'higher', of_sample=lambda s: len(s.prompt or s.path.stem), margin=0.1)")
+    comparison = compared(f"{FILE}:letters")
+    assert comparison.statuses["letters"] == status
+    assert status == "failed" or student_value(comparison, "letters") == len("a cat runs")
+    assert "name the prompts with --prompts" in " ".join(capsys.readouterr().err.split())
 
 
 def test_stated_versions_alone_say_whether_the_code_is_the_same() -> None:
