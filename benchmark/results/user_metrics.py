@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
+from pathlib import PurePath
 from typing import Any, Literal
 
 from pdmd.errors import UserError
 from pdmd.io.strict import Positive, read
 
 from ..metrics.common.spec import MetricSpec
-from ..metrics.table import gate_spec, spec
+from ..metrics.table import DIS, gate_spec, spec
+from ..samples.matching.file_names import prompt_in
 from .judging import is_custom, recorded_judging
 from .result import Result
 from .saved import SavedResult
@@ -19,7 +21,7 @@ from .saved import SavedResult
 USER_METRICS = "user_metrics"
 #: The key of each such metric's MetricCode. Results of version 0.11.0 lack it.
 USER_CODE = "user_metric_code"
-#: Ends the name of the column of items.csv that marks the samples whose unknown prompt a metric has relied on.
+#: Ends the name of the column of items.csv that marks a metric's unknown prompts: 1 if empty, 0 if from a name.
 LACKED_PROMPT = "_lacked_prompt"
 NAME_THE_PROMPTS = "name the prompts with --prompts FILE"
 STATE_A_VERSION = "with version=1 in the MetricSpec of both sides, only a new version counts as other code"
@@ -68,6 +70,8 @@ class MetricCode:
         """What makes the values of the two incomparable, in words that follow "measured with"; empty if nothing."""
         if self.stated_version and other.stated_version:
             return "" if self.stated_version == other.stated_version else f"other code (version {self.stated_version})"
+        if {self.stated_version, other.stated_version} - {"", "1"} and self.checksum and other.checksum:
+            counts = "all"  # one side may have raised the default version, which only the whole checksum includes
         if self.checksum and other.checksum:
             reaches_same = (self.reached or self.checksum) == (other.reached or other.checksum)
             if self.checksum != other.checksum and (counts == "all" or not reaches_same):
@@ -108,6 +112,18 @@ def measure_again(base: SavedResult, code: MetricCode | None = None) -> str:
     advice = "repeat the base's pdmd bench with today's --metric, which reuses its samples"
     advice += ", and --accept that result" if base.result.is_baseline else ""
     return f"{advice}; {STATE_A_VERSION}" if code and not code.stated_version else advice
+
+
+def lacked_prompts(sides: Sequence[SavedResult], metric: str) -> bool:
+    """Whether a metric has read an empty prompt. Prompts from the files' names count only if no side went without them,
+    as results of 0.11.0 did, and if they are not all the same, as in "Wan output_1"."""
+    column, marks, in_names = metric.removesuffix(DIS) + LACKED_PROMPT, set(), []
+    for saved in sides:
+        unprompted = [row for row in saved.items if not row.get("prompt") or row.get(column)]
+        marks |= {row.get(column) for row in unprompted}
+        if saved.result.metric(metric) and len({row["id"] for row in unprompted}) > 1:
+            in_names.append({prompt_in(PurePath(row["file"]).stem) for row in unprompted if row.get(column)})
+    return "1" in marks or ("0" in marks and any(len(prompts) < 2 for prompts in in_names))
 
 
 def record_of(row: MetricSpec) -> dict[str, Any]:

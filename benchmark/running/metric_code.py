@@ -214,11 +214,11 @@ def _names_set_up(statements: Sequence[ast.stmt]) -> dict[ast.stmt, set[str]]:
     for statement in statements:
         if isinstance(statement, ast.Assign | ast.AnnAssign) and statement.value:
             targets = _targets(statement)
-            owner = _function_called(statement.value).split(".")[:-1]  # as in `missing = net.load_state_dict(state)`
+            inputs = _names_in([statement]) - {_function_called(statement.value)}  # as in `missing = load(net, file)`
             if isinstance(targets[0], ast.Name | ast.Tuple) and isinstance(statement.value, ast.Call | ast.Dict):
                 objects |= _names_in(targets)
             if not names[statement] and _names_in(targets) <= objects | functions:
-                names[statement] = _names_in(targets) | (objects & _names_in([statement])) | (imported & {*owner})
+                names[statement] = _names_in(targets) | (objects & _names_in([statement])) | (imported & inputs)
         elif isinstance(statement, ast.Expr) and _function_called(statement.value).partition(".")[0] in objects:
             names[statement] = objects & _names_in([statement])
     return names

@@ -62,15 +62,11 @@ def one_pass(
 ) -> list[PromptScore]:
     """The score of each group in these metrics."""
 
-    def with_retries(samples: Sequence[Sample], task: TaskProgress) -> PromptScore:
-        """If the memory runs out, try again once the vision-language model has freed its own. A user's metric
-        gets a second try with gradients, on fresh frames."""
-        without_gradients = [m.user for m in metrics if m.user and not m.user.errors_without_gradients]
+    def with_room(samples: Sequence[Sample], task: TaskProgress) -> PromptScore:
+        """If the memory runs out, try again once the vision-language model has freed its own."""
         try:
             return score_group(folder, scorer, metrics, samples, task)
         except Exception as error:
-            if any(metric.errors_without_gradients for metric in without_gradients):
-                return with_retries(samples, task)
             if not (out_of_memory(error) and "qwen_vl" in scorer.networks):
                 raise
         scorer.networks["qwen_vl"].give_way()
@@ -82,7 +78,7 @@ def one_pass(
     seeds = 1 if scorer.scores_clips else folder.seeds
     by_path = any(metric.user for metric in metrics)
     cache = ScoreCache(scorer.provenance(folder, metrics), versions, seeds, scorer.gathered, by_path)
-    return cache.complete(folder, groups, with_retries, progress, _workers(scorer))
+    return cache.complete(folder, groups, with_room, progress, _workers(scorer))
 
 
 def _workers(scorer: Scorer) -> int:

@@ -161,11 +161,15 @@ def test_an_import_in_a_function_that_never_runs_is_no_clash(tmp_path, monkeypat
         function_in(scorer, "indirect")
 
 
-def test_a_model_runs_in_the_directory_that_its_file_has_chosen(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    Path("engine").mkdir()
-    Path("engine/level.txt").write_text("7")
+@pytest.mark.parametrize(("engine", "level"), [("../engine", 7), ("engine", 3)])
+def test_only_a_model_beside_the_job_runs_in_the_directory_that_it_has_chosen(tmp_path, monkeypatch, engine, level):
+    """The first worked with 0.11.0, and the second with 0.12.0."""
+    (tmp_path / "job").mkdir()
+    monkeypatch.chdir(tmp_path / "job")
+    Path(engine).mkdir()
+    Path(engine, "level.txt").write_text("7")
+    Path("level.txt").write_text("3")
     make = "def make(prompt, seed): return numpy.full((8, 8, 3), numpy.loadtxt('level.txt'), 'uint8')"
-    Path("engine/model.py").write_text(f"import os, numpy\nos.chdir('engine')\n{make}")
-    assert (load_model("engine/model.py:make").generate(["a cat"], [0]) == 7).all()
-    assert Path.cwd() == tmp_path
+    Path(engine, "model.py").write_text(f"import os, numpy\nos.chdir('{engine}')\n{make}")
+    assert (load_model(f"{engine}/model.py:make").generate(["a cat"], [0]) == level).all()
+    assert Path.cwd() == tmp_path / "job"

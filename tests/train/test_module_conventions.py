@@ -131,7 +131,7 @@ def test_a_wrong_convention_gets_a_warning_with_the_likely_argument(network, arg
     assert f"its convention may be wrong; try {advice}" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize(("scale", "shift"), [(5, 5), (5, 3), (25, 25), (1, 5)])
+@pytest.mark.parametrize(("scale", "shift"), [(5, 5), (5, 3), (25, 25), (1, 20)])
 def test_a_trained_network_with_large_latents_or_a_high_shift_gets_no_warning(scale, shift, capsys):
     load_model(scaled_pans(shift, scale))
     assert capsys.readouterr().err == ""

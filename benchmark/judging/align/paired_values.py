@@ -30,7 +30,6 @@ from ...metrics.quality.dinov3_likeness import likeness
 from ...metrics.quality.sharpness import MIN_SHARPNESS
 from ...metrics.table import (
     CONTENT,
-    DIS,
     LIKENESS,
     MISSING_REASON_FROM,
     PICTURES_ALIKE,
@@ -44,10 +43,10 @@ from ...results.embeddings import Embeddings
 from ...results.judging import is_custom, judging_of
 from ...results.saved import Key, SavedResult, key_of
 from ...results.user_metrics import (
-    LACKED_PROMPT,
     NAME_THE_PROMPTS,
     Changes,
     code_in,
+    lacked_prompts,
     measure_again,
     other_code,
     spec_in,
@@ -183,9 +182,8 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
 
 def why_incomparable(results: AlignedResults, metric: str) -> str:
     """Why the values that both results have of a custom metric must not be judged, with the remedy; else empty."""
-    column = metric.removesuffix(DIS) + LACKED_PROMPT
-    if any(row.get(column) == "1" for row in (*results.base.items, *results.student.items)):
-        return f"it reads the prompt, but got an empty one; {NAME_THE_PROMPTS}"
+    if lacked_prompts([results.base, results.student], metric):
+        return f"it reads the prompt, which is not known; {NAME_THE_PROMPTS}"
     return why_other_code(results, metric)
 
 

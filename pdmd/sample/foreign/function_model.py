@@ -140,7 +140,8 @@ def of_file(file: Path, function: str, compute: Compute) -> FunctionModel:
     with keeping_directory(file):
         make, directory = function_in(file, function), Path.cwd()
     model = FunctionModel(make, f"{file.stem}-{function}", compute, file)
-    model.directory = None if directory == Path.cwd() else directory
+    if directory != Path.cwd() and (directory / file).is_file():  # any other name has always had its change undone
+        model.directory = directory
     return model
 
 

@@ -26,8 +26,7 @@ from pdmd.teachers.families.module_calls import Caller
 MAX_SLOPE, MAX_ERROR_RATIO = 0.5, 1.15
 #: The slope grows with the size of the latents, and so does the shift that suits them.
 MAX_SLOPE_PER_SHIFT = 0.1
-#: The Euler steps that make the network's own samples, and the noise levels at which it then denoises them, before the
-#: module's time shift.
+#: The Euler steps that make the network's own samples, and the noise levels at which it then denoises them.
 STEPS, LEVELS = 8, (0.8, 0.6, 0.4, 0.2)
 #: The test's batch has about this many numbers, in 2 to MAX_SAMPLES samples.
 BATCH_ELEMENTS, MAX_SAMPLES = 2**15, 64
@@ -42,10 +41,15 @@ def sample_count(model: FlowModel) -> int:
 
 def convention_warning(model: FlowModel, dtype: str, net: nn.Module, cond: Any, device: torch.device) -> str:
     """A warning that names the likely arguments if `net` fails the test, and otherwise "". The test takes 14 calls, and
-    up to as many for each other convention if it fails."""
+    up to as many for the module's shift and each other convention if it fails."""
 
     def error_ratio(variant: FlowModel) -> float:
-        return _error_ratio(Caller(variant, dtype), net, cond, device)
+        caller = Caller(variant, dtype)
+        ratio = _error_ratio(caller, net, cond, device, 1.0)
+        may_have_large_latents = variant.shift > 1 and variant.betas is None
+        if ratio > MAX_ERROR_RATIO and may_have_large_latents:
+            return _error_ratio(caller, net, cond, device, variant.shift)
+        return ratio
 
     if error_ratio(model) <= MAX_ERROR_RATIO:
         return ""
@@ -67,11 +71,10 @@ def convention_warning(model: FlowModel, dtype: str, net: nn.Module, cond: Any, 
 
 
 @torch.no_grad()
-def _error_ratio(caller: Caller, net: nn.Module, cond: Any, device: torch.device) -> float:
+def _error_ratio(caller: Caller, net: nn.Module, cond: Any, device: torch.device, shift: float) -> float:
     """The network's squared error on its own samples over that of the best multiple of x, at the worst of LEVELS. It is
     infinite if x0 follows the noise, or if a velocity is not finite."""
     model, schedule, rng = caller.model, caller.schedule, torch.Generator().manual_seed(0)
-    shift = 1.0 if schedule else max(model.shift, 1.0)  # DDPM's schedule is for latents of unit size
 
     def velocity(x: Tensor, t: float) -> Tensor:
         return caller.velocity(net, x.clone(), x.new_full((len(x),), t), cond)

@@ -274,11 +274,13 @@ def test_only_a_metric_that_relies_on_an_unknown_prompt_fails_its_gate() -> None
     assert {statuses[name] for name in blind} == {"failed"}
 
 
-@pytest.mark.parametrize(("name", "status"), [("a {} runs-0", "passed"), ("wan_{}_0", "failed"), ("{} 0", "failed")])
+@pytest.mark.parametrize(
+    ("name", "status"), [("a {} runs-0", "passed"), ("wan_{}_0", "failed"), ("Wan output_{n}", "failed")]
+)
 def test_a_metric_gets_the_prompt_that_a_files_name_spells_out(name: str, status: str, capsys) -> None:
     for side in "base", "student":
         for file, animal in zip(sorted(Path(side).iterdir()), "cat dog fox owl hen elk".split(), strict=True):
-            file.rename(file.with_stem(name.format(animal)))
+            file.rename(file.with_stem(name.format(animal, n=file.stem)))
     add("letters = MetricSpec('', 'higher', of_sample=lambda s: len(s.prompt or s.path.stem), margin=0.1)")
     comparison = compared(f"{FILE}:letters")
     assert comparison.statuses["letters"] == status
@@ -288,6 +290,7 @@ def test_a_metric_gets_the_prompt_that_a_files_name_spells_out(name: str, status
 
 def test_stated_versions_alone_say_whether_the_code_is_the_same() -> None:
     source = FILE.read_text()
+    pdmd.results("base", metrics=[EXPOSURE], out="unstated", quiet=True)
     for out, version, divisor in ("first", 1, 255), ("edited", 1, 250), ("raised", 2, 255):
         FILE.write_text(source.replace("margin=0.1", f"margin=0.1, version={version}").replace("255", str(divisor)))
         pdmd.results("base", metrics=[EXPOSURE], out=out, quiet=True)
@@ -296,6 +299,8 @@ def test_stated_versions_alone_say_whether_the_code_is_the_same() -> None:
     assert "other code" not in str(edited)
     assert (pdmd.results("edited/base")["exposure"] > pdmd.results("first/base")["exposure"]).all()
     assert pdmd.compare("first/base", "raised/base").failed == ["exposure"]
+    assert pdmd.compare("unstated/base", "raised/base").failed == ["exposure"]
+    assert pdmd.compare("unstated/base", "first/base").statuses["exposure"] == "passed"
 
 
 def test_a_gate_on_a_plain_function_needs_a_direction_only_for_a_rise(capsys) -> None:
@@ -342,7 +347,13 @@ def test_a_metric_that_needs_gradients_gets_them_with_fresh_frames() -> None:
         x = torch.ones(1, requires_grad=True)
         return torch.autograd.grad(3 * x, x)[0]
 
-    assert student_value(compared(slope), "slope") == 3
+    def counted(sample):
+        seen.append(sample.path)
+        return 1
+
+    seen = []
+    assert student_value(compared(counted, slope), "slope") == 3
+    assert len(seen) == len(set(seen)) == 12  # only the failed metric runs again
 
 
 def test_objects_and_partials_are_metrics_and_run_without_gradients() -> None:

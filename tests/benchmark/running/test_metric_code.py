@@ -108,6 +108,7 @@ def test_an_edit_that_changes_no_value_is_the_same_code(file: str, old: str, new
         ("mine.py", "POWER = 2", "POWER = 2\nimport units\nunits.WHITE = 1", "other code"),
         ("mine.py", "0.5)", "0.5)\nmissing = load(model=net)", "other code"),
         ("mine.py", "0.5)", "0.5)\nmissing = WHITE.load_state_dict({})", "other code"),
+        ("mine.py", "0.5)", "0.5)\nmissing = load(WHITE, {})", "other code"),
         ("project/sizes.py", "1", "2", "other code"),
         ("checkpoints/trunk.npy", "1", "2", "other weights in trunk.npy"),
         ("units.py", "255", "2.55", "other code"),
