@@ -16,6 +16,8 @@ from ..results.result import Result, is_undistilled
 from ..results.user_metrics import gate_spec_in
 from ..suites import MIXTURE, UNCONDITIONAL
 
+HIGHEST_TRIED_SHIFT = 10.0
+
 
 @dataclass(frozen=True)
 class Training:
@@ -113,9 +115,10 @@ def _higher_shift(training: Training, steps: int | None) -> dict[str, bool]:
     if training.method != "phased" or training.shift is None or steps == 1:
         return {}
     lower, higher = sorted([training.shift, training.t_shift])
-    shift = max(DEFAULT_SHIFT, 2 * lower, higher)
+    shift = max(DEFAULT_SHIFT, min(2 * lower, HIGHEST_TRIED_SHIFT), higher)
     return {
-        f"train with a higher time shift, which may blur (--set shift={shift:g} --set t_shift={shift:g})": True,
+        f"train with a higher time shift, which may blur (--set shift={shift:g} --set t_shift={shift:g})": shift
+        > lower,
         "use --method trajectory, which depends less on the shift": True,
     }
 
