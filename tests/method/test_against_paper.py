@@ -245,14 +245,14 @@ def test_the_draws_have_the_papers_distributions(make_plan, phase, interval, sto
 
     drawn_stops, counts = torch.tensor([draw.stop for draw in draws]).unique(return_counts=True)
     assert drawn_stops.tolist() == stops
-    assert len(stops) == 1 or stats.chisquare(counts).pvalue > UNLIKELY
+    assert len(stops) == 1 or stats.chisquare(counts.numpy()).pvalue > UNLIKELY
 
     position = paper.position_of_t(t, *interval, T_SHIFT)
-    assert stats.kstest(position, "uniform").pvalue > UNLIKELY
+    assert stats.kstest(position.numpy(), "uniform").pvalue > UNLIKELY
     assert [position.min(), position.max()] == pytest.approx([0, 1], abs=2e-3)
-    assert stats.kstest(eps.flatten(), "norm").pvalue > UNLIKELY
+    assert stats.kstest(eps.flatten().numpy(), "norm").pvalue > UNLIKELY
     prompt = torch.cdist(cond, PROMPTS).argmin(1)
-    assert stats.chisquare(prompt.bincount(minlength=len(PROMPTS))).pvalue > UNLIKELY
+    assert stats.chisquare(prompt.bincount(minlength=len(PROMPTS)).numpy()).pvalue > UNLIKELY
 
     # Each number is independent of the others of its sample, and of those of the next sample.
     numbers = torch.column_stack([z.flatten(1), eps.flatten(1), t, prompt])
