@@ -88,7 +88,7 @@ def _ways(student: Result, training: Training) -> dict[str, dict[str, bool]]:
         UNFINISHED: {
             "check its steps and shift when sampling": not is_by_pdmd,
             "train longer, or with a higher lr": True,
-            "if it is blurred, train with a lower shift and t_shift": method in ("phased", "sgts") and is_shifted,
+            "if it is blurred, train with a lower shift and t_shift": method == "phased" and is_shifted,
         },
         BURNT: {
             "sample the student without guidance": not is_by_pdmd and student.sampling.guidance != 1,
