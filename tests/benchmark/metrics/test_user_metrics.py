@@ -282,7 +282,7 @@ def test_a_metric_gets_the_prompt_that_a_files_name_spells_out(name: str, status
         for file, animal in zip(sorted(Path(side).iterdir()), "cat dog fox owl hen elk".split(), strict=True):
             file.rename(file.with_stem(name.format(animal, n=file.stem)))
     add("letters = MetricSpec('', 'higher', of_sample=lambda s: len(s.prompt or s.path.stem), margin=0.1)")
-    comparison = compared(f"{FILE}:letters")
+    comparison = compared(f"{FILE.absolute()}:letters")  # a process gives each warning only once
     assert comparison.statuses["letters"] == status
     assert status == "failed" or student_value(comparison, "letters") == len("a cat runs")
     assert "name the prompts with --prompts" in " ".join(capsys.readouterr().err.split())
