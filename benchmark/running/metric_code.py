@@ -95,7 +95,8 @@ def code_in_memory(formula: Callable[..., Any], version: str) -> MetricCode:
         code = MetricCode(version, version)
     instructions = dis.get_instructions(definition) if inspect.isfunction(definition) else ()
     assigned = {step.argval for step in instructions if step.opname in ("STORE_GLOBAL", "STORE_DEREF")}  # counters
-    values, constants = plain_values(v for _, v in bound), plain_values(v for name, v in bound if name not in assigned)
+    values = plain_values(value for _, value in bound)
+    constants = plain_values(value for name, value in bound if name not in assigned)
     checksum = json_sha256([code.checksum, values]) if values else code.checksum
     reached = code.reached or code.checksum
     return replace(code, checksum=checksum, reached=json_sha256([reached, constants]) if constants else reached)

@@ -113,7 +113,12 @@ def without_unused(
 ) -> list[ast.stmt]:
     """The statements without those whose `defined` names are neither `wanted` nor used by a remaining statement."""
     used, unused = {*wanted, "*"}, set(defined)
-    while needed := [each for each in unused if not defined[each] or defined[each] & used or "globals" in used]:
+
+    def is_needed(statement: ast.stmt) -> bool:
+        names = defined[statement]
+        return not names or not names.isdisjoint(used) or "globals" in used
+
+    while needed := list(filter(is_needed, unused)):
         unused.difference_update(needed)
         used |= names_in(needed)
     return [statement for statement in defined if statement not in unused]

@@ -159,7 +159,9 @@ def _with_factors_of(other: SavedResult, saved: SavedResult) -> SavedResult:
     assert reader
     factors = [name for name in reader.choices(clips=True) if name in other.items[0]]
     rows = [dict(row) for row in saved.prompts]
-    for row in (row for row in rows if row[metric.name]):
+    for row in rows:
+        if not row[metric.name]:
+            continue
         items, readings = saved.by_prompt[row["id"]], []
         for item in items:
             readings.append({name: item[name] or None for name in factors})
