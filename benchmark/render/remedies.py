@@ -116,9 +116,9 @@ def _higher_shift(training: Training, steps: int | None) -> dict[str, bool]:
         return {}
     lower, higher = sorted([training.shift, training.t_shift])
     shift = max(DEFAULT_SHIFT, min(2 * lower, HIGHEST_TRIED_SHIFT), higher)
+    options = f"--set shift={shift:g} --set t_shift={shift:g}"
     return {
-        f"train with a higher time shift, which may blur (--set shift={shift:g} --set t_shift={shift:g})": shift
-        > lower,
+        f"train with a higher time shift, which may blur ({options})": shift > lower,
         "use --method trajectory, which depends less on the shift": True,
     }
 
