@@ -38,7 +38,7 @@ class Options:
         list[str] | None,
         typer.Option(
             metavar="MODEL",
-            help="A run, a checkpoint or RUN/checkpoints for all, a student, a diffusers pipeline, or "
+            help="A run, a checkpoint (RUN/checkpoints means all), a student, a diffusers pipeline, or "
             "FILE.py:FUNCTION; repeatable.  [the newest run]",
         ),
     ] = None
@@ -80,7 +80,7 @@ class Options:
         bool,
         typer.Option(
             "--with-teacher",
-            help="Measure a student's teacher too, with the fine-tune and CFG of its training; or a LoRA's base.",
+            help="Also measure a LoRA's base, or a student's teacher with the fine-tune and CFG of its training.",
         ),
     ] = False
     with_untrained: Annotated[
@@ -106,7 +106,7 @@ class Options:
         list[Path] | None,
         typer.Option(
             metavar="DIR",
-            help="A folder of videos or images from any tool. It is only read; repeatable.  (docs/measure.md)",
+            help="A folder of videos or images from any tool, which pdmd only reads (docs/measure.md); repeatable.",
         ),
     ] = None
     names: Annotated[
@@ -117,7 +117,8 @@ class Options:
         ),
     ] = None
     domain: Annotated[
-        str | None, typer.Option(help="The prompt set: open, sprites or pans.  [from the folder's manifest, else open]")
+        str | None,
+        typer.Option(help="Whose prompts: open (real models), sprites or pans.  [the manifest's, else open]"),
     ] = None
     out: Annotated[
         Path | None,
@@ -133,7 +134,7 @@ class Options:
         list[str] | None,
         typer.Option(
             metavar="NAME=PATH",
-            help="raft, dinov2, dinov3, lpips_trunk, musiq or qwen_vl; repeatable.  [libraries' caches]",
+            help="Weights for raft, dinov2, dinov3, lpips_trunk, musiq or qwen_vl; repeatable.  [the cached weights]",
         ),
     ] = None
     fetch: Annotated[
@@ -147,29 +148,29 @@ class Options:
         Path | None,
         typer.Option(
             metavar="DIR",
-            help="For motion-i2v, and for a model that edits: a folder from prepare-i2v, or with files ID.png.  "
+            help="Input images for motion-i2v or for editing: a folder from prepare-i2v, or one with files ID.png.  "
             "[rendered for sprites]",
         ),
     ] = None
     limit: Annotated[
         int | None,
         typer.Option(
-            metavar="N", help="Use only the first N prompts; without prompts, N images.  [all prompts, or 256 images]"
+            metavar="N", help="Use only the first N prompts, or N images of an unconditional model.  [all; 256 images]"
         ),
     ] = None
     seeds: Annotated[
         int | None,
         typer.Option(
-            metavar="N", help="Samples for each prompt. Existing samples are reused.  [motion 1; diversity 8]"
+            metavar="N", help="Samples for each prompt. Existing samples are reused.  [1 for motion, 8 for diversity]"
         ),
     ] = None
     dynamic_degree: Annotated[
-        str, typer.Option(metavar="NAME", help="pdmd, or vbench: VBench's own code, slower, installed separately.")
+        str, typer.Option(metavar="NAME", help="Whose code to run: pdmd, or vbench (slower; install it yourself).")
     ] = "pdmd"
     flow: Annotated[
         str | None,
         typer.Option(
-            metavar="NAME", help="dis-1, dis-2 or dis-3; none needs weights.  [RAFT if its weights are there]"
+            metavar="NAME", help="Estimate flow by DIS: dis-1, dis-2 or dis-3.  [RAFT if you have its weights]"
         ),
     ] = None
     steps: Annotated[
@@ -192,7 +193,7 @@ class Options:
         int | None,
         typer.Option(
             metavar="N",
-            help="Samples generated at once. Changing it changes their rounding.  "
+            help="Samples generated at once. Another value changes their rounding, so they are made again.  "
             "[8; fewer if they are large for the GPU, or if a model takes no batches]",
         ),
     ] = None
@@ -205,7 +206,7 @@ class Options:
     device: Annotated[str, typer.Option(help="The torch device: cpu, cuda, cuda:1.")] = "cpu"
     dtype: Annotated[
         str | None,
-        typer.Option(help="The precision: float32 or bfloat16.  [bfloat16; on a CPU float32, if there are prompts]"),
+        typer.Option(help="The precision: float32 or bfloat16.  [bfloat16; on a CPU float32, unless unconditional]"),
     ] = None
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Estimate the samples, time, cost and downloads without sampling.")

@@ -49,20 +49,20 @@ def compare(
             metavar="BASE", help="A video or image, a folder of them, an .npz or .zip of images, or a result."
         ),
     ],
-    new: Annotated[Path, typer.Argument(metavar="STUDENT", help="The same, made by the model that may be worse.")],
+    new: Annotated[Path, typer.Argument(metavar="STUDENT", help="Like BASE, but from the model to judge.")],
     same_seed: Annotated[
         bool,
         typer.Option(
-            "--same-seed", help="Fail unless each sample is still the base's, and report PSNR, SSIM and LPIPS."
+            "--same-seed", help="Fail unless each sample matches the base's, and report PSNR, SSIM and LPIPS."
         ),
     ] = False,
     tolerance: Annotated[
         float | None,
-        typer.Option(metavar="X", help="For two files or --same-seed: multiplies all limits; 2 suits caches.  [1]"),
+        typer.Option(metavar="X", help="Multiply the limits for a pair by X; 2 suits a model with a cache.  [1]"),
     ] = None,
     allow: Annotated[
         list[str] | None,
-        typer.Option(metavar="CAUSE", help="For two files or --same-seed: let a cause pass, such as blur; repeatable."),
+        typer.Option(metavar="CAUSE", help="Let one cause of damage pass, such as blur; repeatable."),
     ] = None,
     suite: Annotated[
         str | None,
@@ -71,7 +71,7 @@ def compare(
     as_: Annotated[
         str | None,
         typer.Option(
-            "--as", metavar="pairs|sets", help="pairs, or sets for images without prompts.  [pairs, if the names allow]"
+            "--as", metavar="pairs|sets", help="Compare file by file, or as sets of images.  [pairs, if names match]"
         ),
     ] = None,
     names: Annotated[
@@ -88,7 +88,7 @@ def compare(
     prompts: Annotated[
         Path | None,
         typer.Option(
-            metavar="FILE", help="A file of the prompts that both show.  [the suite's, if files are named so]"
+            metavar="FILE", help="The prompts of both sides' samples.  [the suite's, if the files' names match them]"
         ),
     ] = None,
     out: Annotated[
@@ -99,7 +99,7 @@ def compare(
         list[str] | None,
         typer.Option(
             metavar="NAME=PATH",
-            help="raft, dinov2, dinov3, lpips_trunk, musiq or qwen_vl; repeatable.  [libraries' caches]",
+            help="Weights for raft, dinov2, dinov3, lpips_trunk, musiq or qwen_vl; repeatable.  [the cached weights]",
         ),
     ] = None,
     fetch: Annotated[
@@ -108,7 +108,7 @@ def compare(
     flow: Annotated[
         str | None,
         typer.Option(
-            metavar="NAME", help="A version of DIS, such as dis-2.  [the base's; else RAFT if its weights are there]"
+            metavar="NAME", help="Estimate flow by DIS, such as dis-2.  [the base's; else RAFT if you have its weights]"
         ),
     ] = None,
     metric: Annotated[

@@ -58,7 +58,7 @@ LAYOUTS = {
         ),
         {
             "Common options": "--suite --model --media --with-teacher --with-untrained --device --fetch --out",
-            "Sampling less": "--until-decided --gates --dry-run",
+            "Saving time": "--until-decided --gates --dry-run",
             "Prompts and samples": "--prompts --limit --seeds --clips --first-frames",
             "Baselines": "--base --teacher --untrained-calls --untrained-solver",
             "Sampling": "--steps --guidance --negative-prompt --scheduler --shift --timesteps --lora "
@@ -76,7 +76,7 @@ LAYOUTS = {
         ),
         {
             "Common options": "--suite --gates --fail-if-undecided --device --fetch --out",
-            "Samples from the same seed": "--same-seed --tolerance --allow",
+            "Two files, or --same-seed": "--same-seed --tolerance --allow",
             "Pairing and measuring": "--as --names --prompts --clips --other-noise --downscale --metric --weights "
             "--flow",
             "Output": "--html --markdown --junit --json --quiet",

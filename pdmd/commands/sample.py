@@ -53,9 +53,9 @@ def sample(
         typer.Option(metavar="N", help="The seed of the noise; repeat it for a contact sheet.  [0]"),
     ] = None,
     out: Annotated[
-        Path | None, typer.Option(metavar="FILE", help=".mp4, or .png for an image or a contact sheet.")
+        Path | None, typer.Option(metavar="FILE", help="An .mp4 for a clip, or a .png for an image or a contact sheet.")
     ] = None,
-    frames: Annotated[int | None, typer.Option(metavar="N", help="1 makes an image.  [the model's own]")] = None,
+    frames: Annotated[int | None, typer.Option(metavar="N", help="Clip length; 1 is an image.  [the model's]")] = None,
     height: Annotated[int | None, typer.Option(metavar="N", help=HEIGHT_HELP)] = None,
     width: Annotated[int | None, typer.Option(metavar="N", help=WIDTH_HELP)] = None,
     steps: Annotated[int | None, typer.Option(metavar="N", help="A pipeline's sampling steps.")] = None,

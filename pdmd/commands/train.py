@@ -54,18 +54,18 @@ def train(
     recipe: Annotated[
         Path | None,
         typer.Option(
-            help="A TOML file of settings, or paper: the paper's batch size, networks and learning rates, with DMD's "
-            "normalised gradient. docs/paper.md has a recipe for each of its experiments.  [the teacher's]"
+            help="A TOML file of settings, or a built-in recipe. 'paper' has the paper's batch size, networks and "
+            "learning rates, with DMD's normalised gradient; docs/paper.md has its experiments.  [the teacher's]"
         ),
     ] = None,
     student: Annotated[
         str | None,
-        typer.Option(metavar="full|lora", help="full for full fine-tuning, or lora for adapters.  [the recipe's]"),
+        typer.Option(metavar="full|lora", help="Train all of the student's weights, or a LoRA.  [the recipe's]"),
     ] = None,
     fake: Annotated[
         str | None,
         typer.Option(
-            metavar="full|lora", help="full or lora, for the critic (the fake score network).  [the recipe's]"
+            metavar="full|lora", help="The same choice for the critic (the fake score network).  [the recipe's]"
         ),
     ] = None,
     device: Annotated[str | None, typer.Option(help="The torch device: cpu, cuda, cuda:1.  [cpu]")] = None,

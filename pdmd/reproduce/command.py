@@ -20,9 +20,8 @@ BY_PROTOCOL_TEXT = f"{FAST_MOTION}, {PAPER_BASELINES} and {THREE_METHODS}"
 FURTHER = tuple(name for name, table in TABLES.items() if not table.in_all)
 KNOWN = (*BY_PROTOCOL, ABLATIONS, *IN_ALL, ALL, *FURTHER)
 TABLE_HELP = (
-    f"The main tables are {FAST_MOTION} and {PAPER_BASELINES}; run each by its name. "
-    f"'{ABLATIONS}' is {FAST_MOTION} with the paper's two ablations. "
-    f"'{ALL}' leaves them out, and makes {', '.join(IN_ALL)}. The others are {', '.join((THREE_METHODS, *FURTHER))}."
+    f"The main tables are {FAST_MOTION} and {PAPER_BASELINES}. '{ABLATIONS}' adds the paper's two ablations to "
+    f"{FAST_MOTION}. '{ALL}' makes only {', '.join(IN_ALL)}. The others are {', '.join((THREE_METHODS, *FURTHER))}."
 )
 
 
@@ -44,7 +43,7 @@ def reproduce(
         typer.Option(
             "--set",
             metavar="KEY=VALUE",
-            help="A setting of every student; lr skips the learning rate sweep; repeatable.",
+            help="Override a setting of every student; repeatable. Setting lr skips the sweep of learning rates.",
         ),
     ] = None,
     runs: Annotated[Path, typer.Option(metavar="DIR", help="The folder of students and samples.")] = Path("runs/paper"),
@@ -55,7 +54,7 @@ def reproduce(
         list[str] | None,
         typer.Option(
             metavar="NAME=PATH",
-            help=f"For {BY_PROTOCOL_TEXT}: raft, lpips_trunk or dinov2; repeatable.  [libraries' caches]",
+            help=f"For {BY_PROTOCOL_TEXT}: weights for raft, lpips_trunk or dinov2; repeatable.  [the cached weights]",
         ),
     ] = None,
     fetch: Annotated[bool, typer.Option("--fetch", help=f"For {BY_PROTOCOL_TEXT}: download missing weights.")] = False,
