@@ -9,10 +9,10 @@ nav:
   - index.md
   - Tutorial: tutorial.md
   - Install: [install.md, upgrade.md]
-  - Train: [train.md, python.md, pipelines.md, cifar.md, teachers.md, paper.md, settings.md, symptoms.md, export.md]
-  - Measure: [measure.md, models.md, compare.md, same-seed.md, json.md, metrics.md]
+  - Train: [train.md, python.md, pipelines.md, cifar.md, teachers.md, paper.md, symptoms.md, export.md]
+  - Measure: [measure.md, models.md, compare.md, same-seed.md, metrics.md]
   - How it works: [method.md, benchmark.md, findings.md, extend.md]
-  - API: api.md
+  - Reference: [commands.md, settings.md, api.md, json.md]
 hooks: [docs/live/website.py]
 extra_css: [website.css]
 exclude_docs: |

@@ -15,6 +15,7 @@ import typer
 import pdmd
 from pdmd.cli import app
 from pdmd.config import Config
+from tests.scripts import commands_page
 from tests.scripts.settings_page import page, sections
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -28,6 +29,18 @@ SOURCE_SUFFIXES = {".py", ".toml", ".j2", ".js", ".yml", ".ipynb"}
 def test_the_settings_page_is_up_to_date():
     text = (ROOT / "docs" / "settings.md").read_text(encoding="utf-8")
     assert text == page(), "run: python -m tests.scripts.settings_page > docs/settings.md"
+
+
+def test_the_commands_page_is_up_to_date():
+    text = (ROOT / "docs" / "commands.md").read_text(encoding="utf-8")
+    assert text == commands_page.page(), "run: python -m tests.scripts.commands_page > docs/commands.md"
+
+
+def test_the_commands_page_has_a_row_for_every_option():
+    """The page is parsed from the help, so a new layout of the help could lose rows."""
+    for name, command in typer.main.get_command(app).commands.items():
+        options = [param.opts[0] for param in command.params if param.opts[0].startswith("--") and not param.hidden]
+        assert sorted(re.findall(r"^\| `(--[\w-]+)", commands_page.section(name), re.MULTILINE)) == sorted(options)
 
 
 def test_every_setting_has_a_sentence():
