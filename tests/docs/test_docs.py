@@ -15,6 +15,7 @@ import typer
 import pdmd
 from pdmd.cli import app
 from pdmd.config import Config
+from tests.released.offered import PUBLIC
 from tests.scripts import commands_page
 from tests.scripts.settings_page import page, sections
 
@@ -56,6 +57,15 @@ def test_the_reference_has_every_function_with_its_arguments_and_defaults():
     for name, arguments in documented.items():
         actual = [p.replace(annotation=p.empty) for p in inspect.signature(resolve_name(name)).parameters.values()]
         assert list(inspect.signature(eval(f"(lambda {arguments}: 0)")).parameters.values()) == actual, name
+
+
+def test_the_reference_names_what_releases_promise_to_keep():
+    section = (ROOT / "docs" / "api.md").read_text(encoding="utf-8").partition("## Other public names")[2]
+    documented = {"pdmd": ""}
+    for modules, names in re.findall(r"^\| (`.*) \| (.*) \|$", section, re.MULTILINE):
+        for module in re.findall(r"`(.*?)`", modules):
+            documented[f"pdmd.{module}"] = " ".join(re.findall(r"`([A-Za-z]\w*)`", names))
+    assert documented == PUBLIC
 
 
 def anchors(page: Path) -> set[str]:
