@@ -18,19 +18,15 @@ NEEDS_INDEX = "it installs from the package index"
 #: The documented commands that no acceptance test runs, with the reason.
 NOT_RUN = {
     "pip install nox && nox -s tests": "it runs these tests",
-    'nox -s tests -- tests/method tests/benchmark/metrics -k "not user"': "it runs other tests",
     "python examples/phased_dmd.py": "tests/docs/test_examples.py runs it at full length",
-    "pip install -c constraints.txt -r compare-only.txt": f"{NEEDS_INDEX}; the workflow systems.yml runs it",
+    "pip install nox && nox -s site": "it needs npm, and trains for 20 minutes; the workflow docs.yml runs it",
+    "python -m http.server --directory site": "it only serves the site; tests/docs/test_live.py tests the page",
     "pdmd train --resume --processes 8 --recipe paper-wan2.1-t2i --device cuda --out runs/job &": (
         "tests/train/test_scheduler.py runs its whole script"
     ),
     "pip install --force-reinstall -c constraints.txt torch==2.13.0+cu126 torchvision==0.28.0+cu126 "
     "--extra-index-url https://download.pytorch.org/whl/cu126": NEEDS_INDEX,
     "pip install -c constraints.txt -e .": f"{NEEDS_INDEX}; every session of nox runs it",
-    "pip install ./light": f"{NEEDS_INDEX}; tests/released/test_package.py builds its wheel",
-    "pip list --format=freeze --exclude pdmd > mine.txt": "it only serves the next command",
-    'pip install -c mine.txt "./light[all]"': f"{NEEDS_INDEX}; tests/released/test_package.py builds its wheel",
-    "pip install --no-deps -e .": f"{NEEDS_INDEX}; the workflow systems.yml runs it",
     "pip install --no-deps vbench==0.1.5 decord==0.6.0 easydict==1.14": f"{NEEDS_INDEX}; `nox -s tests` runs it",
 }
 

@@ -146,7 +146,7 @@ def test_every_documented_command_is_run_or_has_a_reason() -> None:
 @pytest.mark.integration
 @pytest.mark.parametrize("teacher", ["pans", "sprites"])
 def test_the_three_uses_of_readme(teacher, cold_terminal, stand_in) -> None:
-    """README shows them with `pans`, and says that they use `sprites` without --teacher."""
+    """README shows them with `pans`. Without --teacher, they use `sprites`."""
     lines = [command.line for command in commands_of("README.md") if command.heading == THREE_USES]
     if teacher != "pans":
         lines = [line.replace("--teacher pans ", "").replace("pans", teacher) for line in lines]

@@ -38,15 +38,15 @@ def test_the_manual_has_exactly_pdmds_own_environment_variables():
     assert {name for name in documented if name.startswith("PDMD_")} == in_source
 
 
-def test_readme_links_the_methods_files_in_the_packages_reading_order():
-    readme = (ROOT / "README.md").read_text(encoding="utf-8")
-    links = re.search(r"in six files(.*?)\n\n", readme, re.DOTALL)[1]
+def test_contributing_links_the_methods_files_in_the_packages_reading_order():
+    page = (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8")
+    links = re.search(r"in six files(.*?)\n\n", page, re.DOTALL)[1]
     reading_order = re.search(r"in reading order: +(.*)", pdmd.__doc__)[1]
     assert [Path(link).stem for link in re.findall(r"\]\((.*?)\)", links)] == reading_order.split(", ")
 
 
-def test_readme_links_the_benchmarks_files_in_the_packages_reading_order():
-    readme = (ROOT / "README.md").read_text(encoding="utf-8")
-    links = re.search(r"in seven files(.*?)\n\n", readme, re.DOTALL)[1]
+def test_contributing_links_the_benchmarks_files_in_the_packages_reading_order():
+    page = (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8")
+    links = re.search(r"in seven files(.*?)\n\n", page, re.DOTALL)[1]
     reading_order = re.findall(r"^(\w+)\.py ", pdmd.benchmark.__doc__, re.MULTILINE)[:7]
     assert [Path(link).stem for link in re.findall(r"\]\((.*?)\)", links)] == reading_order

@@ -1,4 +1,4 @@
-"""The simulated peaks of GPU memory beside the cards of docs/teachers.md: the table in CONTRIBUTING.md.
+"""The simulated peaks of GPU memory beside the documented cards: the table in docs/teachers.md.
 
 python -m tests.scripts.card_peaks
 """
