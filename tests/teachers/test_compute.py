@@ -198,12 +198,17 @@ def test_a_graph_releases_weights_before_they_are_offloaded(tiny):
         assert before - gpu.used > 0.9 * weights
 
 
-@pytest.mark.parametrize("compiled", [False, pytest.param(True, marks=pytest.mark.slow)])
-def test_saved_attention_is_not_recomputed(wan_folder, compiled):
-    """It saves one forward pass of each block's self-attention, and the gradient stays the same."""
+@pytest.mark.parametrize(
+    ("compiled", "offload"), [(False, False), (False, True), pytest.param(True, False, marks=pytest.mark.slow)]
+)
+def test_saved_attention_is_not_recomputed(wan_folder, compiled, offload):
+    """It saves one forward pass of each block's self-attention, and the gradient stays the same. With offloading,
+    torch 2.16 asks whether the saved output is offloaded too."""
 
     def backward(keep: bool) -> tuple[int, torch.Tensor]:
-        teacher = load_teacher(str(wan_folder), compute=Compute(checkpointing=True, keep_attention=keep))
+        teacher = load_teacher(
+            str(wan_folder), compute=Compute(checkpointing=True, offload=offload, keep_attention=keep)
+        )
         net = teacher.network(1.0, Lora("a", 2, 8, 0))
         for block in teacher.experts[0].blocks if compiled else ():
             block.compile(backend="aot_eager")

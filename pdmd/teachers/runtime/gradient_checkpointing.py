@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
+from inspect import signature
 from typing import Any
 
 from torch import nn
@@ -12,6 +13,8 @@ from torch.utils.checkpoint import CheckpointPolicy, checkpoint, create_selectiv
 from pdmd.teachers.runtime.lora import active_adapters, layers_of, switched
 
 Context = AbstractContextManager[Any]
+#: Attention's saved output is not offloaded. torch 2.16 needs to be told so; earlier versions lack the argument.
+NO_OFFLOAD = dict.fromkeys({"respect_saved_tensors_hooks"} & signature(checkpoint).parameters.keys(), False)
 
 
 def checkpoint_blocks(net: Any, keep_attention: bool = False) -> None:
@@ -31,7 +34,7 @@ def checkpoint_blocks(net: Any, keep_attention: bool = False) -> None:
             keeping, reusing = create_selective_checkpoint_contexts(_keep_self_attention)
             return keeping, _both(switched(layers, adapter), reusing)
 
-        return checkpoint(block, *args, use_reentrant=False, context_fn=contexts, **kwargs)
+        return checkpoint(block, *args, use_reentrant=False, context_fn=contexts, **NO_OFFLOAD, **kwargs)
 
     net.enable_gradient_checkpointing(run)
 
