@@ -111,9 +111,9 @@ TORTURE = [
     "tests/benchmark/commands/test_output_folders.py",
     "tests/benchmark/render/test_browser.py",
 ]
-#: What other versions of libraries are tried with: model families, LoRA, media files, metrics.
-VERSIONS = [f"tests/teachers/test_{name}.py" for name in ("families", "ddpm", "lora", "fine_tune", "hub")]
-VERSIONS += ["tests/teachers/stock", "tests/libraries"]
+#: What other versions of libraries are tried with: model families, LoRA, offloading, the simulated GPU, media, metrics.
+VERSIONS = [f"tests/teachers/test_{name}.py" for name in ("families", "ddpm", "lora", "fine_tune", "hub", "compute")]
+VERSIONS += ["tests/teachers/stock", "tests/libraries", "tests/train/test_jobs_and_devices.py"]
 VERSIONS += ["tests/export", "tests/distributed", "tests/media", "tests/memory/test_simulated_gpu.py"]
 VERSIONS += [f"tests/benchmark/features/test_{name}.py" for name in ("dino", "lpips", "musiq")]
 VERSIONS += [

@@ -25,8 +25,8 @@ jobs:
             python: "3.14"  # onnxruntime has no build for 3.15
     runs-on: ubuntu-latest
     timeout-minutes: 300  # two slow tests distil a published model
-    env:
-      PIP_EXTRA_INDEX_URL: https://download.pytorch.org/whl/cpu
+    env:  # `newest` takes the torch that pip gives on Linux, which is built for CUDA
+      PIP_EXTRA_INDEX_URL: ${{ matrix.session != 'newest' && 'https://download.pytorch.org/whl/cpu' || '' }}
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7

@@ -212,6 +212,8 @@ def _replace_cuda(stack: ExitStack, card: Card, count: int) -> None:
     """Let torch.cuda describe the card."""
     stack.enter_context(described_by_torch(card, card.index, count))
     stack.enter_context(mock.patch.object(torch, "Generator", SimulatedGenerator))
+    # A torch that is built for CUDA would ask the driver for the stream of an optimiser's step.
+    stack.enter_context(mock.patch.object(torch._C, "_accelerator_getAccelerator", return_value=None))
     # torch saves a checkpoint through a CUDA stream if it finds a card.
     serial = filesystem._SerialCpuLoader
     stack.enter_context(mock.patch.object(filesystem, "_OverlappingCpuLoader", lambda resolve, **_: serial(resolve)))
