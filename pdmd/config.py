@@ -443,6 +443,8 @@ def _parse_override(text: str) -> tuple[str, Any]:
         raise UserError(f"--set {text!r}: expected key=value")
     if value == "None" and getattr(Config, key, None) in ("", ()):  # a script's way to leave it unset
         return key, [] if getattr(Config, key) == () else ""
+    if value and getattr(Config, key, None) == () and not value.startswith(("[", "(")):  # a list needs no brackets
+        value = f"[{value}]"
     is_text = key not in Config.__annotations__ or Config.__annotations__[key].startswith("str")
     try:
         parsed = parse_toml(f"v = {value}")["v"]

@@ -160,6 +160,9 @@ def test_full_fine_tuning_gets_a_tenth_of_an_adapters_learning_rate() -> None:
         ("generator_steps=1e3", 1000),
         ("seed=007", 7),
         ("negative_prompt=None", "None"),
+        ("sizes=240x416", ("240x416",)),
+        ("sizes=240x416, 416x240", ("240x416", "416x240")),
+        ("size_shares=2,.5", (2.0, 0.5)),
     ],
 )
 def test_values_may_be_written_as_in_python(text, value) -> None:
