@@ -10,7 +10,7 @@ from pdmd.export.stored import Export, base_of, read_change
 from pdmd.teachers.runtime.lora import FineTune
 from pdmd.teachers.sources.model_files import read_student
 from pdmd.teachers.sources.names import ModelSource
-from pdmd.teachers.students.other_programs import obstacle_in_diffusers
+from pdmd.teachers.students.other_programs import NO_LIGHTX2V, obstacle_in_diffusers, one_expert_each
 from pdmd.teachers.students.pipeline_students import save_lora
 
 #: Each LoRA file is written up to this many times, with the layer names of different programs.
@@ -31,6 +31,8 @@ def as_lora(source: ModelSource) -> Export:
         teacher.merged[base] = replace(change, factors={})
     if obstacle := obstacle_in_diffusers(teacher, student, on):
         warn(f"diffusers cannot use these files, because {obstacle}; --format diffusers merges them into the base")
+    if teacher.in_lightx2v and not one_expert_each(teacher, on):
+        warn(f"{NO_LIGHTX2V}; the model card names the programs that can")
     size = sum(file.stat().st_size for file in files)
     has_dense = any(change.others for change in changes)  # ComfyUI needs the factors folded into these
 

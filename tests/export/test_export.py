@@ -119,6 +119,15 @@ def test_comfyui_and_lightx2v_get_the_students_noise_levels(student):
     assert [lora["name"] for lora in about["lora_configs"]] == ["high_noise_model", "low_noise_model"]
 
 
+@pytest.mark.parametrize(("experts", "can_run"), [(1, True), (2, False)])
+def test_the_export_says_why_it_has_nothing_for_lightx2v(student, tmp_path, capsys, experts, can_run):
+    """The default method gives Wan2.1 two experts, and LightX2V builds one model for it."""
+    out = export(str(student("wan2.1", experts)), tmp_path / "out", "lora")
+    assert (out / "lightx2v.json").exists() == can_run
+    for text in capsys.readouterr().err, (out / "README.md").read_text():
+        assert ("LightX2V cannot run this student, because" in text) != can_run
+
+
 def test_in_comfyui_the_second_expert_gets_the_first_frame_again(tiny):
     """TI2V-5B needs it without noise, and a sampler that stops halfway leaves noise on it."""
     teacher = load_teacher(str(tiny("wan2.2-5b-i2v")))

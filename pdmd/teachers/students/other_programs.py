@@ -58,6 +58,7 @@ In this folder. BASE is the folder of {2}:
     python -m lightx2v.infer --model_cls {0} --task {1} --model_path BASE --config_json lightx2v.json \\
         --prompt PROMPT --save_result_path clip.mp4
 """
+NO_LIGHTX2V = "LightX2V cannot run this student, because it needs exactly one expert on each transformer of the base"
 
 
 def other_programs(teacher: PipelineTeacher, student: StudentFile, on: Sequence[int]) -> tuple[dict[str, Any], str]:
@@ -70,11 +71,13 @@ def other_programs(teacher: PipelineTeacher, student: StudentFile, on: Sequence[
         tables = any(_changes_tables(tuned) for tuned in teacher.merged)
         encoders = any(tuned.encoders for tuned in teacher.merged)
         text = COMFYUI + TABLES * tables + ENCODERS * encoders + text
-        if teacher.in_lightx2v and _one_expert_each(teacher, on):
+        if teacher.in_lightx2v and one_expert_each(teacher, on):
             files["lightx2v.json"] = _lightx2v(teacher, student)
             kind = "wan2.1_distill" if len(on) == 1 else "wan2.2_moe_distill"
             task = "i2v --image_path IMAGE" if teacher.first_frames else "t2v"
             text += LIGHTX2V.format(kind, task, _original_name(name))
+        elif teacher.in_lightx2v:
+            text += f"\n### LightX2V\n\n{NO_LIGHTX2V}.\n"
     first_steps = [student.experts.index(k) + 1 for k in range(student.expert_count)]  # counted from 1
     changes = "".join(f"Expert {k} takes over at step {step}.\n" for k, step in enumerate(first_steps, 1) if step > 1)
     return files, changes + text
@@ -90,7 +93,7 @@ def _original_name(name: str) -> str:
     return f"`{name.removesuffix('-Diffusers')}`" if HUB_ID.fullmatch(name) else "the base as its makers published it"
 
 
-def _one_expert_each(teacher: PipelineTeacher, on: Sequence[int]) -> bool:
+def one_expert_each(teacher: PipelineTeacher, on: Sequence[int]) -> bool:
     """Whether each of the teacher's transformers carries exactly one expert, in order."""
     return list(on) == list(range(len(teacher.experts)))
 
@@ -100,7 +103,7 @@ def obstacle_in_diffusers(teacher: PipelineTeacher, student: StudentFile, on: Se
     kind = teacher.pipeline_class
     if not hasattr(kind, "load_lora_weights"):
         return f"{kind.__name__} loads no LoRA files"
-    if len(teacher.experts) > 1 and not _one_expert_each(teacher, on):
+    if len(teacher.experts) > 1 and not one_expert_each(teacher, on):
         return "the base's transformers do not carry one expert each"
     if teacher.source.student and teacher.source.student.lora:
         return "their base is a LoRA student itself"
