@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from pdmd.errors import INTERRUPTED, Stopped, UserError, causes, first_line, out_of_memory, visible
 from pdmd.io.files import with_home
+from pdmd.libraries.installed import is_before
 from pdmd.libraries.requirements import missing_module
 from pdmd.version import __version__
 
@@ -67,6 +68,8 @@ def run_command(command: Callable[[], object]) -> None:
                 setattr(sys, name, _tolerant_stream(stream))
     if sys.platform == "linux" and "PYTORCH_CUDA_ALLOC_CONF" not in os.environ:
         os.environ.setdefault("PYTORCH_ALLOC_CONF", "expandable_segments:True")  # offloading fragments the memory
+    if not is_before("transformers", "5.25"):  # from then on it brings `kernels`, and runs code from the hub unasked
+        os.environ.setdefault("USE_HUB_KERNELS", "NO")
     if not sys.stderr.isatty():
         os.environ.setdefault("HF_HUB_DISABLE_PROGRESS_BARS", "1")  # they write control characters into a log
     stopped = False

@@ -9,7 +9,7 @@ from shlex import quote
 from typing import Any
 
 from pdmd.config import RECORDED_CHANGES, Config, check_files, resolved
-from pdmd.errors import UserError
+from pdmd.errors import UserError, warn_once
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.names import CHECKPOINTS, STUDENT
 from pdmd.train.checkpoints import last_step
@@ -26,6 +26,11 @@ def amended(folder: Path, config: Config, changes: Mapping[str, Any]) -> Config:
         _check_length(folder, config, total)
         if len(config.plan().stages) > 1 and not config.phase_steps:
             config = replace(config, early_steps=config.stage_lengths[0])
+    if "attention" in changes:  # as in a new run, the user's choice replaces the tuner's
+        config = replace(config, tune=False)
+    elif config.attention == "flash3" and changes.get("tune", config.tune):  # an earlier release's tuner chose it
+        warn_once(f"{folder} continues without flash3, which is code from the hub; to keep it, add --set tune=false")
+        config = replace(config, attention="torch")
     config = resolved(replace(config, **changes))
     if changes.keys() & {"prompts", "teacher_lora"}:
         check_files(config)

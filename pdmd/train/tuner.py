@@ -47,10 +47,10 @@ class Trial:
 
 def trials(teacher: Runner, cond: Cond) -> list[Trial]:
     """Time every variant that the teacher's device supports, plain torch first. `cond` is the condition of one
-    sample."""
+    sample. flash3 is not tried: it is code from the hub, which runs only if the user sets it."""
     plain = teacher.compute
     block, args, kwargs = _block_and_inputs(teacher, cond)
-    backends = ["torch", *teacher.attention_backends] if teacher.device.type == "cuda" else ["torch"]
+    backends = ["torch", "cudnn"] if teacher.device.type == "cuda" else ["torch"]
     reference, seconds = _timed(_prepared(block, plain), args, kwargs, plain)
     outcomes = [Trial(plain, seconds)]
     for attention in backends:
@@ -106,20 +106,17 @@ def _block_and_inputs(teacher: Runner, cond: Cond) -> tuple[nn.Module, Any, Any]
 
 
 def _prepared(block: nn.Module, compute: Compute) -> nn.Module:
-    """A copy of the block with these settings. diffusers raises an error if the backend is not installed."""
+    """A copy of the block with these settings."""
     block = copy.deepcopy(block).to(compute.device)
     if backend := ATTENTION.get(compute.attention):
         require("attention")
         from diffusers.models import attention_dispatch
 
-        name = attention_dispatch.AttentionBackendName(backend)
-        attention_dispatch._check_attention_backend_requirements(name)
-        attention_dispatch._maybe_download_kernel_for_backend(name)
         sharding.keep_dtype(block)
         for module in block.modules():
             processor: Any = getattr(module, "processor", None)
             if hasattr(processor, "_attention_backend"):
-                processor._attention_backend = name
+                processor._attention_backend = attention_dispatch.AttentionBackendName(backend)
     if compute.compile:
         block.compile()
     return block

@@ -1,6 +1,9 @@
 """What clusters and laptops need: one command for a requeued job, a GPU for each process, and no float64."""
 
 import json
+import os
+import shutil
+from unittest import mock
 
 import numpy as np
 import pytest
@@ -11,13 +14,16 @@ from torch.overrides import TorchFunctionMode
 from pdmd.config import make_config
 from pdmd.distributed import processes
 from pdmd.errors import UserError
+from pdmd.io import command
 from pdmd.memory import estimate, sizes
 from pdmd.teachers import Compute
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime import runner
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.train import tuner
 from pdmd.train.networks import start_weights
 from pdmd.train.preparation import prepare
+from pdmd.train.resume import amended
 from pdmd.train.run_trainer import RunTrainer
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.simulation.card import card
@@ -98,7 +104,51 @@ def test_the_tuner_notices_a_kernel_without_a_gradient(tiny, monkeypatch, name):
     monkeypatch.setattr(torch, "compile", badly_compiled)
     teacher = load_teacher(str(tiny(name)))
     assert tuner.trials(teacher, teacher.encode(["a cross"]))[1].problem == "its results differ"
-    assert ("flash3" in teacher.attention_backends) == (name == "wan2.1")
+
+
+def test_the_tuner_tries_no_kernel_from_the_hub(wan_folder, monkeypatch):
+    """transformers brings the package `kernels`, so its presence does not show that the user wants their code."""
+    monkeypatch.setattr(tuner, "_timed", lambda *_: ([], 1.0))
+    with card(1e9):
+        teacher = load_teacher(str(wan_folder), compute=Compute(device="cuda"))
+        trials = tuner.trials(teacher, teacher.encode(["a cross"]))
+    assert {trial.compute.attention for trial in trials} == {"torch", "cudnn"}
+
+
+def test_a_resumed_run_keeps_flash3_only_if_the_user_has_chosen_it(tmp_path, capsys):
+    """The tuner of earlier releases chose it unasked, and it is code from the hub."""
+    tuned = make_config(overrides=["attention=flash3", "tune=true"])
+    assert amended(tmp_path, tuned, {}).attention == "torch"
+    assert "to keep it, add --set tune=false" in capsys.readouterr().err
+    assert amended(tmp_path, tuned, {"tune": False}).attention == "flash3"
+    for chosen in (
+        make_config(overrides=["attention=flash3"]),
+        amended(tmp_path, make_config(), {"attention": "flash3"}),
+    ):
+        assert amended(tmp_path, chosen, {}).attention == "flash3"
+
+
+@pytest.mark.parametrize("kernel", ["kernels-community/flash-attn3", "flash_attention_2"])
+def test_a_models_files_cannot_ask_for_a_kernel_from_the_hub(refused, wan_folder, tmp_path, monkeypatch, kernel):
+    """transformers would download it while it builds the encoder, whatever USE_HUB_KERNELS says."""
+    monkeypatch.delenv("USE_HUB_KERNELS", raising=False)
+    folder = shutil.copytree(wan_folder, tmp_path / "wan")
+    file = folder / "text_encoder" / "config.json"
+    file.write_text(json.dumps(json.loads(file.read_text()) | {"attn_implementation": kernel}))
+    assert sizes.find_size(str(folder)).encoder
+    assert f"runs {kernel} from the hub" in refused("train", "--teacher", folder, "--dry-run")
+    assert f"runs {kernel} from the hub" in refused("train", "--teacher", folder)
+    assert f"runs {kernel} from the hub" in refused("sample", folder, "--prompt=a circle", "--out=clip.mp4")
+    monkeypatch.setenv("USE_HUB_KERNELS", "YES")
+    PipelineFolder.read(folder).check_classes("wan")
+
+
+@pytest.mark.parametrize(("stated", "expected"), [({}, "NO"), ({"USE_HUB_KERNELS": "YES"}, "YES")])
+def test_a_command_turns_the_kernels_of_transformers_off(stated, expected):
+    """From 5.25 on, transformers takes kernels from the hub by default."""
+    with mock.patch.dict(os.environ, stated, clear=True), mock.patch.object(command, "is_before", return_value=False):
+        command.run_command(lambda: None)
+        assert os.environ["USE_HUB_KERNELS"] == expected
 
 
 @pytest.mark.parametrize("kind", ["unconditional", "wan", "sd2"])

@@ -64,7 +64,6 @@ class Wan(PipelineTeacher):
     family = "wan"
     pipeline_class = WanPipeline
     text_width = "text_dim"
-    attention_backends = ("cudnn", "flash3")
     adapted_layers = r"blocks\.\d+\.(attn[12]\.to_(q|k|v|out\.0)|ffn\.net\.(0\.proj|2))"
     comfyui_names: ClassVar = {
         "condition_embedder.time_embedder.linear_1": "time_embedding.0",

@@ -96,8 +96,6 @@ class Runner(Teacher):
     bounds: list[float]
     weights: list[float]
     adapted_layers: ClassVar[str]
-    #: The attention backends that the tuner tries. flash3 takes no mask, which batches of unequal prompts need.
-    attention_backends: ClassVar[tuple[str, ...]] = ("cudnn",)
     compute = Compute()
     device = CPU
     #: Whether its float32 weights have a merged adapter that the caller's autocast would round away.

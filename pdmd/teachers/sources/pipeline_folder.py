@@ -6,6 +6,7 @@ Files are chosen by their names alone, so the choice is the same on the hub, in 
 from __future__ import annotations
 
 import hashlib
+import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -217,10 +218,15 @@ class PipelineFolder:
         return [what for what in lacking if not what.endswith(SAFETY_CHECKER)]
 
     def check_classes(self, model: str) -> None:
-        """Raises LibraryError if diffusers or transformers is too old for one of its networks."""
+        """Raises LibraryError if diffusers or transformers is too old for one of its networks, and UserError if the
+        configuration of a network would make transformers run a kernel from the hub that the user has not allowed."""
         for part, (library, name) in self.parts.items():
             if library in LIBRARIES and self.is_network(part) and not hasattr(import_module(library), name):
                 raise LibraryError(f"the {part} of {model} is a {name}, {missing_class(library)}")
+            kernel = str(self.config(f"{part}/config.json").get("attn_implementation"))
+            is_from_hub = "/" in kernel or ("flash" in kernel and not find_spec("flash_attn"))
+            if is_from_hub and os.environ.get("USE_HUB_KERNELS") != "YES":
+                raise UserError(f"the {part} of {model} runs {kernel} from the hub; to allow that: USE_HUB_KERNELS=YES")
 
     def has_all(self, weights: Sequence[str]) -> bool:
         """Whether these downloaded files are all weights of a network: one whole file, or all shards of a list."""
