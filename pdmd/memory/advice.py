@@ -108,9 +108,12 @@ def check_disk(size: Size, config: Config, folder: Path) -> str | None:
         f"the run needs about {needed / GB:.3g} GB on the disk of {folder}, where {free / GB:.3g} GB are free: "
         f"{config.keep + 1} checkpoints of {checkpoint / GB:.3g} GB at a time, and the student"
     )
-    if disk_needs(size, replace(config, keep=1)) > free:
-        raise UserError(f"{message}; make room, or name another disk with --out")
-    return f"{message}; make room, or add --set keep=1"
+    if disk_needs(size, replace(config, keep=1)) <= free:
+        return f"{message}; make room, or add --set keep=1"
+    message += "; make room, or name another disk with --out"
+    if disk_needs(size, replace(config, keep=1, teacher_lora="")) > free:  # the LoRA's share is only an estimate
+        raise UserError(message)
+    return message
 
 
 def check_embeddings(size: Size, config: Config, folder: Path) -> str | None:
@@ -298,8 +301,8 @@ def what_would_fit(size: Size, config: Config, processes: int, local: int, resum
 
 
 def requirements(size: Size, config: Config, processes: int) -> dict[str, Any]:
-    """The JSON of a dry run: the peak memory on each of `processes` GPUs and the memory of each activity, the disk
-    space of the run, of its encoded prompts and of the teacher's download, the FLOPs of a training step, and
+    """The JSON of a dry run: the peak memory on each of `processes` GPUs and the memory of each activity, the host
+    memory, the disk space of the run, of its encoded prompts and of the teacher's download, the FLOPs of a step, and
     micro-batch, time and cost on each kind of GPU. "dollars" is None if the price is not known."""
     config = replace(config, device="cuda")
     gpus, utilisation = read_gpus()
@@ -320,6 +323,7 @@ def requirements(size: Size, config: Config, processes: int) -> dict[str, Any]:
         "teacher": config.teacher,
         "gpus": processes,
         "memory_bytes": peak,
+        "host_memory_bytes": estimate.needs(size, config, processes)["cpu"],
         "moments": estimate.memory_by_stage(size, config, processes),
         "disk_bytes": disk_needs(size, config),
         "embedding_bytes": estimate.embedding_bytes(size, config),
@@ -347,6 +351,7 @@ def dry_run(size: Size, config: Config, processes: int, resumed: bool = False) -
         if activity == estimate.STEP:
             step_parts = _largest_first(estimate.step_memory(size, config, processes))
             lines += [f"    {what:52}{x / GB:7.1f}" for what, x in step_parts]
+    lines.append(f"{'GB of host memory for each GPU, about':56}{needed['host_memory_bytes'] / GB:7.1f}")
     on_disk = {label: needed[key] for key, label in DISK_LABELS.items()}
     lines.append(f"{'GB on the disk, at most':56}{sum(on_disk.values()) / GB:7.1f}")
     lines += [f"  {label:54}{bytes_ / GB:7.1f}" for label, bytes_ in _largest_first(on_disk)]

@@ -3,8 +3,13 @@
 from __future__ import annotations
 
 import dataclasses
+import math
+import re
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
+
+from safetensors import SafetensorError, safe_open
 
 from pdmd.config import Config
 from pdmd.errors import UserError
@@ -14,6 +19,7 @@ from pdmd.memory.sizes import Size
 from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.teachers import expert_at
 from pdmd.teachers.runtime.embeddings import IN_MEMORY, precision
+from pdmd.teachers.sources.sampling import local_lora_file
 
 #: Bytes for each pixel of a clip in validation, which holds the device's output and a copy as uint8.
 CLIP_BYTES_PER_PIXEL = 6
@@ -31,6 +37,8 @@ EMA, GATHERED = "student: EMA weights", "weights gathered from the shards"
 STEP, SAMPLING, SAVING = "a training step", "sampling for the pool and the health checks", "saving"
 ENCODING, DECODING = "encoding the prompts", "decoding the samples of a health check"
 FIRST_FRAMES = "encoding first frames"
+#: In an adapter file: the factor A of a LoRA, and the tensors of DoRA, LoHa and LoKr, whose changes are saved dense.
+FACTOR_A, DENSE_CHANGE = re.compile(r"lora[._](A|down)\."), re.compile(r"dora_scale|lora_magnitude|\.hada_|\.lokr_")
 
 
 def experts_on_device(size: Size, config: Config) -> int:
@@ -232,13 +240,26 @@ def least_needs(size: Size, config: Config, processes: int = 1) -> dict[str, flo
 def on_disk(size: Size, config: Config) -> tuple[float, float]:
     """Bytes of a checkpoint, and of the student's folder."""
     plan, count = config.plan(), trained_parameters(size, config)
-    experts, lora = 4 * (1 + max(plan.experts)) * count["student"], config.student == "lora"
+    expert_count, lora = 1 + max(plan.experts), config.student == "lora"
+    experts, merged = 4 * expert_count * count["student"], 4 * expert_count * teacher_lora_parameters(size, config)
     trained_experts, _ = student_counts(config)
     adam_state = 8 * trained_experts * count["student"] + 12 * critic_count(size, config) * count["fake"]
     ema = 4 * trained_experts * count["student"] if plan.ema else 0
     # Adapters are saved in two formats; a fully fine-tuned student is saved with the other parts of its pipeline.
-    student = 2 * experts if lora else experts + 2 * size.encoder + 4 * size.autoencoder
+    student = 2 * (experts + merged) if lora else experts + 2 * size.encoder + 4 * size.autoencoder
     return experts + adam_state + ema + pool_bytes(size, config), student
+
+
+def teacher_lora_parameters(size: Size, config: Config) -> float:
+    """The parameters that the teacher's own LoRA adds to each LoRA file of a student, if it is on the disk already."""
+    count = 0
+    for name in config.lora_files:  # the run reports an unreadable file when it merges it
+        with suppress(UserError, OSError, SafetensorError), safe_open(local_lora_file(name) or name, "pt") as opened:
+            shapes = {key: opened.get_slice(key).get_shape() for key in opened.keys()}  # noqa: SIM118
+            rank = max((shape[0] for key, shape in shapes.items() if shape and FACTOR_A.search(key)), default=0)
+            dense = size.parameters if any(map(DENSE_CHANGE.search, shapes)) else 0
+            count += max(sum(map(math.prod, shapes.values())), rank * size.per_rank, dense)  # ranks are padded
+    return count / (len(size.bounds) + 1)  # the teacher's experts take the files in turn
 
 
 def embedding_bytes(size: Size, config: Config) -> int:

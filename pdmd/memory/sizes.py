@@ -84,7 +84,7 @@ class Size:
     gains_from_batches: bool = False  # whether it is a stock teacher whose samples are small enough to be joined
     token_limits: Sequence[TokenLimit] = field(default=(), compare=False)  # of a counted teacher's text encoders
     smaller: tuple[Size, ...] = ()  # the other sizes of a run that has several
-    needs_download: bool = field(default=False, compare=False)  # also of a published model that was not looked for
+    needs_download: bool = field(default=False, compare=False)
 
     def forward_flops(self, length: float = 1.0) -> float:
         """Floating-point operations of a forward pass, for a sample with `length` times the usual tokens."""
@@ -158,7 +158,7 @@ def size_in(blueprint: Blueprint, overrides: Mapping[str, Any] | None = None) ->
 
 def build_encoder(blueprint: Blueprint) -> nn.Module:
     """A pipeline's text encoder, in bfloat16. Raises UserError if its class is not a model of transformers."""
-    config = dict(blueprint.text_encoder)
+    config = dict(blueprint.text_encoder, attn_implementation=None)  # it may name a kernel on the hub
     kind = model_class(config.pop("_class_name"))
     if kind is None:
         raise UserError("its text encoder is not a model of transformers")
@@ -199,7 +199,7 @@ def size_of(source: ModelSource, overrides: Mapping[str, Any] | None = None) -> 
             size = size_in(model.blueprint, {**model.settings, **overrides})
         else:
             size = _counted_or_guessed(model, family, overrides)
-    size = replace(size, needs_download=bool(model.planned) or model.needs_download)
+    size = replace(size, needs_download=model.needs_download)
     return replace(size, bounds=tuple(model.student.bounds)) if model.student else size
 
 

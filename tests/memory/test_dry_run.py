@@ -1,25 +1,32 @@
 """The dry run of a stock teacher: its autoencoder's tiles, the cache of its prompts, and its micro-batches."""
 
 import re
+import shutil
 import sys
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
 import diffusers
+import huggingface_hub
 import pytest
 import torch
 from safetensors.torch import load_file, save_file
 
 from pdmd.config import make_config
+from pdmd.io import hub
 from pdmd.memory import advice, counting, estimate, sizes
 from pdmd.memory.machine import GB
 from pdmd.prompt_files.prompt_summary import count_words
+from pdmd.teachers import Lora
 from pdmd.teachers.families.stock.tiles import in_tiles_if_needed
+from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.interface import TokenLimit
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.names import find_model
-from pdmd.teachers.sources.published import PUBLISHED
+from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED
+from pdmd.teachers.students.pipeline_students import save
+from pdmd.train.task import teacher_of
 from tests.support import real_size_pipelines, stock_pipelines
 
 
@@ -114,6 +121,49 @@ def test_the_disk_of_a_dry_run_includes_the_teachers_download(wan_folder):
     assert re.search(r"download.* 28\.9\n", table)
     assert total == pytest.approx(sum(parts), abs=0.2)
     assert advice.requirements(sizes.find_size(str(wan_folder)), config, 1)["download_bytes"] == 0
+
+
+def test_a_teacher_in_the_hubs_cache_needs_no_download(wan_folder, monkeypatch, tmp_path):
+    """The dry run of a published model opens none of its files, but its disk space depends on them."""
+    monkeypatch.setattr(huggingface_hub.constants, "HF_HUB_CACHE", str(tmp_path))
+    snapshot = hub.Snapshot(HUB_IDS["wan2.1-1.3b"], "main", "0" * 40, ())
+    shutil.copytree(wan_folder, snapshot.folder)
+    snapshot.keep_for_offline_use()
+    assert not sizes.find_size("wan2.1-1.3b").needs_download
+    assert not sizes.find_size(snapshot.repository).needs_download
+    next(snapshot.folder.glob("transformer/*.safetensors")).unlink()
+    assert sizes.find_size(snapshot.repository).needs_download
+
+
+def test_the_dry_run_shows_the_host_memory():
+    """People rent a machine by it too. The teacher is loaded there, with a text encoder of 11.4 GB."""
+    size, config = sizes.find_size("wan2.1-1.3b"), make_config(None, "wan2.1-1.3b", None, ["dtype=bfloat16"])
+    assert re.search(r"GB of host memory.* 14\.2\n", advice.dry_run(size, config, 1))
+
+
+@pytest.mark.parametrize("kind", ["lora", "one layer", "dora"])
+def test_the_disk_space_covers_the_teachers_lora_in_the_students_files(wan_folder, tmp_path, kind):
+    """Each file holds it again, with one rank for all layers, or as dense differences."""
+    net, tensors = load_teacher(str(wan_folder)).experts[0], {}
+    layers = [name for name, _ in net.named_modules() if re.fullmatch(Wan.adapted_layers, name)]
+    for name in layers[:1] if kind == "one layer" else layers:
+        outputs, inputs = net.get_submodule(name).weight.shape
+        rank = 1 if kind == "dora" else 128
+        factors = {"lora_A.weight": torch.ones(rank, inputs), "lora_B.weight": torch.ones(outputs, rank)}
+        factors |= {"dora_scale": torch.ones(outputs)} if kind == "dora" else {}
+        tensors |= {f"{name}.{role}": x.bfloat16() for role, x in factors.items()}
+    save_file(tensors, tmp_path / "mine.safetensors")
+    settings = ["student=lora", "student_rank=2", f"teacher_lora={tmp_path / 'mine.safetensors'}"]
+    config = make_config("sgts", str(wan_folder), None, settings)
+    teacher = teacher_of(config, config.compute)
+    (tmp_path / "student").mkdir()
+    save(teacher, [teacher.network(1.0, Lora("a", 2, 8, 0))], [1.0, 0.0], [0], tmp_path / "student")
+    stored = 0
+    for saved in map(load_file, (tmp_path / "student").glob("*.safetensors")):
+        stored += sum(x.nbytes for x in saved.values())
+    _, estimated = estimate.on_disk(sizes.find_size(str(wan_folder)), config)
+    assert stored <= estimated
+    assert stored == estimated or kind == "dora"
 
 
 def test_encoded_prompts_that_may_not_fit_their_disk_are_warned_of(monkeypatch, tmp_path):

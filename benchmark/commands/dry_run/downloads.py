@@ -62,7 +62,7 @@ def _of_model(model: PlannedModel) -> list[Download]:
     if source.student and source.student.lora:
         needed += [_of_unknown_size(source.spec)] if source.needs_download else []
         source = source.base.alias_of or source.base
-    if source.planned or source.needs_download:
+    if source.needs_download:
         needed.append(_of_pipeline(source.spec, model.architecture))
     return needed + [_of_unknown_size(lora) for lora in model.record.lora if local_lora_file(lora) is None]
 

@@ -251,6 +251,10 @@ class ModelSource:
 
     @property
     def needs_download(self) -> bool:
+        if self.planned:
+            cached = hub.in_cache(HUB_IDS.get(self.spec, self.spec))
+            files = cached and PipelineFolder.read(cached.folder, cached.files)
+            return not files or not files.index or bool(files.lacking(weights=True))
         return bool(self.snapshot) and not all((self.folder / file).is_file() for file in self.large_files)
 
     def downloaded(self) -> ModelSource:
