@@ -6,13 +6,13 @@ theme:
   user_color_mode_toggle: true
   highlightjs: false  # a reader's browser would get it from a third party, and it guesses what language a line is in
 nav:
-  - index.md
   - Tutorial: tutorial.md
   - Install: [install.md, upgrade.md]
   - Train: [train.md, python.md, pipelines.md, cifar.md, teachers.md, paper.md, symptoms.md, export.md]
   - Measure: [measure.md, models.md, compare.md, same-seed.md, metrics.md]
   - How it works: [method.md, benchmark.md, findings.md, extend.md]
   - Reference: [commands.md, settings.md, api.md, json.md]
+not_in_nav: index.md  # the site's name links to it
 hooks: [docs/live/website.py]
 extra_css: [website.css]
 exclude_docs: |
