@@ -22,8 +22,8 @@ from . import charts
 if TYPE_CHECKING:
     from jinja2 import Environment
 
-#: A suggested command: from a colon to the end of its clause.
-COMMAND = re.compile(r": ((?:pdmd|python -m pdmd|hf) [^;]+)(?:; )?")
+#: A suggested command: from a colon to the end of its clause, or of its shell loops.
+COMMAND = re.compile(r": ((?:pdmd|python -m pdmd|hf) [^;]+|\(to=.+; done\))(?:; )?")
 
 
 def isolated(value: object) -> Markup:

@@ -9,7 +9,6 @@ from ..judging.checks import FAILED, UNDECIDED, Check
 from ..judging.comparison import Comparison
 from ..judging.gates import Outcome
 from ..results.result import is_undistilled
-from ..samples.frame_format import format_of, how_to_match
 from ..samples.matching.file_names import listed
 from ..samples.speed import SPEED
 from ..suites import FIRST_FRAMES, SUITES, load_prompts
@@ -93,11 +92,7 @@ def _is_accelerated_base(comparison: Comparison) -> bool:
 def _how_to_convert(comparison: Comparison) -> str:
     """The advice for pairs that were left out for their format; empty if there are none."""
     results = comparison.results
-    for prompt in results.other_format:
-        before, after = (format_of(side[prompt][0]) for side in results.readable)
-        if before and after:
-            return f"convert the samples that were left out, such as {prompt}: {how_to_match(before, after)}"
-    return ""
+    return f"to include the pairs that were left out, {results.format_advice}" if results.other_format else ""
 
 
 def _more_samples(comparison: Comparison, command: str, pace: float) -> str:

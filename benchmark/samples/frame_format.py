@@ -7,11 +7,16 @@ pair (aligned_results.py).
 
 from __future__ import annotations
 
+import os
+import shlex
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Set
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
+from itertools import chain, count
+from pathlib import Path
 
 from pdmd.media import Size
+from pdmd.media.kinds import IMAGES, VIDEOS
 
 RATE_TOLERANCE = 0.01  # relative: containers round
 #: A clip that was once a GIF shows each frame for whole hundredths of a second, so 7 fps become 7.14. Such a rate is
@@ -30,6 +35,7 @@ class FrameFormat:
     fps: float | None
     gif: bool = False
     frames: float | None = field(default=None, compare=False)
+    file: str = field(default="", compare=False)
 
     def __str__(self) -> str:
         return self.size if self.fps is None else f"{self.size} at {self.fps:.5g} fps"
@@ -63,6 +69,7 @@ class FrameFormat:
 
 #: The format of a sample, by its file's name; None if it cannot be read.
 Formats = Callable[[str], FrameFormat | None]
+FormatPairs = Sequence[tuple[FrameFormat, FrameFormat]]  # the base's and the student's
 
 
 def is_rounded_rate(first: float | None, second: float | None) -> bool:
@@ -75,22 +82,54 @@ def is_rounded_rate(first: float | None, second: float | None) -> bool:
     return is_whole and is_close and abs(durations[0] - durations[1]) < 1
 
 
-def how_to_match(first: FrameFormat, second: FrameFormat) -> str:
-    """What to do so that samples of two formats can be compared. It names all that differs."""
-    steps, at_one_rate = [], replace(first, fps=second.fps, gif=second.gif)
-    if at_one_rate.downscales_to(second) or second.downscales_to(at_one_rate):
-        steps.append("add --downscale to measure both at the smaller size")
-    elif first.size != second.size:
-        steps.append("crop one side to the other's aspect ratio")
-    if not replace(first, size=second.size).fits(second):
-        steps.append("convert one side to the other's frame rate")
-    advice = ", and ".join(steps) or "convert all samples to one size and frame rate"
-    if first.frames and first.fps and second.frames and second.fps:
-        seconds = first.frames / first.fps, second.frames / second.fps
-        if not nearly(*seconds, apart=1.5 / min(first.fps, second.fps)):
-            lengths = f"{first.frames:g} frames in {seconds[0]:.3g} s against {second.frames:g} in {seconds[1]:.3g} s"
-            advice += f"; the length differs too, {lengths}"
-    return advice
+def how_to_match(pairs: FormatPairs, folders: Sequence[Path]) -> str:
+    """What to do so that all `pairs` can be compared. `folders` hold the base's files and the student's."""
+    differing = [(base, student) for base, student in pairs if not base.fits(student)]
+    if not differing:
+        return "convert all samples to one size and frame rate"
+    if all(base.downscales_to(student) or student.downscales_to(base) for base, student in differing):
+        return "add --downscale to measure both at the smaller size"
+    size, fps, goal, options = _common_format([*chain(*pairs)], differing)
+    unused = next(name for name in map("converted-{}".format, count(1)) if not os.path.lexists(name))
+    compared, commands = [os.path.realpath(folder).removeprefix(os.getcwd() + os.sep) for folder in folders], {}
+    for side, samples in enumerate(zip(*pairs, strict=True)):
+        if not all(sample.fits(FrameFormat(size or sample.size, fps)) for sample in samples):
+            source, compared[side] = compared[side], f"{unused}/{('base', 'student')[side]}"
+            commands[source] = _ffmpeg_loop(source, compared[side], samples, options)
+    advice = f"convert {' and '.join(commands)} to {goal}, then compare {' with '.join(compared)}"
+    return f"{advice}. To convert, run: {'; '.join(commands.values())}" if all(commands.values()) else advice
+
+
+def _common_format(samples: Sequence[FrameFormat], differing: FormatPairs) -> tuple[str, float | None, str, str]:
+    """The size and the frame rate that all samples can reach, each only if pairs differ in it; then the same in words,
+    and as ffmpeg's options. No frame is enlarged or repeated, since that would fail a sound model."""
+    size, fps, goals, stated_rate, filters = "", None, [], "", []
+    if any(base.size != student.size for base, student in differing):
+        width, height = (min(sample.pixels[axis] for sample in samples) // 2 * 2 for axis in (0, 1))  # even, for H.264
+        size = size_in_words((width, height))
+        goals.append(f"{size} (scale down and crop)")
+        filters += [f"scale={size}:flags=lanczos:force_original_aspect_ratio=increase", f"crop={width}:{height}"]
+    if other_rates := [(base, new) for base, new in differing if not replace(base, size=new.size).fits(new)]:
+        fps = min(sample.fps for sample in samples if sample.fps)
+        if all(base.frames == student.frames for base, student in other_rates):
+            goals.append(f"{fps:.5g} fps (keep every frame, and change only the stated rate)")
+            stated_rate = f"-r {fps:.5g} "
+        else:
+            goals.append(f"{fps:.5g} fps (drop frames to reach the lower rate)")
+            filters.append(f"fps={fps:.5g}")
+    return size, fps, " and ".join(goals), f'{stated_rate}-i "$f"' + (f" -vf {','.join(filters)}" if filters else "")
+
+
+def _ffmpeg_loop(folder: str, new_folder: str, samples: Sequence[FrameFormat], options: str) -> str:
+    """A shell command that writes lossless copies of the samples, and overwrites nothing. Empty if the files are gone,
+    or if ffmpeg cannot read them, as with folders of frames and animated WebP."""
+    files, are_images = [Path(sample.file) for sample in samples], all(sample.frames == 1 for sample in samples)
+    if not all(f.suffix.lower() in (IMAGES if are_images else VIDEOS) and (folder / f).is_file() for f in files):
+        return ""
+    patterns = " ".join(sorted({f"./{'*/' * (len(file.parts) - 1)}*{file.suffix}" for file in files}))
+    output = '-update 1 "$to/${f%.*}.png"' if are_images else '-an -crf 0 -preset ultrafast "$to/${f%.*}.mp4"'
+    loop = f'for f in {patterns}; do mkdir -p "$to/${{f%/*}}"; ffmpeg -n -v error {options} {output}; done'
+    return f"(to=$PWD/{new_folder}; cd {shlex.quote(os.path.join('.', folder))} && {loop})"
 
 
 def same_formats(clips: Set[FrameFormat], others: Set[FrameFormat]) -> bool:
@@ -106,7 +145,7 @@ def frame_format(width: object, height: object, fps: str, file: str = "", frames
     """From the columns of items.csv, where `fps` is a number, a fraction or empty. A single frame has no frame rate,
     whatever its file states."""
     rate = None if str(frames) == "1" else _number(fps)
-    return FrameFormat(f"{width}x{height}", rate, file.lower().endswith(".gif"), _number(str(frames)))
+    return FrameFormat(f"{width}x{height}", rate, file.lower().endswith(".gif"), _number(str(frames)), file)
 
 
 def format_of(row: Mapping[str, str]) -> FrameFormat | None:

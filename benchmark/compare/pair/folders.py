@@ -8,10 +8,11 @@ from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from pdmd.errors import warn
 from pdmd.io.terminal import log
 from pdmd.media import Size
 
-from ...judging.align.pair_checks import check_enough_pairs, check_more_than_counters, check_pairs, formats_of
+from ...judging.align import pair_checks
 from ...results.saved import SavedResult
 from ...samples.folder_files import format_in
 from ...samples.frame_format import Formats, FrameFormat, size_in_words
@@ -49,12 +50,13 @@ def pair_and_check(
     formats: list[Formats] = []
     for path in paths:
         if path in saved:
-            formats.append(formats_of(saved[path]))
+            formats.append(pair_checks.formats_of(saved[path]))
         else:
             formats.append(cache(partial(format_in, media[path.resolve()].path, moving)))
+    homes = [saved[path].home if path in saved else path for path in paths]
     if most_must_pair:
-        check_enough_pairs(pairs)
-        check_more_than_counters(pairs, formats)
+        pair_checks.check_enough_pairs(pairs)
+        pair_checks.check_more_than_counters(pairs, homes, formats)
     distinct = list(dict.fromkeys(path.resolve() for path in paths))  # a folder may be named twice
     names = [distinct_names(distinct)[distinct.index(path.resolve())] for path in paths]
     left_out = sum(len(folder.left_out) for folder in folders)
@@ -70,7 +72,9 @@ def pair_and_check(
     if not request.quiet:
         for line in summary(pairs, names, remarks):
             log(line)
-    check_pairs(pairs, paths, formats, same_noise)
+    pair_checks.check_pairs(pairs, paths, same_noise)
+    if warning := pair_checks.check_formats(pair_checks.format_pairs(pairs, formats), homes):
+        warn(warning)
     return media
 
 

@@ -17,10 +17,11 @@ from ...results.judging import JUDGING
 from ...results.result import media_folder
 from ...results.saved import LEADING_COLUMNS, Key, SavedResult, key_of
 from ...samples.black import MIN_REMAINING, is_black_image
-from ...samples.frame_format import format_of, nearly
+from ...samples.frame_format import format_of, how_to_match, nearly
 from ...samples.manifest import grouped
 from ...samples.matching.pairing import JointTable, without_common_seed
 from ..gate_files import SMALL_FRAMES
+from .pair_checks import format_pairs, formats_of
 
 T = TypeVar("T")
 #: Thumbnails of a pair that correlate less than this show different scenes.
@@ -131,6 +132,12 @@ class AlignedResults:
             if before and after and not before.fits(after):
                 differing[key] = f"{key} is {before} in the base, {after} in the student"
         return differing
+
+    @property
+    def format_advice(self) -> str:
+        """How to bring all pairs to one size and frame rate."""
+        formats = formats_of(self.base), formats_of(self.student)
+        return how_to_match(format_pairs(self.pairs, formats), (self.base.home, self.student.home))
 
     @cached_property
     def other_length(self) -> list[tuple[ItemRow, ItemRow]]:

@@ -25,22 +25,14 @@ from ...results.judging import is_custom
 from ...results.result import HOW_TO_COMPLETE, SCHEMA_VERSION, Metric, Result, media_folder
 from ...results.saved import SavedResult, check_has_samples
 from ...results.user_metrics import measure_again, user_metrics_of
-from ...samples.frame_format import (
-    FrameFormat,
-    format_of,
-    frame_format,
-    how_to_match,
-    is_rounded_rate,
-    nearly,
-    same_formats,
-)
+from ...samples.frame_format import FrameFormat, format_of, frame_format, is_rounded_rate, nearly, same_formats
 from ...samples.matching.file_names import compact, words
 from ...samples.matching.pairing import joint_table, paired_before
 from ...samples.rounds import PLANNED
 from .aligned_results import AlignedResults
 from .estimators import RAFT, flow_of, weights_of
 from .libraries import VERSION_KEYS, of_estimators
-from .pair_checks import check_pairs, formats_of
+from .pair_checks import check_formats, check_pairs, format_pairs, formats_of
 
 #: The settings that two results must share, and their keys in generation.json. If a result does not record a setting,
 #: items.csv decides. The batch size may differ: it only changes the last digits of samples.
@@ -109,7 +101,8 @@ def check_comparable(
     results = _in_round_of_student(results)
     base = results.base
     check(_prompt_texts(base, student), _sample_formats(base, student, by_prompt))
-    check_pairs(results.pairs, (base.path, student.path), formats, same_noise)
+    check_pairs(results.pairs, (base.path, student.path), same_noise)
+    check_formats(format_pairs(results.pairs, formats), (base.home, student.home))
     check(_metrics(base, student), _estimators(base, student))  # last, since another size gives another estimator too
     return results
 
@@ -179,7 +172,7 @@ def _difference(agreement: Agreement, base: SavedResult, student: SavedResult) -
     what, in_base, in_student, topic = agreement
     message = f"not comparable: {what} differs, {text(in_base)} in {base.path}, {text(in_student)} in {student.path}"
     if topic == "format":
-        message += f"; {how_to_match(*(min(_averaged_formats(side), key=str) for side in (base, student)))}"
+        message += f"; {with_same_ids(base, student).format_advice}"
     if topic == "seeds":
         message += "; benchmark both models with the same --seeds"
     if topic == "metric":

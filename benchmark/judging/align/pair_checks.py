@@ -9,7 +9,7 @@ from pathlib import Path
 from pdmd.errors import UserError, visible
 
 from ...results.saved import SavedResult
-from ...samples.frame_format import Formats, format_of, how_to_match
+from ...samples.frame_format import FormatPairs, Formats, format_of, how_to_match
 from ...samples.manifest import Sample
 from ...samples.matching.pairing import UNCOUNTABLE, JointTable, Unit, without_common_seed
 
@@ -35,6 +35,12 @@ def formats_of(saved: SavedResult) -> Formats:
     return dict(zip((row["file"] for row in saved.items), map(format_of, saved.items), strict=True)).get
 
 
+def format_pairs(pairs: JointTable, formats: Sequence[Formats], step: int = 1) -> FormatPairs:
+    """The formats of each prompt's first samples, if both can be read."""
+    both = [(formats[0](base.samples[0].file), formats[1](new.samples[0].file)) for base, new in pairs.pairs[::step]]
+    return [(base, student) for base, student in both if base and student]
+
+
 def check_enough_pairs(pairs: JointTable) -> None:
     """Raises NoPairsError if there are so few pairs that their names probably agree by accident, as two grid.png do."""
     paired = sum(len(base.samples) for base, _ in pairs.pairs)
@@ -44,22 +50,18 @@ def check_enough_pairs(pairs: JointTable) -> None:
         raise NoPairsError(f"not comparable: only {paired} of {fewer_files} files have a partner, such as {name}")
 
 
-def check_more_than_counters(pairs: JointTable, formats: Sequence[Formats]) -> None:
+def check_more_than_counters(pairs: JointTable, folders: Sequence[Path], formats: Sequence[Formats]) -> None:
     """Raises OnlyCountersError if the files are merely counted and hardly any pair has one size, as with a data set's
     photographs and a model's samples."""
     for side in pairs.sides:
         if len({re.sub(r"\d+", "", Path(sample.file).stem) for sample in side}) > 1:
             return
-    fitting, differing = 0, []
-    for base, student in pairs.pairs[:: 1 + len(pairs.pairs) // CHECKED_PAIRS]:
-        before, after = formats[0](base.samples[0].file), formats[1](student.samples[0].file)
-        if before and after and before.fits(after):
-            fitting += 1
-        elif before and after:
-            file = visible(base.samples[0].file)
-            differing.append(f"{file} is {before}, and its partner {after}; {how_to_match(before, after)}")
-    if fitting < MIN_PAIRED_FILES * (fitting + len(differing)):
-        raise OnlyCountersError(f"not comparable: the files share only their numbers; {differing[0]}")
+    checked = format_pairs(pairs, formats, step=1 + len(pairs.pairs) // CHECKED_PAIRS)
+    differing = [(base, student) for base, student in checked if not base.fits(student)]
+    if len(checked) - len(differing) < MIN_PAIRED_FILES * len(checked):
+        base, student = differing[0]
+        example = f"{base.file} is {base}, and its partner {student}; {how_to_match(checked, folders)}"
+        raise OnlyCountersError(f"not comparable: the files share only their numbers; {visible(example)}")
 
 
 def check_any_pair(pairs: JointTable, paths: Sequence[Path]) -> None:
@@ -73,9 +75,8 @@ def check_any_pair(pairs: JointTable, paths: Sequence[Path]) -> None:
         )
 
 
-def check_pairs(pairs: JointTable, paths: Sequence[Path], formats: Sequence[Formats], same_noise: bool = True) -> None:
-    """Raises UserError if two sides have no pair, if no pair has the same size and frame rate, or, with
-    `same_noise`, if the seeds of a prompt differ. Formats are read only until one pair matches."""
+def check_pairs(pairs: JointTable, paths: Sequence[Path], same_noise: bool = True) -> None:
+    """Raises UserError if two sides have no pair, or, with `same_noise`, if the seeds of a prompt differ."""
     check_any_pair(pairs, paths)
     other_noise = without_common_seed(*pairs.sides) if same_noise else []
     if other_noise:
@@ -85,16 +86,18 @@ def check_pairs(pairs: JointTable, paths: Sequence[Path], formats: Sequence[Form
             f"not comparable: the seeds of prompt {prompt} differ, {base_seeds} and {student_seeds}; "
             "allow it with --other-noise"
         )
-    differing = ""
-    for base, student in pairs.pairs:
-        before, after = formats[0](base.samples[0].file), formats[1](student.samples[0].file)
-        if before and after:
-            if before.fits(after):
-                return
-            example = f"{visible(base.samples[0].file)} is {before} in {paths[0]}, {after} in {paths[1]}"
-            differing = differing or f"{example}; {how_to_match(before, after)}"
-    if differing:
-        raise OtherFormatError(f"not comparable: no pair has the same size and frame rate; {differing}")
+
+
+def check_formats(pairs: FormatPairs, folders: Sequence[Path]) -> str:
+    """A warning if some pairs differ in size or frame rate; else empty. Raises OtherFormatError if all pairs do."""
+    differing = [(base, student) for base, student in pairs if not base.fits(student)]
+    if not differing:
+        return ""
+    base, student = differing[0]
+    remedy = visible(f"{base.file} is {base} in the base, {student} in the student; {how_to_match(pairs, folders)}")
+    if len(differing) == len(pairs):
+        raise OtherFormatError(f"not comparable: no pair has the same size and frame rate; {remedy}")
+    return f"{len(differing)} of {len(pairs)} pairs will be left out for another size or frame rate: {remedy}"
 
 
 def _first_ids(units: Sequence[Unit]) -> str:

@@ -145,7 +145,9 @@ def _pairing(results: AlignedResults) -> Iterator[str]:
     if results.other_length:
         before, after = results.other_length[0]
         lengths = f"{before['frames']} frames in the base, {after['frames']} in the student"
-        yield f"{len(results.other_length)} pairs differ in length: {before['file']} has {lengths}"
+        pairs = "1 pair differs" if len(results.other_length) == 1 else f"{len(results.other_length)} pairs differ"
+        yield f"{pairs} in length: {before['file']} has {lengths}"
     if results.other_format:
         differing = list(results.other_format.values())
-        yield f"{len(differing)} of them left out for another size or frame rate: {listed(differing, '; ')}"
+        pairs = "1 pair is" if len(differing) == 1 else f"{len(differing)} pairs are"
+        yield f"{pairs} left out for another size or frame rate: {listed(differing, '; ')}"

@@ -153,7 +153,7 @@ def test_damaged_clips_and_pairs_of_other_sizes_are_left_out_and_named(tmp_path)
     assert not comparison.failed
     notes = "\n".join(comparison.notes)
     assert "left out: student: no value for 1 of 20 samples: clip 07.mp4" in notes
-    assert "1 of them left out for another size or frame rate: clip 03.mp4 is 96x64" in notes
+    assert "1 pair is left out for another size or frame rate: clip 03.mp4 is 96x64" in notes
     (student / "clip 08.mp4").write_bytes(b"torn")
     assert not pdmd.compare(base, student, out=tmp_path / "out", quiet=True).passed
 

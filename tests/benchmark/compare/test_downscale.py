@@ -12,7 +12,6 @@ from PIL import Image, ImageFilter
 import pdmd
 from pdmd.benchmark.judging.blind_pairs import blind_pairs
 from pdmd.benchmark.render.blind_page import _copies
-from pdmd.benchmark.samples.frame_format import frame_format, how_to_match
 from pdmd.errors import UserError
 from pdmd.media import read_video, write_video
 
@@ -74,11 +73,3 @@ def test_clips_have_the_flow_of_the_smaller_size_and_a_blind_vote_shows_that_siz
     assert flow.base == pytest.approx(flow.student, rel=0.05)
     copies = _copies(blind_pairs(comparison.results)[0], tmp_path)
     assert [read_video(copy).frames.shape[1:3] for copy in copies.values()] == [(64, 64), (64, 64)]
-
-
-@pytest.mark.parametrize(
-    ("student", "advice"),
-    [((832, 480, "16"), "add --downscale"), ((480, 480, "16"), "crop one side"), ((640, 360, "24"), "frame rate")],
-)
-def test_the_option_is_advised_only_where_it_helps(student, advice) -> None:
-    assert advice in how_to_match(frame_format(1280, 720, "16"), frame_format(*student))

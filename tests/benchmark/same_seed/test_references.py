@@ -176,20 +176,6 @@ def test_a_student_that_only_moves_more_does_not_decay() -> None:
     assert not compared("base", "student").failed
 
 
-def test_a_refusal_names_size_frame_rate_and_length_at_once() -> None:
-    write_video(Path("student", FILMS[0].name), np.ascontiguousarray(film(0)[:, ::2, ::2]), 24)
-    with pytest.raises(UserError, match=r"--downscale.*frame rate.*the length differs too"):
-        compared(folder("base", count=1), "student")
-
-
-def test_pairs_that_were_left_out_are_to_be_converted() -> None:
-    sides = folder("base"), folder("student", unchanged)
-    write_video(Path("student", FILMS[0].name), film(0), 24)
-    advice = next_step(compared(*sides))
-    assert advice.startswith("convert the samples that were left out")
-    assert "prompts" not in advice
-
-
 def test_a_pair_of_another_scene_is_named_and_excuses_no_damage() -> None:
     base = folder("base", count=6, images=True)
     for name, change in ("sound", unchanged), ("damaged", swapped):

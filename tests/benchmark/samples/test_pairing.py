@@ -266,7 +266,7 @@ def test_a_seed_that_no_name_states_is_not_compared(tmp_path) -> None:
             (tmp_path / side / f"m00{number}{seed}.mp4").touch()
     sides = tmp_path / "base", tmp_path / "student"
     found, _ = pair_folders(sides, {}, Request(get_suite("motion"), [], tmp_path / "out", media=sides))
-    check_pairs(found, sides, [lambda sample: None] * 2)
+    check_pairs(found, sides)
     assert len(found.pairs) == 3
 
 
