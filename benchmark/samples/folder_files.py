@@ -44,53 +44,68 @@ def media_files(folder: Path, images: bool, others: Collection[Path] = ()) -> Fo
     folders that are measured separately and may be inside this one. A folder that holds only frames is one clip, named
     ".". Raises UserError if there are no such files.
     """
-    wanted = "image" if images else "video"
-    unusable: dict[Path, str] = {}
-    kinds: dict[Path, Kind] = {}
     if not images and _is_one_clip(folder):
         return FolderFiles([PurePosixPath(".")], {})
+    kinds, unusable = _classify(folder, images, others)
+    files, left_out = [], {_name(path, folder): reason for path, reason in unusable.items()}
+    for path in _candidates(kinds, images):
+        file = _name(path, folder)
+        if copy := _copy_of(path, kinds.keys()):
+            left_out[file] = copy
+        elif not images and kinds[path] == "image" and path.suffix.lower() != STILL_CLIPS:
+            left_out[file] = "is a single image"
+        else:
+            files.append(PurePosixPath(file))
+    if not files:
+        raise UserError(_why_no_files(folder, images, kinds.values(), left_out))
+    return FolderFiles(files, left_out)
+
+
+def _classify(folder: Path, images: bool, others: Collection[Path]) -> tuple[dict[Path, Kind], dict[Path, str]]:
+    """The kind of each readable file or folder of frames, and why each of the other paths is unusable."""
+    kinds: dict[Path, Kind] = {}
+    unusable: dict[Path, str] = {}
     skipped = {_identity(other) for other in others if other.is_dir()} - {_identity(folder)}
     for path in sorted(_walk(folder, unusable, not images, skipped)):
         if reason := _why_unusable(path):
             unusable[path] = reason
-            continue
-        kind = kind_of(path)
-        if kind == "unknown":
+        elif (kind := kind_of(path)) == "unknown":
             unusable[path] = "is neither an image nor a video that can be read"
         else:
             kinds[path] = kind
     if any(kind == "video" and not path.is_dir() for path, kind in kinds.items()):
-        frames = {path: "holds frames, beside videos" for path in kinds if path.is_dir()}
-        unusable, kinds = {**unusable, **frames}, {path: kind for path, kind in kinds.items() if path not in frames}
+        for path in [path for path in kinds if path.is_dir()]:
+            unusable[path] = "holds frames, beside videos"
+            del kinds[path]
+    return kinds, unusable
+
+
+def _candidates(kinds: dict[Path, Kind], images: bool) -> list[Path]:
+    """The images, or else the videos. A still image counts with the videos if its format is that of an animated one."""
+    if images:
+        return [path for path, kind in kinds.items() if kind == "image"]
     animated = {path.suffix.lower() for path, kind in kinds.items() if kind == "video"} - VIDEOS
-    files, left_out = [], {_name(path, folder): reason for path, reason in unusable.items()}
-    for path, kind in kinds.items():
-        still = kind == "image" and not images and path.suffix.lower() in animated
-        if kind != wanted and not still:
-            continue
-        file = _name(path, folder)
-        if copy := _copy_of(path, kinds.keys()):
-            left_out[file] = copy
-        elif still and path.suffix.lower() != STILL_CLIPS:
-            left_out[file] = "is a single image"
-        else:
-            files.append(PurePosixPath(file))
-    if files:
-        return FolderFiles(files, left_out)
+    stills = {path for path, kind in kinds.items() if kind == "image" and path.suffix.lower() in animated}
+    return [path for path, kind in kinds.items() if kind == "video" or path in stills]
+
+
+def _why_no_files(folder: Path, images: bool, kinds: Collection[Kind], left_out: dict[str, str]) -> str:
+    """The error for a folder that has no usable file of the wanted kind."""
+    wanted, other_kind = ("image", "video") if images else ("video", "image")
     if any((folder / file).is_file() for file in OF_A_MODEL) or names_checkpoint(str(folder)):
-        raise UserError(f"{folder} is a model, and has no {wanted}; measure it with pdmd bench --model")
+        return f"{folder} is a model, and has no {wanted}; measure it with pdmd bench --model"
     if results := sorted(file.parent.name for file in folder.glob("*/result.json")):
-        raise UserError(f"{folder} has no {wanted}, only results such as {results[0]}; name the folder of the samples")
+        return f"{folder} has no {wanted}, only results such as {results[0]}; name the folder of the samples"
     why = ""
-    if {*kinds.values()} & ({"image", "video"} - {wanted}):
-        why = ", only " + ("videos: use --suite motion, or --clips" if images else "images: use --suite diversity")
+    if other_kind in kinds:
+        why = ", only videos: use --suite motion, or --clips" if images else ", only images: use --suite diversity"
     elif any(folder.glob(".*")):
         why = "; hidden files do not count"
     if left_out:
         name, reason = next(iter(left_out.items()))
         rest = f", and {len(left_out) - 1} more are of no use either" if len(left_out) > 1 else ""
         why += f"; {name} {reason}{rest}"
-    raise UserError(f"{folder} has no {wanted}{why}")
+    return f"{folder} has no {wanted}{why}"
 
 
 def has_videos(folder: Path) -> bool:
