@@ -17,7 +17,6 @@ from ...results.saved import SavedResult
 from ...samples.folder_files import format_in
 from ...samples.frame_format import Formats, FrameFormat, size_in_words
 from ...samples.matching.file_names import listed
-from ...samples.matching.name_rule import UNCLEAR
 from ...samples.matching.pairing import JointTable, joint_table
 from ...samples.sample_folder import SampleFolder
 from ...suites import NO_PROMPTS
@@ -123,7 +122,7 @@ def summary(pairs: JointTable, names: Sequence[str], remarks: Sequence[str] = ()
     count = f"{files} pair{'s' * (files != 1)} of {names[0]} and {names[1]}"
     if files != prompts:
         count += f", for {prompts} prompt{'s' * (prompts != 1)}"
-    details = [reading for reading in pairs.readings if UNCLEAR in reading]
+    details = list(pairs.doubts)
     for side, other in (0, 1), (1, 0):
         if pairs.alone[side]:
             why = "calls its files differently; see --names" if pairs.alone[other] else "lacks them; did it stop early?"

@@ -67,7 +67,7 @@ def check_more_than_counters(pairs: JointTable, folders: Sequence[Path], formats
 def check_any_pair(pairs: JointTable, paths: Sequence[Path]) -> None:
     """Raises NoPairsError if two sides have no pair."""
     if not pairs.pairs:
-        why = f"; {UNCOUNTABLE}" if UNCOUNTABLE in pairs.readings else ""
+        why = f"; {UNCOUNTABLE}" if pairs.is_uncountable else ""
         base_ids, student_ids = map(_first_ids, pairs.alone)
         raise NoPairsError(
             f"not comparable: no prompt or file name is in both; {paths[0]} starts with {base_ids}, "

@@ -31,19 +31,19 @@ CLEAR_FACTOR, CHANCE_MATCHES = 1.25, 2
 MAX_TRIED_COLUMNS = 5
 #: If a few groups have more files each than this, they are categories of prompts, and not samples of one prompt.
 MAX_SAMPLES = 16
-UNCLEAR = "unclear:"  # begins a doubt about the pairs
 
 
 @dataclass(frozen=True)
 class NameLabels:
     """The `labels` of each folder's files, and a `line` that says how names were read. `by_order` is true if the names
     only count the files, so that they are paired in the order of their keys. `short_texts` has each known text without
-    the words that one folder adds."""
+    the words that one folder adds. `is_unclear` is true if the line has a doubt about the pairs."""
 
     labels: Sequence[Sequence[Label]]
     line: str
     by_order: bool
     short_texts: dict[str, str]
+    is_unclear: bool
 
 
 def read_names(
@@ -71,7 +71,7 @@ def read_names(
     has_samples = any(side.has_samples for side in sides)
     labels = [labels_of(side, has_samples) for side in sides]
     short_texts = {text: side.short(text) for side in sides for text in side.known}
-    return NameLabels(labels, in_words(sides, folders, has_samples, doubt), by_order, short_texts)
+    return NameLabels(labels, in_words(sides, folders, has_samples, doubt), by_order, short_texts, bool(doubt))
 
 
 def _signs_matter(files: Sequence[str]) -> bool:
@@ -203,7 +203,7 @@ def _unexplained(side: Side, ignored: Set[NameColumn]) -> str:
         if column in ignored and not column.follows_order and column.kind != "counter":
             row = next(row for row, indices in enumerate(column.indices) if indices)
             number = side.folder.names[row].spelling(column.indices[row][0])
-            return f"{UNCLEAR} the folders differ in numbers like {number}; if these matter, say so with --names"
+            return f"unclear: the folders differ in numbers like {number}; if these matter, say so with --names"
     return ""
 
 
@@ -268,7 +268,7 @@ def _other_pairs(base: Side, student: Side, best: _Option, rival: _Option) -> st
         if other_partners.get(row, partner).isdisjoint(partner):
             name, names = base.folder.names[row], student.folder.names
             first, second = names[min(partner)].written, names[min(other_partners[row])].written
-            return f"{UNCLEAR} {name.written} is paired with {first}, but {second} fits too; choose with --names"
+            return f"unclear: {name.written} is paired with {first}, but {second} fits too; choose with --names"
     return ""
 
 

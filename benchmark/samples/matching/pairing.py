@@ -54,12 +54,15 @@ Pair = tuple[Unit, Unit]
 class JointTable:
     """The samples of two folders. Samples that belong together have the same id, and seeds that can be compared.
     `pairs` are the units that belong together, in the base's order, and `alone` has each side's units without a
-    partner. `readings` says what was assumed about the names, a line each."""
+    partner. `readings` says what was assumed about the names, a line each, and `doubts` are those of the lines that
+    question the pairs. `is_uncountable` is true if there are no pairs for the reason UNCOUNTABLE."""
 
     sides: tuple[Sequence[Sample], Sequence[Sample]]
     pairs: Sequence[Pair]
     alone: tuple[Sequence[Unit], Sequence[Unit]]
     readings: Sequence[str] = ()
+    doubts: Sequence[str] = ()
+    is_uncountable: bool = False
 
     @property
     def paired_files(self) -> int:
@@ -104,14 +107,15 @@ def joint_table(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable
     elif len(base_units) == len(student_units):
         pairs = dict.fromkeys(zip(_in_order(base_units), _in_order(student_units), strict=True), IN_ORDER)
     else:
-        return _joined((base, student), [], (base_units, student_units), [UNCOUNTABLE])
+        return replace(_joined((base, student), [], (base_units, student_units), [UNCOUNTABLE]), is_uncountable=True)
     partner = dict(pairs.keys())
     paired = {*partner, *partner.values()}
     alone = [unit for unit in base_units if unit not in paired], [unit for unit in student_units if unit not in paired]
     was_guessed = not reading.by_order and any(sample.only_named for sample in (*base, *student))
     lines = [*_examples(pairs), reading.line if was_guessed else "", _fits_several(*alone)]
     in_order = [(unit, partner[unit]) for unit in base_units if unit in partner]
-    return _joined((base, student), in_order, alone, [line for line in lines if line])
+    table = _joined((base, student), in_order, alone, [line for line in lines if line])
+    return replace(table, doubts=[reading.line]) if was_guessed and reading.is_unclear else table
 
 
 def paired_before(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable | None:
