@@ -64,17 +64,20 @@ def title_lines(text: str, separators: str) -> int:
 def table_rows(text: str, name: str, separators: str) -> list[Row]:
     """The rows of a table that has a column for the prompt. The separators are tried in order. If none works, raises
     the UserError of the separator that is most frequent in the first row."""
+    dialects: list[tuple[str, str | None]] = [(separator, '"') for separator in separators]
+    if separators[0] == "\t" or "\t" in text:  # between tabs, a quotation mark may be text, as in PartiPrompts
+        dialects.append(("\t", None))
     problems = []
-    for separator in separators:
+    for separator, quote in dialects:
         try:
-            return list(_rows_with_separator(text, name, separator))
+            return list(_rows_with_separator(text, name, separator, quote))
         except UserError as error:
             problems.append((text.lstrip("\n").partition("\n")[0].count(separator), error))
     raise max(problems, key=lambda problem: problem[0])[1]
 
 
-def _rows_with_separator(text: str, name: str, separator: str) -> Iterator[Row]:
-    reader = csv.reader(io.StringIO(text, newline=""), delimiter=separator, strict=True)
+def _rows_with_separator(text: str, name: str, separator: str, quote: str | None) -> Iterator[Row]:
+    reader = csv.reader(io.StringIO(text, newline=""), delimiter=separator, quotechar=quote, strict=True)
     header: list[str] = []
     column = ""
     try:

@@ -93,6 +93,16 @@ def test_what_cannot_be_read_for_certain_is_refused(tmp_path: Path, name: str, c
         assert "\n" not in str(caught.value)
 
 
+@pytest.mark.parametrize(
+    ("cell", "prompt"),
+    [('"OPEN" on a door', '"OPEN" on a door'), ('"a sign', '"a sign'), ('"a ""new"" sign"', 'a "new" sign')],
+)
+def test_quotation_marks_between_tabs_are_text_unless_they_quote_a_cell(tmp_path: Path, cell: str, prompt: str) -> None:
+    """PartiPrompts.tsv has no quoting, and one of its prompts begins with a quoted word. Spreadsheets do quote."""
+    (tmp_path / "a.tsv").write_text(f"Prompt\tTopic\n{cell}\tsigns\na cat, asleep\tpets\n")
+    assert texts(read_rows(tmp_path / "a.tsv")) == [prompt, "a cat, asleep"]
+
+
 LISTS = {
     "a.txt": "# people\nA cat --w 832 --h 480 --d 42 --n blurry, dark\n#A bird\nA dog -- asleep --then up\n",
     "a.jsonl": '{"text": "A cat --ar 16:9 --tile"}\n{"text": "A dog -- asleep --then up"}\n',
