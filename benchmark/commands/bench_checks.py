@@ -67,7 +67,8 @@ def checked_suites(options: Options) -> list[Suite]:
     if options.seeds is not None:
         suites = [suite.with_seeds(options.seeds) for suite in suites]
     if options.first_frames and not options.first_frames.is_dir():
-        raise UserError(f"there is no folder of first frames {options.first_frames}")
+        problem = "it is a file; give a folder" if options.first_frames.is_file() else "there is no such folder"
+        raise UserError(f"--first-frames {options.first_frames}: {problem}")
     check_known(f"--domain {options.domain}", options.domain, MOTION.prompt_files)
     if prompts or options.domain:
         load_prompts(suites[0], options.domain or "open", prompts)
@@ -96,8 +97,9 @@ def check_models_exist(options: Options, in_memory: Sequence[str] = ()) -> None:
     for folder in options.media or ():
         with working_on(folder):
             if not folder.is_dir():
+                problem = "it is a file; give a folder" if folder.is_file() else "there is no such folder"
                 hint = nearest(folder.name, [path.name for path in folder.parent.glob("[!.]*") if path.is_dir()])
-                raise UserError("; ".join(filter(None, [f"--media {folder}: there is no such folder", hint])))
+                raise UserError("; ".join(filter(None, [f"--media {folder}: {problem}", hint])))
     for name in options.model or ():
         if name not in in_memory:
             with working_on(name):

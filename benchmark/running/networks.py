@@ -214,9 +214,12 @@ def announce(request: Request, networks: Mapping[str, Any], folders: Sequence[Sa
             name, network = lacking[0], networks.get(spec(lacking[0]).network or "")
             problem = network if isinstance(network, NetworkError) else f"no such metric; {suggest(name, names)}"
             raise UserError(f"{media.path}: there is a gate for {name!r}, but {problem}")
-    if request.reports and not request.quiet:  # a comparison has logged it already
-        for media in folders:
+    for media in folders if request.reports else ():  # a comparison says these things itself
+        if not request.quiet:
             log(f"{media.name}: {how_matched(media)}")
+        if request.suite.compares_seeds and not media.has_seeds:
+            advice = 'use --names, as in "{prompt}_sample{seed}", or "{prompt}/*" with a subfolder for each prompt'
+            warn(f"{media.name}: no two files are known to share a prompt, so no seeds are compared; {advice}")
 
 
 def _check_user_metrics(request: Request, scorer: Scorer, media: SampleFolder) -> None:

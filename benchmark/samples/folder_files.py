@@ -82,11 +82,10 @@ def _classify(folder: Path, images: bool, others: Collection[Path]) -> tuple[dic
 
 def _candidates(kinds: dict[Path, Kind], images: bool) -> list[Path]:
     """The images, or else the videos. A still image counts with the videos if its format is that of an animated one."""
-    if images:
-        return [path for path, kind in kinds.items() if kind == "image"]
+    stills = [path for path, kind in kinds.items() if kind == "image"]
     animated = {path.suffix.lower() for path, kind in kinds.items() if kind == "video"} - VIDEOS
-    stills = {path for path, kind in kinds.items() if kind == "image" and path.suffix.lower() in animated}
-    return [path for path, kind in kinds.items() if kind == "video" or path in stills]
+    videos = [path for path, kind in kinds.items() if kind == "video"]
+    return stills if images else sorted([*videos, *(path for path in stills if path.suffix.lower() in animated)])
 
 
 def _why_no_files(folder: Path, images: bool, kinds: Collection[Kind], left_out: dict[str, str]) -> str:

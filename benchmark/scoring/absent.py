@@ -32,7 +32,7 @@ def absent_metrics(folder: SampleFolder, scorer: Scorer) -> list[Missing]:
 
 def _without_network(metric: str, network: str, folder: SampleFolder, scorer: Scorer) -> Missing:
     if scorer.table[metric].of_seeds and not folder.has_seeds:
-        return Missing(metric, "a single image has no pair", "none: make several images of each prompt")
+        return Missing(metric, "a single image has no pair", "none: make several images of each prompt, or see --names")
     if network in scorer.failures:
         return FailedNetwork(metric, provenance.without_folders(str(scorer.failures[network])), MEND_NETWORK)
     reason, command = weights.absence(network), f"{weights.fetch_command(network)} && {scorer.command}"

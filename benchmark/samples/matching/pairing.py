@@ -54,8 +54,8 @@ Pair = tuple[Unit, Unit]
 class JointTable:
     """The samples of two folders. Samples that belong together have the same id, and seeds that can be compared.
     `pairs` are the units that belong together, in the base's order, and `alone` has each side's units without a
-    partner. `readings` says what was assumed about the names, a line each, and `doubts` are those of the lines that
-    question the pairs. `is_uncountable` is true if there are no pairs for the reason UNCOUNTABLE."""
+    partner. `readings` says what was assumed about the names, a line each; `doubts` are the lines that question the
+    pairs. `is_uncountable` is true if there are no pairs for the reason UNCOUNTABLE."""
 
     sides: tuple[Sequence[Sample], Sequence[Sample]]
     pairs: Sequence[Pair]
@@ -114,8 +114,8 @@ def joint_table(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable
     was_guessed = not reading.by_order and any(sample.only_named for sample in (*base, *student))
     lines = [*_examples(pairs), reading.line if was_guessed else "", _fits_several(*alone)]
     in_order = [(unit, partner[unit]) for unit in base_units if unit in partner]
-    table = _joined((base, student), in_order, alone, [line for line in lines if line])
-    return replace(table, doubts=[reading.line]) if was_guessed and reading.is_unclear else table
+    doubts = [reading.line] if was_guessed and reading.is_unclear else []
+    return replace(_joined((base, student), in_order, alone, [line for line in lines if line]), doubts=doubts)
 
 
 def paired_before(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable | None:

@@ -142,8 +142,9 @@ def _match_folder(
         samples = [*_with_seeds(matched, suite)]
         return replace(matched, samples=samples, left_out={**media.left_out, **matched.left_out})
     if file:
-        named = f"{sets[0].prompts[0].id}.mp4"
-        raise UserError(f"--prompts {file}: no file in {folder} is named after one of them, such as {named}")
+        problem = f"no file in {folder} is named after one of them, such as {sets[0].prompts[0].id}.mp4"
+        advice = 'if the files are numbered by line, add --names "{prompt}", or --names "{prompt+1}" if from 0'
+        raise UserError(f"--prompts {file}: {problem}; {advice}")
     samples = [Sample(str(file), "", 0, str(file), why=NAME) for file in media.files]
     samples = own_table(samples, max_samples=len(suite.seeds) if alone else 1, others=other_files)
     return Match(samples, NO_PROMPTS, "no prompts: each file is an item of its own", left_out=media.left_out)
@@ -234,8 +235,9 @@ def _match_pattern(
     fitting = {file: reading for file, reading in readings.items() if reading}
     left_out = {file: "does not fit --names" for file in readings if file not in fitting}
     if len(left_out) >= len(fitting):
-        counted = f"{len(left_out)} of the {len(files)} files in {folder}"
-        raise UserError(f"--names {pattern.written} does not fit {counted}, such as {next(iter(left_out))}")
+        counted = f"{len(left_out)} of the {len(files)} files in {folder}, such as {next(iter(left_out))}"
+        advice = "; if these are another model's, give each model its own folder" if fitting else ""
+        raise UserError(f"--names {pattern.written} does not fit {counted}{advice}")
     samples = samples_by_pattern(fitting)
     matches = []
     for prompts in sets:
@@ -274,7 +276,7 @@ def _largest(matches: Sequence[Match], limit: int | None) -> Match | None:
 def match_names(files: Sequence[PurePosixPath], prompts: PromptSet, others: Sequence[str] = ()) -> Match:
     """Files as samples of the prompts that they are named after; there may be none."""
     named = named_after([str(file) for file in files], prompts.prompts, others)
-    samples, left_out = [], {}
+    samples, left_out, all_have_ids = [], {}, True
     for file in map(str, files):
         if file not in named:
             left_out[file] = f"not named after a prompt of {prompts.file}"
@@ -284,10 +286,10 @@ def match_names(files: Sequence[PurePosixPath], prompts: PromptSet, others: Sequ
         else:
             prompt, seed = named[file].prompts[0], named[file].seed
             has_id = prompt.id in file or PurePosixPath(file).stem in prompt.file
+            all_have_ids = all_have_ids and has_id
             why = f"prompt {'id' if has_id else 'text'}" + NO_SEED * (seed is None)
             samples.append(Sample(prompt.id, prompt.text, seed or 0, file, why=why))
-    by_id = all(sample.why.startswith("prompt id") for sample in samples)
-    return Match(samples, prompts.domain, f"by prompt {'id' if by_id else 'text'}", prompts, left_out)
+    return Match(samples, prompts.domain, f"by prompt {'id' if all_have_ids else 'text'}", prompts, left_out)
 
 
 def _with_seeds(matched: Match, suite: Suite) -> Iterator[Sample]:
