@@ -27,6 +27,7 @@ from pdmd.teachers.interface import PIPELINE
 from pdmd.teachers.sources.names import SIZE_KEYS, ModelSource
 from pdmd.teachers.sources.public_students import FASTWAN, PublicStudent, needs_few_steps, recognised
 from pdmd.teachers.sources.sampling import (
+    AS_STUDENT,
     EULER,
     LEVELS,
     SAMPLING_KEYS,
@@ -221,7 +222,7 @@ def _with_header(source: ModelSource, headers: Sequence[Header], trained: Layer)
     is_whole = covered_steps == list(range(steps)) and len(transformers) == len(headers)
     if not is_whole:
         problem = "these LoRA files are not one student with an expert for each transformer"
-        warn(f"{source.name}: {problem}; name its folder")
+        warn(f"{source.name}: {problem}, so a transformer gets the sum of its files at every step; {AS_STUDENT}")
     elif not takes_its_levels or values.get("steps") != steps or guides(values.get("guidance", 1.0)):
         warn(f"{source.name}: its LoRA is a student of {steps} Euler steps without guidance, but is sampled otherwise")
     if not takes_its_levels:
