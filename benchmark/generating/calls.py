@@ -4,16 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from inspect import signature
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pdmd.errors import OptionError
 from pdmd.media import read_video
 from pdmd.prompt_files.prompt_set import FirstFrame, Prompt
 from pdmd.teachers import Pictured, References
 from pdmd.teachers.interface import only_image
-
-if TYPE_CHECKING:
-    pass
 
 from .generation import Generation
 

@@ -28,7 +28,8 @@ from pdmd.prompt_files.foreign_prompts import MEDIA
 from pdmd.prompt_files.image_columns import DESCRIBED, described_images, source_images, unused_columns
 from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.prompt_files.prompt_set import FirstFrame, Prompt, PromptSet
-from pdmd.teachers.sources.published import HUB_IDS
+from pdmd.teachers.interface import aspect_ratio, other_shapes
+from pdmd.teachers.sources.published import HUB_IDS, TI2V_ADVICE
 
 from ..generate import generate
 from ..generating.generation import Generation
@@ -167,6 +168,16 @@ def unused_sources(file: Path) -> str:
     return f"{file}: the files in {unused[0]!r} are not used; {advice}"
 
 
+def shape_warnings(model: Any, prompts: PromptSet) -> list[str]:
+    """A warning that counts the images of another shape than the samples, in place of that of pdmd's own models."""
+    if not (hasattr(model, "has_warned_of_shape") and all(model.size)):  # 0 if only a sample shows it
+        return []
+    paths = [prompt.first_frame.path for prompt in prompts.prompts if prompt.first_frame]
+    warning = other_shapes({str(path): aspect_ratio(read_video(path).frames[0]) for path in paths}, model.size)
+    model.has_warned_of_shape |= bool(warning)
+    return [warning] if warning else []
+
+
 def _first_frame(names: Sequence[str], folder: Path) -> FirstFrame:
     paths = [typed_path(name, folder) for name in names]
     for path in paths:
@@ -217,7 +228,7 @@ def check_model(suite: Suite, model: Model, folder: Path | None, prompts: Path |
     if is_known and suite.first_frames and not model.first_frames:
         raise UserError(
             f"model {model.name} takes no first frame, but suite {suite.name} starts from one; name an image-to-video "
-            "model, such as the built-in --model sprites-i2v"
+            f"model, such as the built-in --model sprites-i2v{TI2V_ADVICE if model.domain == 'open' else ''}"
         )
     if is_known and model.first_frames and not suite.first_frames:
         raise UserError(f"model {model.name} starts from a first frame, but suite {suite.name} has none")

@@ -33,7 +33,7 @@ from ..scoring.input_images import with_inputs
 from ..scoring.raft_time import flops_of_folder, raft_time
 from ..scoring.scorer import Scorer
 from ..suites import load_prompts
-from .first_frames import unused_sources, with_first_frames
+from .first_frames import shape_warnings, unused_sources, with_first_frames
 from .like_base import check_weights, with_chosen_flow
 from .networks import (
     announce,
@@ -260,7 +260,7 @@ def _generate_model(
 
     model, folder = loaded(generation.model), request.out / generation.model.name
     prompts = [(f"prompt {prompt.id}", prompt.text) for prompt in generation.prompts.prompts]
-    for warning in unread_text(model, prompts):
+    for warning in [*unread_text(model, prompts), *shape_warnings(model, generation.prompts)]:
         if request.shard.rank == 0 and warning not in warned:
             warn(warning)
         warned.add(warning)

@@ -13,6 +13,7 @@ from pdmd.errors import UserError, check_number, visible, warn
 from pdmd.io.files import check_place, write_bytes
 from pdmd.io.markers import SAMPLE
 from pdmd.io.outputs import keeping_earlier
+from pdmd.teachers.sources.published import TI2V_ADVICE
 from pdmd.teachers.sources.sampling import (
     HEIGHT_HELP,
     LORA_HELP,
@@ -66,7 +67,7 @@ def sample(
         str | None, typer.Option(metavar="TEXT", help="What CFG steers away from.  [the family's own]")
     ] = None,
     lora: Annotated[list[str] | None, typer.Option(metavar="FILE", help=LORA_HELP)] = None,
-    lora_strength: Annotated[float | None, typer.Option(metavar="X", help="The LoRA scale.  [1]")] = None,
+    lora_strength: Annotated[list[float] | None, typer.Option(metavar="X", help="The LoRA scale.  [1]")] = None,
     scheduler: Annotated[str | None, typer.Option(metavar="NAME", help=SCHEDULER_HELP)] = None,
     shift: Annotated[float | None, typer.Option(metavar="X", help=SHIFT_HELP)] = None,
     timesteps: Annotated[str | None, typer.Option(metavar="T,T,...", help=TIMESTEPS_HELP)] = None,
@@ -86,7 +87,11 @@ def sample(
     from pdmd.teachers import MIXTURE, UNCONDITIONAL, compute_in
     from pdmd.train.trained import find_trained
 
-    check_number("--lora-strength", lora_strength, STRENGTHS.low, STRENGTHS.high)
+    strength = lora_strength[-1] if lora_strength else None
+    check_number("--lora-strength", strength, STRENGTHS.low, STRENGTHS.high)
+    if lora_strength and len(set(lora_strength)) > 1:
+        advice = f'list the files as "lora" in a pdmd.json, with "lora_strength": {lora_strength} (docs/models.md)'
+        warn(f"every LoRA gets the last --lora-strength, {strength:g}; to give each its own, {advice}")
     check_number("--frames", frames)
     check_sides(height, width)
     check_number("--steps", steps, 1, 1000)
@@ -98,7 +103,7 @@ def sample(
     module = _own_module(teacher)
     source = find_trained(model, device, module=module).with_options(**spacing)
     source = source.with_options(steps=steps, guidance=guidance, negative_prompt=negative_prompt, scheduler=scheduler)
-    source = source.with_options(height=height, width=width, lora=lora, lora_strength=lora_strength)
+    source = source.with_options(height=height, width=width, lora=lora, lora_strength=strength)
     unconditional = source.kind == UNCONDITIONAL
     seeds = seed or list(range(SHEET_SAMPLES if unconditional else 1))
     takes_prompts = bool(source.module.condition) if source.module else source.takes_prompts
@@ -238,7 +243,8 @@ def _output_path(
 
     if model.first_frames != bool(image):
         needs = "needs a first frame: give --image FILE" if model.first_frames else "takes no --image"
-        raise UserError(f"model {model.name} {needs}")
+        advice = TI2V_ADVICE if image and model.domain == "open" and model.frames != 1 else ""
+        raise UserError(f"model {model.name} {needs}{advice}")
     domain_of(model.domain).check_prompts([prompt], "--prompt")
     what, suffix = ("an image", ".png") if samples > 1 or (frames or model.frames) == 1 else ("a clip", ".mp4")
     path = out or Path(f"sample{suffix}")

@@ -21,10 +21,10 @@ from pdmd.io.progress import Update
 from pdmd.regression import SHRINK, along_path, predict_and_correct
 from pdmd.sample.schedule import TRAINING_TIMESTEPS, Schedule, follows_shift
 from pdmd.sample.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
-from pdmd.teachers import MODULE, PIPELINE, Compute, Cond, References, Teacher
+from pdmd.teachers import MODULE, PIPELINE, Compute, Cond, Pictured, References, Teacher
 from pdmd.teachers.families.module import ModuleTeacher
 from pdmd.teachers.families.module_fingerprint import coarse_sha256, weights_sha256
-from pdmd.teachers.interface import CONFIGURATION, TokenLimit
+from pdmd.teachers.interface import CONFIGURATION, TokenLimit, each_image, other_shapes
 from pdmd.teachers.prompt_text import prompt_warnings
 from pdmd.teachers.solvers import expert_flow, guided_flow, noise
 from pdmd.teachers.sources.names import BUILT_IN
@@ -68,6 +68,15 @@ def check_finite(x: Tensor, name: str, seeds: Sequence[int]) -> None:
         )
 
 
+def warn_of_shape(model: Any, references: References, size: tuple[int, int]) -> None:
+    """Warn once for a model if a prompt's image lacks the shape of its samples. `size` has 0 for an unknown side."""
+    if model.first_frames and all(size) and not model.has_warned_of_shape:
+        height, width = np.shape(each_image(references)[0])[:2]  # it may be a PIL image
+        if warning := other_shapes({f"an image of {width} x {height}": width / height}, size):
+            model.has_warned_of_shape = True
+            warn(warning)
+
+
 @ordinary_modes()
 def speed_up_decoder(teacher: Teacher) -> None:
     """On a CPU, give Wan's decoder the channels-last layout, which is 1.5 times as fast. It rounds a few values in
@@ -87,6 +96,7 @@ class Sampler(ABC):
     progress: Update | None = None
     stopwatch: Stopwatch | None = None
     resolved = SamplingRecord(EULER)
+    has_warned_of_shape = False
 
     def __init__(self, teacher: Teacher, name: str) -> None:
         self.teacher, self.name = teacher, name
@@ -207,6 +217,8 @@ class Sampler(ABC):
         x = noise(self.teacher, seeds, frames or self.teacher.frames)
         with during("encoding the prompts"), self._timing(TEXT_ENCODER, len(x)):
             cond = self.teacher.encode(self._with_suffix(prompts), images)
+        for references in [p.image for p in prompts if isinstance(p, Pictured)] if images is None else images:
+            warn_of_shape(self, references, self.size)
         with during("sampling"), self._timing(DENOISING, len(x)):
             return self._offloading_if_needed(flow, x, cond.to(self.teacher.device)), cond
 

@@ -42,6 +42,9 @@ Dtype = Literal["float32", "bfloat16"]
 DTYPES = get_args(Dtype)
 #: A Trainer without a run keeps this many default prompts in memory. Each takes about 10 MB for a large model.
 PROMPTS_IN_MEMORY = 256
+#: An image has the shape of the samples if their aspect ratios differ by at most this factor.
+SAME_SHAPE = 1.1
+MAY_STRETCH = "crop such images, or the pipeline may stretch them"
 #: The supported device types, as torch names them.
 DEVICES = ("cpu", "cuda", "mps", "xpu", "hpu", "npu")
 #: Advice for replacing a CPU-only torch with a CUDA build.
@@ -85,6 +88,18 @@ def aspect_ratio(references: References) -> float:
     """The width of a prompt's first image, divided by its height."""
     height, width = each_image(references)[0].shape[:2]
     return float(width / height)
+
+
+def other_shapes(ratios: Mapping[str, float], size: tuple[int, int], outcome: str = MAY_STRETCH) -> str:
+    """A warning about images that lack the shape of the samples; empty if there are none. `ratios` has each image's
+    aspect ratio by its name, and `size` is the height and width of the samples."""
+    height, width = size
+    others = [name for name, ratio in ratios.items() if not 1 / SAME_SHAPE <= ratio * height / width <= SAME_SHAPE]
+    if not others:
+        return ""
+    several = f"{len(others):,} of {len(ratios):,} images, such as {others[0]}, have"
+    subject = several if len(ratios) > 1 else f"{others[0]} has"
+    return f"{subject} another shape than the samples, which are {width} wide and {height} high; {outcome}"
 
 
 @dataclass(frozen=True)

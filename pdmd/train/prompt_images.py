@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -17,11 +16,9 @@ from pdmd.io.files import typed_path
 from pdmd.prompt_files.image_columns import image_columns, row_images, unused_columns
 from pdmd.prompt_files.prompt_file import Log, Row, read_rows
 from pdmd.teachers import References, Teacher
-from pdmd.teachers.interface import aspect_ratio
+from pdmd.teachers.interface import MAY_STRETCH, aspect_ratio, other_shapes
+from pdmd.teachers.sources.published import TI2V_ADVICE
 from pdmd.train.sizes import parse_sizes
-
-#: An image has the shape of the samples if their aspect ratios differ by at most this factor.
-SAME_SHAPE = 1.1
 
 
 @dataclass(frozen=True)
@@ -103,7 +100,8 @@ def column_warning(teacher: Teacher, rows: Sequence[Row], path: Path) -> str:
     if path.is_dir() or path.suffix.lower() == ".txt" or not unused:  # captions name their files in no column
         return ""
     reason = f"the teacher starts from {_quoted(list(used))}" if used else "the teacher takes only prompts"
-    return f"{path}: the files in {_quoted(unused)} are not used, because {reason}"
+    advice = TI2V_ADVICE if not used and getattr(teacher, "is_5b", False) else ""
+    return f"{path}: the files in {_quoted(unused)} are not used, because {reason}{advice}"
 
 
 def _quoted(columns: Sequence[str]) -> str:
@@ -134,18 +132,8 @@ def in_shape_of_images(config: Config, teacher: Teacher, resumed: bool, warn: Lo
     if config.aspect_ratio:
         teacher.set_aspect_ratio(config.aspect_ratio)
     if ratios and warn:
-        outcome = "pdmd crops them at their centre" if config.sizes else "crop them, or the pipeline may stretch them"
+        outcome = "pdmd crops them at their centre" if config.sizes else MAY_STRETCH
         for size in parse_sizes(config) or [teacher.size]:
-            _warn_of_other_shapes(ratios, size, outcome, warn)
+            if warning := other_shapes(ratios, size, outcome):
+                warn(warning)
     return config
-
-
-def _warn_of_other_shapes(ratios: dict[str, float], size: tuple[int, int], outcome: str, warn: Log) -> None:
-    """`ratios` has each image's aspect ratio by its line, and `size` is the height and width of the samples."""
-    height, width = size
-    others = [where for where, ratio in ratios.items() if abs(math.log(ratio * height / width)) > math.log(SAME_SHAPE)]
-    if others:
-        warn(
-            f"{len(others):,} of {len(ratios):,} images, such as {others[0]}, have another shape than the samples, "
-            f"which are {width} wide and {height} high; {outcome}"
-        )

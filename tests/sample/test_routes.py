@@ -137,7 +137,32 @@ def test_a_students_file_is_sampled_at_the_noise_levels_in_its_header(wan, run, 
 def test_one_file_of_a_student_with_two_experts_is_named(wan, tmp_path, capfd) -> None:
     student = write_student(wan, 2, tmp_path / "student")
     load_model(str(wan), lora=[str(student / "expert_1.safetensors")])
-    assert "name its folder" in capfd.readouterr().err
+    assert "give the student's folder in place of the model" in capfd.readouterr().err
+
+
+def test_both_experts_in_one_transformer_are_said_to_add_up(wan, tmp_path, cli, refused, capfd) -> None:
+    """The warning and the error for the folder sent the user from one to the other."""
+    student = write_student(wan, 2, tmp_path / "student")
+    rest = ("--prompt", PROMPT, "--frames=1")
+    assert cli("sample", wan, *(f"--lora={student}/expert_{k}.safetensors" for k in (1, 2)), *rest) == 0
+    assert "the sum of its files at every step; give the student's folder in place of" in capfd.readouterr().err
+    assert "in place of the model" in refused("sample", wan, "--lora", student, *rest)
+    assert cli("sample", student, *rest, "--out=student.png") == 0
+    assert "warning" not in capfd.readouterr().err
+
+
+def test_a_second_strength_is_not_dropped_in_silence(wan, tmp_path, cli, capfd) -> None:
+    """People write a strength after each file. The last one counts for all, as it always has."""
+    net = load_teacher(str(wan)).experts[0]
+    loras = [f"--lora={write_lora(tmp_path / f'{name}.safetensors', net, 'transformer')}" for name in "ab"]
+    sample = ("sample", wan, *loras, "--prompt", PROMPT, "--frames=1")
+    assert cli(*sample, "--lora-strength=0.5", "--out=last.png") == 0
+    assert "--lora-strength" not in capfd.readouterr().err
+    assert cli(*sample, "--lora-strength=1.5", "--lora-strength=0.5", "--out=both.png") == 0
+    warning = capfd.readouterr().err
+    assert "every LoRA gets the last --lora-strength, 0.5" in warning
+    assert '"lora_strength": [1.5, 0.5]' in warning
+    assert np.array_equal(read_video(tmp_path / "both.png").frames, read_video(tmp_path / "last.png").frames)
 
 
 def test_a_damaged_header_is_refused(wan, run, tmp_path) -> None:

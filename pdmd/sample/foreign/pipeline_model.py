@@ -36,6 +36,7 @@ from pdmd.sample.foreign.loading import (
 from pdmd.sample.foreign.meter import Meter
 from pdmd.sample.foreign.noise import noise_order, starting_from
 from pdmd.sample.foreign.schedulers import chosen_scheduler, is_flow, scheduler_class
+from pdmd.sample.samplers import warn_of_shape
 from pdmd.sample.schedule import Schedule
 from pdmd.sample.stopwatch import Stopwatch
 from pdmd.teachers import Compute, References, check_device
@@ -88,6 +89,7 @@ class PipelineModel:
     stopwatch: Stopwatch | None = None
     #: In a batch, a sample's noise could depend on the other samples.
     one_at_a_time = True
+    has_warned_of_shape = False
 
     def __post_init__(self) -> None:
         kind, settings = type(self.pipeline), Settings(**self.record.values(*SETTINGS))
@@ -193,7 +195,10 @@ class PipelineModel:
     def _pixels(self, prompt: str, seed: int, frames: int | None, images: References | None) -> np.ndarray:
         output = self._call(prompt, seed, frames, images, "np")
         with explained(f"{self.name}, with seed {seed}"):
-            return as_pixels(output)
+            pixels = as_pixels(output)
+        if images is not None:  # most pipelines choose their size only in the call
+            warn_of_shape(self, images, pixels.shape[1:3])
+        return pixels
 
     @contextmanager
     def _metered(self, stopwatch: Stopwatch | None) -> Iterator[None]:
@@ -225,6 +230,7 @@ class PipelineModel:
             call = {name: value for name, value in call.items() if name not in LEVELS}
         if images is not None:
             call["image"] = self._as_pil(images)
+            warn_of_shape(self, images, self.size)
         with (
             explained(f"{self.name} cannot sample"),
             self._seeded(seed),

@@ -11,6 +11,9 @@ from typing import Any
 
 from pdmd.teachers.sources.model_files import Settings
 
+#: Follows a message that a video model takes no image. As published, TI2V-5B's pipeline takes none.
+TI2V_ADVICE = "; to start Wan2.2 TI2V-5B from an image, see docs/train.md#images"
+
 
 @dataclass(frozen=True)
 class Blueprint:
