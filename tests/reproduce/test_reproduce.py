@@ -31,7 +31,7 @@ from tests.support import tiny_pipelines
 PAPER = Path(__file__).parents[2] / "reports" / "paper"
 #: The tables whose committed page is only a summary.
 SUMMARISED = ("methods", "curves")
-#: The tables that have only a line in README.md, and their CSV file.
+#: The tables that have only a line in README.md.
 IN_THE_INDEX = ("table2", "table3", "power", "target", "intervals", "phases", "trajectory")
 PAIR = ("a", "b")
 
@@ -201,16 +201,15 @@ def table_rows(page: Path) -> list[str]:
     return re.findall(r"^\|.*", page.read_text(encoding="utf-8"), re.MULTILINE)
 
 
-def committed_tests(table: str) -> list[dict[str, str]]:
-    return list(csv.DictReader((PAPER / f"{table}.csv").read_text(encoding="utf-8").splitlines()))
+def read_tests(file: Path) -> list[dict[str, str]]:
+    return list(csv.DictReader(file.read_text(encoding="utf-8").splitlines()))
 
 
-@pytest.mark.parametrize("table", IN_THE_INDEX)
-def test_a_line_of_the_index_has_the_bounds_of_undecided_tests(table) -> None:
-    """These lines are written by hand, and must follow the CSV files."""
-    (line,) = (row for row in table_rows(PAPER / "README.md") if f"({table}.csv)" in row)
+def assert_the_index_quotes(table: str, all_tests: list[dict[str, str]]) -> None:
+    """A table's line in README.md is not generated, and must have the bounds of its undecided tests."""
+    (line,) = (row for row in table_rows(PAPER / "README.md") if row.startswith(f"| `{table}` |"))
     *_, ordering, diversity, flow = (text.strip() for text in line[1:-1].split("|"))
-    tests = [test for test in committed_tests(table) if test["ordering"] == ordering]
+    tests = [test for test in all_tests if test["ordering"] == ordering]
     for metric, stated in ("factor_diversity", diversity), ("optical_flow_dis", flow):
         first = next((test for test in tests if test["metric"] == metric), None)
         if first is None:
@@ -230,6 +229,7 @@ def test_a_line_of_the_index_has_the_bounds_of_undecided_tests(table) -> None:
         "methods",
         "freeze",
         *(pytest.param(name, marks=pytest.mark.slow) for name in ("table2", "modes", "curves")),
+        *(pytest.param(name, marks=pytest.mark.slow) for name in ("intervals", "phases", "trajectory")),
     ],
 )
 @pytest.mark.long
@@ -237,14 +237,18 @@ def test_the_committed_results_give_the_committed_page(table, tmp_path, cli) -> 
     shutil.copytree(PAPER / "results", tmp_path / "out" / "results")
     assert cli("reproduce", table, "--out", "out", "--runs", "runs") == 0
     rows = table_rows(tmp_path / "out" / f"{table}.md")
+    tests = read_tests(tmp_path / "out" / f"{table}.csv")
     if table in SUMMARISED + IN_THE_INDEX:
-        for test in committed_tests(table):
+        for test in tests:
             assert any(row.startswith(f"| {test['ordering']} |") for row in rows)
     else:
         assert rows == table_rows(PAPER / f"{table}.md")
-    assert (tmp_path / "out" / f"{table}.csv").read_text() == (PAPER / f"{table}.csv").read_text()
+    if table in IN_THE_INDEX:
+        assert_the_index_quotes(table, tests)
+    else:
+        assert (tmp_path / "out" / f"{table}.csv").read_text() == (PAPER / f"{table}.csv").read_text()
     (counts,) = table_rows(tmp_path / "out" / "README.md")[2:]
-    verdicts = [test["verdict"] for test in committed_tests(table)]
+    verdicts = [test["verdict"] for test in tests]
     assert f"({table}.md) | {verdicts.count(HOLDS)} | {verdicts.count(FAILS)} | {verdicts.count(UNDECIDED)} |" in counts
     if table not in ("modes", *SUMMARISED):  # their learning rates are fixed
         assert table_rows(tmp_path / "out" / "sweep.md") == table_rows(PAPER / "sweep.md")
