@@ -14,7 +14,6 @@ from dataclasses import dataclass, replace
 
 from pdmd.errors import UserError, warn_once
 
-from .judging.align.paired_values import why_other_code
 from .judging.align.values import Aligned, align_saved, with_first_baseline
 from .judging.caveats import caveats_of
 from .judging.changes import changes_of, tone_of
@@ -216,11 +215,10 @@ def for_round(gates: Gates, round: Round) -> Gates:
 
 
 def _without_doubtful_gain(outcome: Outcome, gates: Gates, aligned: Aligned) -> Outcome:
-    """A gain beyond the margin may be a loss if the metric states no direction, and a new scale if its file was edited
-    since a result of 0.11.0. Such a gate must hold in both directions. Raises UserError if it needs the direction."""
+    """A gain beyond the margin may be a loss if the metric states no direction, so such a gate must hold in both
+    directions. Raises UserError if it needs the direction."""
     name, code = outcome.metric, code_in(aligned.results.student, outcome.metric)
-    edit = why_other_code(aligned.results, name, counts="possible")
-    if not (code and outcome.rows) or (code.states_direction and not edit):
+    if not (code and outcome.rows) or code.states_direction:
         return outcome
     swapped = {values.metric: replace(values, base=values.student, student=values.base) for values in aligned.values}
     status = next(gate.status for gate in decide(gates, {name: swapped[name]}, {}) if gate.metric == name)
@@ -228,10 +226,10 @@ def _without_doubtful_gain(outcome: Outcome, gates: Gates, aligned: Aligned) -> 
         return outcome
     line = f'{name} = MetricSpec(unit="no unit", direction=..., of_sample={name})'
     question = f'{name} may have risen, so its gate needs the better direction, "higher" or "lower"; write {line}'
-    if status == FAILED and not edit:
+    if status == FAILED:
         raise UserError(f"gates {gates.source}: {question} below the function (docs/extend.md)")
-    warn_once(f"{name}: {edit}" if edit else question)
-    return Outcome(name, outcome.margin, outcome.require, status, edit or question)
+    warn_once(question)
+    return Outcome(name, outcome.margin, outcome.require, status, question)
 
 
 def _against_both_baselines(aligned: Aligned, first: Aligned | str, gates: Gates) -> Comparison:

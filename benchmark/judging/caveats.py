@@ -219,7 +219,7 @@ def _changed_metrics(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat
             if values.user_spec and why_other_code(aligned.results, metric):
                 if metric not in judged:  # else its gate has failed
                     yield Caveat(f"the base has other code for {name}", "measure both with the same --metric")
-            elif values.user_spec and why_other_code(aligned.results, metric, counts="all"):
+            elif values.user_spec and why_other_code(aligned.results, metric, unreached=True):
                 yield Caveat(f"the base may have other code for {name}", STATE_A_VERSION)
             elif before.version != after.version and not values.user_spec:
                 yield Caveat(

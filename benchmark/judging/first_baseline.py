@@ -17,7 +17,7 @@ from .gates import Outcome, may_fail_later
 def lenient(gates: Gates, results: AlignedResults) -> Gates:
     """Against the first baseline, a gate fails only if a loss is shown. Its times may be from another machine, and a
     user's metric from earlier code."""
-    comparable = [gate for gate in gates.gates if not why_other_code(results, gate.metric, counts="possible")]
+    comparable = [gate for gate in gates.gates if not why_other_code(results, gate.metric)]
     return replace(gates, gates=tuple(replace(gate, require=NOT_WORSE) for gate in comparable), min_speedup=None)
 
 
@@ -28,7 +28,7 @@ def with_first(comparison: Comparison, since_first: Comparison, is_early: bool) 
     checks = *comparison.checks, *_checks_since_first(since_first, is_early and not is_unchanged)
     caveats = []
     for outcome in comparison.outcomes:
-        if outcome.rows and why_other_code(since_first.results, outcome.metric, counts="possible"):
+        if outcome.rows and why_other_code(since_first.results, outcome.metric):
             claim = f"{title(outcome.metric)} was not judged against the first baseline"
             caveats.append(Caveat(claim, "that was measured with other code"))
     first = replace(since_first, changes=without_prompts)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import PurePath
-from typing import Any, Literal
+from typing import Any
 
 from pdmd.errors import UserError
 from pdmd.io.strict import Positive, read
@@ -25,8 +25,6 @@ USER_CODE = "user_metric_code"
 LACKED_PROMPT = "_lacked_prompt"
 NAME_THE_PROMPTS = "name the prompts with --prompts FILE"
 STATE_A_VERSION = "with version=1 in the MetricSpec of both sides, only a new version counts as other code"
-#: Changes in what a metric is "known" to reach, also "possible" ones (any edit since a result of 0.11.0), or "all".
-Changes = Literal["known", "possible", "all"]
 
 
 @dataclass(frozen=True)
@@ -66,22 +64,24 @@ class MetricCode:
     reached: str = ""
     unreached_weights: Sequence[str] = field(default_factory=list)
 
-    def difference(self, other: MetricCode, counts: Changes = "known") -> str:
-        """What makes the values of the two incomparable, in words that follow "measured with"; empty if nothing."""
+    def difference(self, other: MetricCode, unreached: bool = False) -> str:
+        """What makes the values of the two incomparable, in words that follow "measured with"; empty if nothing. With
+        `unreached`, the code and the weights that the metric does not reach count too."""
         if self.stated_version and other.stated_version:
             return "" if self.stated_version == other.stated_version else f"other code (version {self.stated_version})"
-        if {self.stated_version, other.stated_version} - {"", "1"} and self.checksum and other.checksum:
-            counts = "all"  # one side may have raised the default version, which only the whole checksum includes
+        if {self.stated_version, other.stated_version} - {"", "1"}:
+            unreached = True  # one side may have raised the default version, which only the whole checksum includes
         if self.checksum and other.checksum:
             reaches_same = (self.reached or self.checksum) == (other.reached or other.checksum)
-            if self.checksum != other.checksum and (counts == "all" or not reaches_same):
+            if self.checksum != other.checksum and (unreached or not reaches_same):
                 return "other code"
-        elif counts != "known" and self.version != other.version:
+        elif self.version != other.version:  # a new comment cannot be told from a new scale, which may hide a loss
             return "other code (pdmd 0.11.0 counts any edit)"
         if self.had_middle_frames != other.had_middle_frames:
             return "other frames (pdmd 0.11.0 passed only the middle frame of a clip)"
         changed = {name for name, sha256 in self.weights.items() if other.weights.get(name, sha256) != sha256}
-        changed -= set() if counts == "all" else {*self.unreached_weights, *other.unreached_weights}
+        if not unreached:
+            changed -= {*self.unreached_weights, *other.unreached_weights}
         return f"other weights in {min(changed)}" if changed else ""
 
 
@@ -101,10 +101,10 @@ def code_in(saved: SavedResult, metric: str) -> MetricCode | None:
     return MetricCode(judging.version, had_middle_frames=bool(saved.prompts) and is_of_sample and has_clips)
 
 
-def other_code(saved: SavedResult, metric: str, code: MetricCode | None, counts: Changes = "known") -> str:
+def other_code(saved: SavedResult, metric: str, code: MetricCode | None, unreached: bool = False) -> str:
     """How the code behind a result's metric differs from this `code`; empty if it does not, or if either is unknown."""
     recorded = code_in(saved, metric)
-    return recorded.difference(code, counts) if recorded and code else ""
+    return recorded.difference(code, unreached) if recorded and code else ""
 
 
 def measure_again(base: SavedResult, code: MetricCode | None = None) -> str:
@@ -117,13 +117,17 @@ def measure_again(base: SavedResult, code: MetricCode | None = None) -> str:
 def lacked_prompts(sides: Sequence[SavedResult], metric: str) -> bool:
     """Whether a metric has read an empty prompt. Prompts from the files' names count only if no side went without them,
     as results of 0.11.0 did, and if they are not all the same, as in "Wan output_1"."""
-    column, marks, in_names = metric.removesuffix(DIS) + LACKED_PROMPT, set(), []
+    column = metric.removesuffix(DIS) + LACKED_PROMPT
+    has_used_names = names_say_nothing = False
     for saved in sides:
         unprompted = [row for row in saved.items if not row.get("prompt") or row.get(column)]
-        marks |= {row.get(column) for row in unprompted}
+        if any(row.get(column) == "1" for row in unprompted):
+            return True
+        named = [row for row in unprompted if row.get(column) == "0"]
+        has_used_names |= bool(named)
         if saved.result.metric(metric) and len({row["id"] for row in unprompted}) > 1:
-            in_names.append({prompt_in(PurePath(row["file"]).stem) for row in unprompted if row.get(column)})
-    return "1" in marks or ("0" in marks and any(len(prompts) < 2 for prompts in in_names))
+            names_say_nothing |= len({prompt_in(PurePath(row["file"]).stem) for row in named}) < 2
+    return has_used_names and names_say_nothing
 
 
 def record_of(row: MetricSpec) -> dict[str, Any]:

@@ -190,7 +190,7 @@ def check_measured(saved: SavedResult, metrics: Sequence[UserMetric]) -> None:
         judging, stored = recorded_judging(saved.result, name), user_metrics_of(saved.result).get(name)
         if judging is None or stored is None:
             how = "without"
-        elif difference := other_code(saved, name, metric.code, counts="possible"):
+        elif difference := other_code(saved, name, metric.code):
             how = f"with {difference} for"
         elif record_of(stored) != record_of(metric.spec) or judging.scale != metric.spec.scale:
             how = "with another margin or description of"

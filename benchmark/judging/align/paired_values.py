@@ -44,7 +44,6 @@ from ...results.judging import is_custom, judging_of
 from ...results.saved import Key, SavedResult, key_of
 from ...results.user_metrics import (
     NAME_THE_PROMPTS,
-    Changes,
     code_in,
     lacked_prompts,
     measure_again,
@@ -187,10 +186,10 @@ def why_incomparable(results: AlignedResults, metric: str) -> str:
     return why_other_code(results, metric)
 
 
-def why_other_code(results: AlignedResults, metric: str, counts: Changes = "known") -> str:
+def why_other_code(results: AlignedResults, metric: str, unreached: bool = False) -> str:
     """Why the values of a custom metric are not paired, with the remedy; empty if both come from the same code."""
     code = code_in(results.student, metric)
-    difference = other_code(results.base, metric, code, counts)
+    difference = other_code(results.base, metric, code, unreached)
     return difference and f"the base was measured with {difference}; {measure_again(results.base, code)}"
 
 

@@ -317,15 +317,17 @@ def test_a_gate_on_a_plain_function_needs_a_direction_only_for_a_rise(capsys) ->
         assert ("MetricSpec" in capsys.readouterr().err) == (status == "undecided")
 
 
-def test_a_new_scale_does_not_pass_against_a_result_of_0_11() -> None:
+@pytest.mark.parametrize("scale", ["/ 2.55", "/ 250", "/ 255  # of white"])
+def test_an_edit_does_not_pass_against_a_result_of_0_11(scale: str) -> None:
+    """Such a result cannot tell a comment from a new scale, which may hide a loss of any size."""
     compared(EXPOSURE, out="earlier")
     content = json.loads(Path("earlier/base/result.json").read_text())
     del content["provenance"]["user_metric_code"]
     Path("earlier/base/result.json").write_text(json.dumps(content))
-    FILE.write_text(FILE.read_text().replace("/ 255", "/ 2.55"))
+    FILE.write_text(FILE.read_text().replace("/ 255", scale))
     comparison = pdmd.compare("earlier/base", "student", metrics=[EXPOSURE], quiet=True)
     assert "exposure" in comparison.failed
-    assert "pdmd 0.11.0 counts any edit" in str(comparison)
+    assert "pdmd 0.11.0 counts any edit); repeat the base's pdmd bench" in str(comparison)
 
 
 def test_a_black_student_gets_its_verdict_although_a_metric_has_no_value() -> None:
