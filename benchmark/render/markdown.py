@@ -46,7 +46,7 @@ def escape(text: str) -> str:
 def code(text: str) -> str:
     """Any text for one line of Markdown, as code."""
     fence = "`" * (1 + max(map(len, re.findall("`+", text)), default=0))
-    space = " " * (len(fence) > 1)
+    space = " " if len(fence) > 1 else ""
     return f"{fence}{space}{visible(text)}{space}{fence}"
 
 
@@ -76,7 +76,7 @@ def table(results: Sequence[Result], labels: Sequence[str] = ()) -> str:
     for label, result in zip(labels or [result.model for result in results], results, strict=True):
         measured = min((metric.n for metric in result.metrics), default=0)
         cells = [number(result.metric(name)) for name in names]
-        count = f"{measured} of {result.planned}" + " (stopped early)" * result.stopped_early
+        count = f"{measured} of {result.planned}" + (" (stopped early)" if result.stopped_early else "")
         rows.append([escape(label), count, *cells])
     return grid(head, rows)
 
@@ -104,23 +104,46 @@ def _folded_artefacts(artefacts: ArtefactTable) -> list[str]:
 def markdown(saved: SavedResult, picture: Sequence[str]) -> str:
     """The report of one result. `picture` has the lines of Markdown that show its picture."""
     result, artefacts = saved.result, unpaired_table({saved.name: saved})
-    flags = [escape(quirk) for metric in result.metrics for quirk in metric.details.get("quirks", [])]
-    lines = [f"# {escape(result.suite)}: {escape(result.model)}", "", f"**{escape(summary(result))}**", ""]
-    lines += [table([result]), "", _brackets(result), "", *_how_to_read(result)]
-    lines += [*_paragraphs(artefacts.ruined_lines()), *_folded_artefacts(artefacts)]
-    lines += [f"> {flag}" for flag in flags] + [""] * bool(flags)
-    lines += [*picture, "## The metrics", "", *(metric_details(metric, result) for metric in result.metrics)]
-    if result.missing:
-        rows = [
-            (escape(title(m.metric)), escape(m.reason), code(m.command).replace("|", "\\|")) for m in result.missing
-        ]
-        lines += ["", "## Not measured", "", grid(("metric", "reason", "command that measures it"), rows)]
-    if result.problems:
-        lines += ["", "## Problems", ""]
-        lines += [f"- {escape(i)}: {escape('; '.join(sorted(set(p.values()))))}" for i, p in result.problems.items()]
-    lines += ["", "## How this result was made", ""]
-    lines += [f"- {key}: {escape(value)}" for key, value in facts(result).items()]
+    lines = [f"# {escape(result.suite)}: {escape(result.model)}", ""]
+    lines += [f"**{escape(summary(result))}**", ""]
+    lines += [table([result]), "", _brackets(result), ""]
+    lines += _how_to_read(result)
+    lines += _paragraphs(artefacts.ruined_lines())
+    lines += _folded_artefacts(artefacts)
+    lines += _quirks(result)
+    lines += picture
+    lines += ["## The metrics", "", *(metric_details(metric, result) for metric in result.metrics)]
+    lines += _section("Not measured", _missing_metrics(result))
+    lines += _section("Problems", _problems(result))
+    lines += _section("How this result was made", [f"- {key}: {escape(text)}" for key, text in facts(result).items()])
     return "\n".join(lines) + "\n"
+
+
+def _section(heading: str, lines: Sequence[str]) -> list[str]:
+    return ["", f"## {heading}", "", *lines] if lines else []
+
+
+def _quirks(result: Result) -> list[str]:
+    """What the metrics have noticed about the samples, as a quotation."""
+    lines = []
+    for metric in result.metrics:
+        lines += [f"> {escape(quirk)}" for quirk in metric.details.get("quirks", [])]
+    return [*lines, ""] if lines else []
+
+
+def _missing_metrics(result: Result) -> list[str]:
+    rows = []
+    for missing in result.missing:
+        rows.append([escape(title(missing.metric)), escape(missing.reason), code(missing.command).replace("|", "\\|")])
+    return [grid(("metric", "reason", "command that measures it"), rows)] if rows else []
+
+
+def _problems(result: Result) -> list[str]:
+    lines = []
+    for sample, problems in result.problems.items():
+        reasons = "; ".join(sorted(set(problems.values())))
+        lines.append(f"- {escape(sample)}: {escape(reasons)}")
+    return lines
 
 
 def _brackets(result: Result) -> str:
@@ -142,20 +165,19 @@ def _paragraphs(texts: Iterable[str]) -> list[str]:
 
 def metric_details(metric: Metric, result: Result) -> str:
     """What a reader may want to know about one metric, as a list item."""
-    interval = metric.interval.method if metric.interval else "none, too few samples"
-    details = [
-        f"{key.replace('_', ' ')}: " + (f"({_plain(value)})" if isinstance(value, dict) else _plain(value))
-        for key, value in metric.details.items()
-        if value not in ([], None)
-    ]
-    better = spec_in(result, metric.name).better
-    sentences = [
-        *([f"{metric.direction.capitalize()} is {better}"] if better != metric.direction else []),
-        f"n = {metric.n}, {metric.missing} missing",
-        f"Estimator: {metric.estimator}",
-        f"Interval: {interval}",
-        *([f"Details: {'; '.join(details)}"] if details else []),
-    ]
+    details = []
+    for name, value in metric.details.items():
+        if value not in ([], None):
+            text = f"({_plain(value)})" if isinstance(value, dict) else _plain(value)
+            details.append(f"{name.replace('_', ' ')}: {text}")
+
+    sentences, better = [], spec_in(result, metric.name).better
+    if better != metric.direction:
+        sentences.append(f"{metric.direction.capitalize()} is {better}")
+    sentences += [f"n = {metric.n}, {metric.missing} missing", f"Estimator: {metric.estimator}"]
+    sentences.append(f"Interval: {metric.interval.method if metric.interval else 'none, too few samples'}")
+    if details:
+        sentences.append(f"Details: {'; '.join(details)}")
     key = "" if title(metric.name) == metric.name else f" ({code(metric.name)} in result.json and in gates)"
     return f"- **{escape(title(metric.name))}**{key}: {escape('. '.join(sentences))}."
 
@@ -220,20 +242,20 @@ def facts(result: Result) -> dict[str, str]:
     if first_frames := generation.get("first_frames", {}).get("sha256"):
         prompts = prompts | {"first frames' sha256": first_frames}
     noise = {"True": "; each prompt has its own noise", "False": "; all prompts share their noise"}
-    sampled = {
-        "prompts": _plain(prompts),
-        "seeds": _plain(suite.get("seeds")) + noise.get(str(suite.get("own_noise")), ""),
-        "media": _plain(generation.get("media", {})),
-    }
-    return {
-        "model": _plain(without_path(generation.get("model", {}))),
-        **({"its network got": _plain(generation["schedule"])} if "schedule" in generation else {}),
-        **(sampled if result.has_prompts else {}),
-        **({"computed on": _plain(generation["computed"])} if "computed" in generation else {}),
-        **({"timed": result.speed.breakdown()} if result.speed else {}),
-        "measured": f"{origin.get('created')} by {origin.get('command')}",
-        "code": f"git {_plain(origin.get('git'))}; {_plain(origin.get('packages'))}; {origin.get('platform')}",
-    }
+    by_topic = {"model": _plain(without_path(generation.get("model", {})))}
+    if "schedule" in generation:
+        by_topic["its network got"] = _plain(generation["schedule"])
+    if result.has_prompts:
+        by_topic["prompts"] = _plain(prompts)
+        by_topic["seeds"] = _plain(suite.get("seeds")) + noise.get(str(suite.get("own_noise")), "")
+        by_topic["media"] = _plain(generation.get("media", {}))
+    if "computed" in generation:
+        by_topic["computed on"] = _plain(generation["computed"])
+    if result.speed:
+        by_topic["timed"] = result.speed.breakdown()
+    by_topic["measured"] = f"{origin.get('created')} by {origin.get('command')}"
+    by_topic["code"] = f"git {_plain(origin.get('git'))}; {_plain(origin.get('packages'))}; {origin.get('platform')}"
+    return by_topic
 
 
 def note(suite: str) -> str:
