@@ -75,14 +75,14 @@ def missing_parts(results: AlignedResults) -> list[Caveat]:
     return [*_skipped_prompts(results), *_missing_frames(results)]
 
 
-def why_one_sided(results: AlignedResults, metric: str) -> str:
+def why_one_sided(results: AlignedResults, metric: str, pronoun: str = "it") -> str:
     """Why a metric that was measured on at least one side cannot be compared; empty otherwise."""
     sides = {"base": results.base, "student": results.student}
     for side, saved in sides.items():
         if file := lost_embeddings(saved, metric):
             return f"the {side}'s {file} is missing"
     lacking = [side for side, saved in sides.items() if not can_compare(saved, metric)]
-    return f"the {lacking[0]} was measured without it" if len(lacking) == 1 else ""
+    return f"the {lacking[0]} was measured without {pronoun}" if len(lacking) == 1 else ""
 
 
 def _stale_results(results: AlignedResults) -> Iterator[Caveat]:
@@ -140,7 +140,7 @@ def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator
     base, student = results.base.result, results.student.result
     failures = reasons_of(base, causes_of(base).failed_network)
     failures |= reasons_of(student, [*causes_of(student).unusable_files, *causes_of(student).failed_network])
-    titles_by_cause: dict[str, list[str]] = {}
+    metrics_by_cause: dict[str, list[str]] = {}
     for gate in skipped:
         metric = gate.metric
         needs_seeds = metric == "seeds_alike" or compares_seeds(MISSING_REASON_FROM.get(metric, metric))
@@ -152,12 +152,13 @@ def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator
         if not (cause or gate.optional or spec(metric).world):
             cause = "measured on neither side"
         if cause:
-            titles_by_cause.setdefault(cause, []).append(title(metric))
-    for cause, titles in titles_by_cause.items():
-        if len(titles) == 1:
-            yield Caveat(f"{titles[0]} was not judged", cause)
+            metrics_by_cause.setdefault(cause, []).append(metric)
+    for cause, metrics in metrics_by_cause.items():
+        titles = ", ".join(map(title, metrics))
+        if len(metrics) == 1:
+            yield Caveat(f"{titles} was not judged", cause)
         else:
-            yield Caveat(f"{', '.join(titles)} were not judged", cause.replace("without it", "without them"))
+            yield Caveat(f"{titles} were not judged", why_one_sided(results, metrics[0], "them") or cause)
 
 
 def _rough_gates(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
@@ -198,7 +199,7 @@ def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator
             titles.append(title(values.metric))
             causes += values.left_out or (aligned.noise_notes if values.is_flow else ())
     if skipped:
-        cause = causes[0].partition("; ")[0] if causes else "they have too few samples"
+        cause = causes[0] if causes else "they have too few samples"
         units = results.base.result.units
         yield Caveat(f"{len(skipped)} of {len(paired)} {units} were not judged on {listed(titles)}", cause)
 

@@ -22,7 +22,7 @@ from pdmd.io.outputs import write_output
 
 from .students import ReproduceOptions, StudentRun
 from .tables import BASE, FLOW_READ, Part
-from .verdict import ALPHA, FAILS, HOLDS, NEAR_BASE, NEAR_EACH_OTHER, UNDECIDED, UNEQUAL, Ordering, Row, seed_means
+from .verdict import ALPHA, FAILS, HOLDS, NEAR_BASE, NEAR_EACH_OTHER, UNDECIDED, Ordering, Row, seed_means
 
 MODES, FROM_FLOW = "modes' weights", "distance from the exact flow"
 #: Quantities that are not in the benchmark's table of metrics, and whose lead is a ratio.
@@ -163,7 +163,7 @@ def publish(path: Path, title: str, note: str, sections: Sequence[Section], made
 def count_verdicts(orderings: Sequence[Ordering]) -> tuple[int, int, int, int]:
     """How many orderings hold, are reversed, are undecided, and are undecided because their fidelities differ."""
     verdicts = [ordering.verdict for ordering in orderings]
-    unequal = sum(UNEQUAL in ordering.reason for ordering in orderings)
+    unequal = sum(ordering.is_unequal for ordering in orderings)
     return verdicts.count(HOLDS), verdicts.count(FAILS), verdicts.count(UNDECIDED), unequal
 
 
@@ -239,4 +239,4 @@ def cell(ordering: Ordering) -> str:
     size = f"x {math.exp(ordering.lead):.3g}" if is_ratio(ordering.metric) else f"{ordering.lead:+.2g}"
     text = f"{size if ordering.n else '–'}, p {'–' if ordering.p is None else format(ordering.p, '.2g')}"
     text = {HOLDS: f"**{text}**", FAILS: f"~~{text}~~"}.get(ordering.verdict, text)
-    return text + (" †" if UNEQUAL in ordering.reason else "")
+    return text + (" †" if ordering.is_unequal else "")

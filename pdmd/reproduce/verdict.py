@@ -55,6 +55,7 @@ class Ordering:
     reason: str = ""
     p: float | None = None
     verdict: str = UNDECIDED
+    is_unequal: bool = False  # whether it is undecided because the fidelities differ
 
     @property
     def claim(self) -> str:
@@ -142,7 +143,7 @@ def _judged(ordering: Ordering, adjusted: float) -> Ordering:
     else:
         reason, verdict = "", HOLDS if ordering.lead > 0 else FAILS
     p = None if None in (ordering.over_prompts, ordering.over_seeds) else adjusted
-    return replace(ordering, p=p, verdict=verdict, reason=reason)
+    return replace(ordering, p=p, verdict=verdict, reason=reason, is_unequal=bool(ordering.reason))
 
 
 def judge_seeds(values: Mapping[str, Sequence[float]], pairs: Pairs, metric: str) -> list[Ordering]:
