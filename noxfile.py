@@ -425,12 +425,10 @@ def motion_kept(comparison: dict[str, Any]) -> dict[str, float] | None:
     return flows[0]["kept"] if flows else None
 
 
-def verdict_line(student: str, comparison: dict[str, Any]) -> str:
-    """How much of the teacher's motion a student keeps, and what its gates say."""
-    kept, verdict = motion_kept(comparison), comparison["verdict"]
-    figure = f"{100 * kept['share']:.0f} % ({100 * kept['low']:.0f} to {100 * kept['high']:.0f})" if kept else "unknown"
-    outcome = "gates FAILED: exit code 1 in CI" if verdict == "failed" else f"gates {verdict}: exit code 0 in CI"
-    return f"  {student:<12}{figure:<19}{outcome}"
+def verdict_lines(student: str, comparison: dict[str, Any]) -> list[str]:
+    """A student's exit code, and the headline that the report's page opens with."""
+    headline = textwrap.wrap(comparison["summary"][0], 80, initial_indent=" " * 4, subsequent_indent=" " * 4)
+    return [f"  {student} gets exit code {int(comparison['verdict'] == 'failed')} in CI:", *headline]
 
 
 def claim_line(phased_against_sgts: dict[str, Any]) -> str:
@@ -453,8 +451,9 @@ def print_quickstart(session: nox.Session, out: Path, more_seeds: str) -> None:
         return
     by_raft = any(change["metric"] == "optical_flow" for change in lead["changes"])
     estimator = "RAFT" if by_raft else "OpenCV's DIS"
-    lines = ["", f"Motion kept of the teacher's, by {estimator}, with confidence intervals:"]
-    lines += [verdict_line(title, gated[method]) for method, title in QUICKSTART_STUDENTS.items()]
+    lines = ["", f"Motion against the teacher's, by {estimator}:"]
+    for method, title in QUICKSTART_STUDENTS.items():
+        lines += verdict_lines(title, gated[method])
     if gated["phased"]["verdict"] == "undecided":
         lines.append("These clips are too few to show that Phased DMD stays within its gates.")
         lines += [f"More clips will probably decide that: {more_seeds}"] if more_seeds else []

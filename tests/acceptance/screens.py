@@ -133,11 +133,14 @@ def reproduce(shown: Shown, folder: Path) -> None:
 
 def quickstart(shown: Shown, folder: Path) -> None:
     assert shown.had_row(r"^phase 2, step" + BAR), shown
-    result = shown.text.rpartition("\nMotion kept")[2]
+    result = shown.text.rpartition("\nMotion against")[2]
     assert "by OpenCV's DIS" in result, shown
     for student, title in ("sgts", "SGTS"), ("phased", "Phased DMD"):
-        verdict = json.loads((folder / f"bench/quickstart/{student}.json").read_text(encoding="utf-8"))["verdict"]
-        assert re.search(rf"^  {title} .*: exit code {int(verdict == 'failed')} in CI", result, re.MULTILINE), shown
+        comparison = json.loads((folder / f"bench/quickstart/{student}.json").read_text(encoding="utf-8"))
+        assert f"  {title} gets exit code {int(comparison['verdict'] == 'failed')} in CI" in result, shown
+        figure = re.findall(r"\d+ %", comparison["summary"][0])[:1]  # the terminal and the page lead with the same
+        for text in " ".join(result.split()), (folder / "bench/quickstart/report.md").read_text(encoding="utf-8"):
+            assert all(percent in text for percent in figure), shown
     assert re.search(r"Phased DMD keeps [\d.]+ times as much motion as SGTS \(", shown.prose), shown
     (page,) = re.findall(r"^Open (\S+\.html)", result, re.MULTILINE)
     assert (folder / page).is_file(), shown
