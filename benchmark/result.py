@@ -54,7 +54,7 @@ def make_result(folder: SampleFolder, scorer: Scorer, scored: Scored, out: Path,
     origin |= {USER_METRICS: {name: record_of(row) for name, row in of_user.items()}} if of_user else {}
     codes = {metric.name: asdict(metric.user.code) for metric in scorer.metrics_for(folder) if metric.user}
     origin |= {USER_CODE: codes} if codes else {}
-    origin |= causes_record(scored.missing, left_out, scorer.chose_flow)
+    origin |= causes_record(scored.missing, left_out, scorer.flow_chooser)
     return Result(
         schema_version=SCHEMA_VERSION,
         suite=folder.suite,

@@ -10,6 +10,7 @@ from operator import attrgetter
 
 from ..artefacts.faults import MISSING
 from ..metrics.sets.jackknife import Estimate
+from ..metrics.table import DIS, FLOW
 from ..results.saved import SavedResult
 from ..results.user_metrics import spec_in
 from ..samples.rounds import Round
@@ -81,7 +82,7 @@ class Judged:
     stopped: int
     name: str = ""
     status: str = ""
-    base: float = 0.0  # the averages that `change` compares: geometric means for the typical prompt and for sharpness
+    base: float = 0.0  # the averages that `change` compares: geometric means for sharpness and, with a floor, flow
     student: float = 0.0
 
 
@@ -119,6 +120,11 @@ class Change:
     @property
     def of_means(self) -> Change:
         return self.by_row(MEAN)
+
+    @property
+    def has_still_base(self) -> bool:
+        """Whether this is the flow of a base without visible motion. Its ratio then only reflects the floor."""
+        return self.metric.removesuffix(DIS) == FLOW and all(row.name != MEAN for row in self.rows)
 
     @property
     def losses(self) -> tuple[float, float]:

@@ -31,7 +31,8 @@ def without_merit(changes: Sequence[Change], results: AlignedResults) -> tuple[t
         spec = gate_spec_in(results.student.result, change.metric)
         if is_inflated(spec, row.change, row.interval) and not (is_redefined or is_restored):
             factor = float(f"{1 + row.change:.2g}")
-            factors.append(f"{factor:g} times the base's {title(change.metric.removesuffix(DIS))}")
+            times = f"{factor:g} times the base's {title(change.metric.removesuffix(DIS))}"
+            factors.append("motion where the base has none" if change.has_still_base else times)
             prompts += [prompt.id for prompt in reversed(change.prompts) if prompt.loss < 0]
             change = replace(change, verdict=UNDECIDED)
         judged.append(change)

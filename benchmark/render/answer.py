@@ -103,7 +103,7 @@ def share_kept(change: Change) -> ShareOfBase | None:
     """The judged row as a share of the base. None if the metric has no such share, or too few prompts for one.
     An inflated value has no share."""
     row = change.judged
-    if change.kept is None or row.interval is None:
+    if change.kept is None or row.interval is None or change.has_still_base:
         return None
     spec = gate_spec(change.metric)
     if any(exceeds_sound_rises(spec, 1 + judged.change) for judged in (row, change.of_means.judged)):

@@ -11,7 +11,7 @@ from ..judging.checks import FAILED
 from ..judging.comparison import Comparison
 from ..results.saved import SavedResult
 from .base_ids import ids_in_base
-from .visible_artefacts import ArtefactTable, ModelCount, unpaired_table
+from .visible_artefacts import ArtefactTable, ModelCount, is_read_exactly, unpaired_table
 
 
 def artefact_table(by_label: Mapping[str, SavedResult], comparisons: Mapping[str, Comparison]) -> ArtefactTable:
@@ -23,7 +23,7 @@ def artefact_table(by_label: Mapping[str, SavedResult], comparisons: Mapping[str
     for label, comparison in comparisons.items():
         base_ids = ids_in_base(base, comparison)
         for check, count in comparison.with_evidence(ArtefactCount):
-            if check.is_repeat:
+            if check.is_repeat or (is_read_exactly(count.name, base) and not count.notable):
                 continue
             has_failed = check.status == FAILED
             judged = _model_count(count, has_failed and not count.joint, comparison, base_ids)

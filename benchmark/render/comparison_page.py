@@ -18,13 +18,14 @@ from pdmd.errors import visible
 
 from ..artefacts.faults import MISSING
 from ..judging.artefact_counts import ArtefactCount
-from ..judging.checks import FAILED, word
+from ..judging.checks import FAILED, UNDECIDED, word
 from ..judging.comparison import Change, Comparison
 from ..judging.paired_tests import Ratio
 from ..metrics.table import title
 from ..results.user_metrics import gate_spec_in, spec_in
 from . import tables, words
 from .artefact_table import artefact_table
+from .causes import doubtful_prompts
 from .decay_plot import decay_plot
 from .exhibits import PageMedia, estimator_for_pictures
 from .flow_plot import flow_plot
@@ -49,7 +50,7 @@ def exhibits(comparison: Comparison, folder: Path | None) -> dict[str, Any]:
         means[student][change.metric] = {prompt.id: prompt.student for prompt in change.prompts}
     sides = {base: comparison.results.base, student: comparison.results.student}
     artefacts = artefact_table(sides, {student: comparison})
-    opening = choose_opening(sides, ordinary_prompts(sides, means, artefacts), evidence_of_failure(comparison), student)
+    opening = choose_opening(sides, ordinary_prompts(sides, means, artefacts), opening_evidence(comparison), student)
     return {
         "word": word,
         "words": words,
@@ -79,8 +80,11 @@ def failures_first(comparison: Comparison) -> list[Change]:
     return sorted(comparison.changes, key=lambda change: change.metric not in comparison.failed)
 
 
-def evidence_of_failure(comparison: Comparison) -> dict[str, str]:
-    """The id of the prompt that shows a failure best, with the reason. Empty if no sample shows a failure."""
+def opening_evidence(comparison: Comparison) -> dict[str, str]:
+    """The id of the prompt that best shows what the headline is about, with the reason. Empty if no sample shows it."""
+    if comparison.verdict == UNDECIDED:
+        prompts, reason = doubtful_prompts(comparison)
+        return {prompts[0]: reason[0].upper() + reason[1:]} if prompts else {}
     if not comparison.has_prompts:
         return {}
     by_loss = {}
@@ -126,11 +130,11 @@ def forest(row: tables.TableRow) -> dict[str, float] | None:
     """One row of the forest plot: the positions of a change, its interval and its gate's allowed range, in percent of
     an axis with 0 in the middle. A far end on the good side is cut off. Without a gate, the axis has room for a large
     change, so that a small change looks small. None if the row has no interval."""
-    if row.interval is None:
+    if row.interval is None or row.change is None:
         return None
     ends, allowed = (row.interval.low, row.interval.high), row.allowed or 0.0
     on_the_bad_side = [end for end in ends if end * allowed >= 0]
-    least = allowed or (words.LARGE_CHANGE - 1) * (1.0 if row.scale == Ratio.name else row.means[0])
+    least = allowed or (words.LARGE_CHANGE - 1) * (row.means[0] if row.means and row.scale != Ratio.name else 1.0)
     reach = 1.1 * max(map(abs, (*on_the_bad_side, least, row.change))) or 1.0
 
     def place(change: float) -> float:

@@ -182,7 +182,7 @@ def _cases(comparison: Comparison) -> list[Check]:
         text, details = check.text, ""
         if isinstance(evidence, Outcome) and check.status != NOT_MEASURED:
             text, scale = texts[check.name], comparison.scales.get(check.name, "")
-            details = f"loss {tables.loss_text(evidence, scale)}, gate catches {tables.sensitivity(evidence, scale)}"
+            details = tables.gate_in_words(evidence, scale)
         if check.would_fail:
             details = "it would fail, but the gates switch it off"
         if check.holds_up:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 
 from ..judging.checks import PASSED
-from ..judging.comparison import Change, Comparison
+from ..judging.comparison import Change, Comparison, Judged
 from ..judging.gates import AT_EQUAL_CONTRAST, TYPICAL, Outcome
 from ..judging.paired_tests import Ratio
 from ..metrics.table import DIS, PICTURES_ALIKE, SHARPNESS, SIMILARITY, TABLE_NOUNS, TOPICS, title
@@ -26,15 +26,22 @@ class Concern(IntEnum):
 
 @dataclass(frozen=True)
 class Estimate:
-    """An undecided gate's estimate from `n` prompts, in `words`. The `neutral_words` never call the estimate fine. Both
-    wordings mention the contrast if the loss `is_from_contrast`."""
+    """An undecided gate's estimate from `n` prompts, in `words`. Its `change` is set to the row that they quote. The
+    `neutral_words` never call the estimate fine. Both wordings mention the contrast if the loss `is_from_contrast`."""
 
-    metric: str
+    change: Change
     n: int
     concern: Concern
     words: str
     neutral_words: str
     is_from_contrast: bool
+
+    @property
+    def topic(self) -> str:
+        """What its words call the metric, such as "motion". Several metrics are about "diversity"."""
+        return (
+            "diversity" if _is_similarity(self.change) else _topic_noun(self.change) or plain_title(self.change.metric)
+        )
 
 
 def plain_title(metric: str) -> str:
@@ -61,12 +68,16 @@ def is_from_contrast(change: Change, outcome: Outcome) -> bool:
     return rest <= outcome.margin and 1 + plain.change < (1 - rest) ** 2
 
 
-def _less_contrast(change: Change, outcome: Outcome, comparison: Comparison) -> str:
-    """Such as "it has 25 % less contrast", if that explains the change; otherwise empty."""
+def _contrast_behind(change: Change, outcome: Outcome, comparison: Comparison) -> Judged | None:
+    """The change of contrast, if it explains a loss of sharpness. Less contrast lowers the plain row, and more contrast
+    can hide a loss in it."""
     contrast = next((tone for tone in comparison.tone if tone.name == "contrast"), None)
-    if contrast is None or contrast.change >= 0 or not is_from_contrast(change, outcome):
-        return ""
-    return f"it has {words.tone_words(contrast)}"
+    if contrast is None:
+        return None
+    if contrast.change < 0:
+        return contrast if is_from_contrast(change, outcome) else None
+    is_hidden = -change.by_row("").judged.change <= outcome.margin / 2 < -change.judged.change
+    return contrast if is_hidden and contrast.change > 0 and change.judged.name == AT_EQUAL_CONTRAST else None
 
 
 def failure_words(change: Change, outcome: Outcome, comparison: Comparison) -> str:
@@ -74,8 +85,12 @@ def failure_words(change: Change, outcome: Outcome, comparison: Comparison) -> s
     change = words.leading(change)
     noun, kept = _topic_noun(change), share_kept(change)
     if noun and kept:
-        cause = _less_contrast(change, outcome, comparison)
-        return f"{f'{cause}, so ' if cause else ''}it keeps only {share_words(noun, change, kept)}"
+        loss = f"it keeps only {share_words(noun, change, kept)}"
+        contrast = _contrast_behind(change, outcome, comparison)
+        if contrast is None or not words.is_clear(contrast):
+            return loss
+        tone = words.tone_words(contrast)
+        return f"it has {tone}, so {loss}" if contrast.change < 0 else f"with {tone}, {loss}"
     fell = "fell" if change.direction == "higher" else "rose"
     figure = f"{plain_title(change.metric)} {fell} by {_size(change)} {_where(change)}({words.loss_range(change)})"
     return f"it lost diversity: {figure}" if _is_similarity(change) else f"its {figure}"
@@ -85,19 +100,24 @@ def estimate_of(change: Change, outcome: Outcome, comparison: Comparison, since:
     """The estimate of an undecided gate's leading row. `since` follows the figure."""
     change = words.leading(change)
     loss = next(row.loss for row in outcome.rows if row.name == change.judged.name)
-    concern, cause = _concern(loss, outcome.margin, change), _less_contrast(change, outcome, comparison)
+    concern, contrast = _concern(loss, outcome.margin, change), _contrast_behind(change, outcome, comparison)
     noun, share = _topic_noun(change), _share(change)
     where = f" {_where(change)}".rstrip() + since
-    if cause:
-        texts = (f"{cause}, which lowers its {noun}{since}",) * 2
+    if change.has_still_base:
+        texts = (words.STILL_BASE,) * 2
+    elif contrast and contrast.change < 0:
+        has, lowers = ("has", "lowers") if words.is_clear(contrast) else ("may have", "would lower")
+        texts = (f"it {has} {words.tone_words(contrast)}, which {lowers} its {noun}{since}",) * 2
     elif noun and share is not None and change.judged.name == TYPICAL:  # shorter than "in the typical prompt"
         texts = _about_share(f"typical {noun}", share, since, concern)
     elif noun and share is not None:
         texts = _about_share(noun, share, where, concern)
     else:
         texts = _about_difference(change, where, concern)
+    if contrast and contrast.change > 0:
+        texts = (f"with {words.tone_words(contrast)}, {texts[1]}",) * 2
     n = change.n if 2 * change.judged.n > change.n else change.judged.n  # a row may skip prompts that stand still
-    return Estimate(change.metric, n, concern, *texts, is_from_contrast=bool(cause))
+    return Estimate(change, n, concern, *texts, is_from_contrast=contrast is not None)
 
 
 def _concern(loss: float, margin: float, change: Change) -> Concern:

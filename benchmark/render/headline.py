@@ -1,7 +1,7 @@
 """The headline of a comparison: the verdict, and the one figure that decides it. All formats take it from here.
 
 A headline is chosen from a few wordings, the fullest first, so that it has at most MAX_WORDS words. The cause has the
-first claim to the room, and the number of prompts that would decide has the last. The rest follows as a short list.
+first claim to the room, and the advice on seeds has the last. The rest follows as a short list.
 """
 
 from __future__ import annotations
@@ -12,22 +12,28 @@ from dataclasses import dataclass, replace
 from ..judging.artefact_counts import ArtefactCount
 from ..judging.caveats import missing_parts
 from ..judging.checks import FAILED, PASSED, UNDECIDED, Check, word
-from ..judging.comparison import Change, Comparison
+from ..judging.comparison import Comparison
 from ..judging.gates import Outcome
-from ..judging.paired_tests import MIN_PROMPTS
 from ..samples.speed import SPEED
 from . import words
-from .causes import is_in_most_samples, is_the_question, ranked_failures
+from .causes import (
+    SINCE_FIRST,
+    is_in_most_samples,
+    judged_change,
+    leading_count,
+    open_checks,
+    ranked_estimates,
+    ranked_failures,
+)
 from .figures import Concern, Estimate, estimate_of, failure_words, kept_words, plain_title
-from .more_seeds import is_out_of_reach
 from .next_step import advised_seeds
-from .words import with_and
+from .paper import not_run_in_brief
+from .words import counted, with_and
 
 MAX_WORDS = 25
 OPENING = "motion: student against base: FAILED"  # what precedes a reason in the longest form of a headline
 NAMED_COUNTS = 3  # further counts of artefacts are listed by their titles alone
 LARGE_GAP = 0.1  # share of the student's frames or prompts
-SINCE_FIRST = " since the first baseline"
 VERDICT_VERBS = {PASSED: "passed", UNDECIDED: "is undecided", FAILED: "FAILED"}
 
 
@@ -65,7 +71,10 @@ class Headline:
 
 def headline_of(comparison: Comparison) -> Headline:
     write = {FAILED: _failed, UNDECIDED: _undecided, PASSED: _passed}[comparison.verdict]
-    return write(comparison)
+    headline = write(comparison)
+    if comparison.passed and (not_run := not_run_in_brief(comparison.results.student.result)):
+        return replace(headline, remarks=[Remark(not_run), *headline.remarks])
+    return headline
 
 
 def with_summary(comparison: Comparison) -> Comparison:
@@ -98,23 +107,8 @@ def _fullest(*reasons: str) -> str:
     return next(filter(_fits, reasons), reasons[-1])
 
 
-def _counted(count: int, comparison: Comparison) -> str:
-    """Such as "8 prompts"."""
-    return f"{count} {comparison.units.removesuffix('s') if count == 1 else comparison.units}"
-
-
 def _after_round(comparison: Comparison) -> str:
     return f" after {comparison.round}" if comparison.round else ""
-
-
-def _judged(check: Check, comparison: Comparison) -> tuple[Change, Outcome, Comparison] | None:
-    """The change that a gate has judged, its outcome, and the comparison that has both. None for a count, for the
-    speed, and if the gate could not be judged."""
-    judged = comparison.first if check.since_first else comparison
-    if judged is None or not isinstance(check.evidence, Outcome) or not check.evidence.rows:
-        return None
-    change = next((c for c in judged.changes if c.metric == check.name and c.n and not c.problem), None)
-    return (change, check.evidence, judged) if change else None
 
 
 def _gap(comparison: Comparison, conjunction: str) -> str:
@@ -145,12 +139,12 @@ def _second_artefact(check: Check) -> str:
 def _failure(check: Check, comparison: Comparison) -> str:
     if isinstance(check.evidence, ArtefactCount):
         return check.evidence.brief
-    judged = _judged(check, comparison)
+    judged = judged_change(check, comparison)
     if judged and judged[0].judged.status == FAILED:
         return failure_words(*judged)
     if judged:  # a non-inferior gate fails without a proven loss
         estimate = estimate_of(*judged)
-        return f"{estimate.neutral_words}; {_counted(estimate.n, comparison)} cannot prove it non-inferior"
+        return f"{estimate.neutral_words}; {counted(estimate.n, comparison.units)} cannot prove it non-inferior"
     if check.name == SPEED and comparison.speedup and comparison.speedup.denoising is not None:
         return "it is not as fast as the gates require"
     return f"its {plain_title(check.name)} cannot be judged"
@@ -195,15 +189,13 @@ def _passed(comparison: Comparison) -> Headline:
 
 def _undecided(comparison: Comparison) -> Headline:
     """What was seen, and why that decides nothing. Visible artefacts come before an estimate."""
-    open_checks = [check for check in comparison.checks if check.holds_up and not check.is_repeat]
-    estimates = _estimates(open_checks, comparison)
-    for check in *open_checks, *words.notable_counts(comparison):
-        if isinstance(check.evidence, ArtefactCount):
-            return _undecided_with_count(check, check.evidence, estimates, comparison)
+    estimates = ranked_estimates(comparison)
+    if count := leading_count(comparison):
+        return _undecided_with_count(*count, estimates, comparison)
     if not estimates:
-        return Headline(UNDECIDED, _without_estimate(open_checks, comparison), _remarks(comparison))
+        return Headline(UNDECIDED, _without_estimate(open_checks(comparison), comparison), _remarks(comparison))
 
-    worst, others = estimates[0], _still_open(estimates[1:])
+    worst, others = estimates[0], _still_open(estimates[1:], said=estimates[:1])
     endings, gap = _too_few(worst.n, comparison), _gap(comparison, "but")
     tone = [] if worst.is_from_contrast else words.tone_changes(comparison)
     if tone:  # a viewer sees it at once, so nothing "looks fine"
@@ -227,7 +219,7 @@ def _undecided_with_count(
         loss = f"{estimates[0].words}; too few {comparison.units}"
         reason = _fullest(f": {seen}, and {loss}", f": {seen}; {loss}")
         if _fits(reason):
-            return Headline(UNDECIDED, reason, [*remarks, *_still_open(estimates[1:])])
+            return Headline(UNDECIDED, reason, [*remarks, *_still_open(estimates[1:], said=estimates[:1])])
     if check.holds_up and check.fault and check.fault.advice:
         endings = [f"; look at the {comparison.results.what}"]
     else:
@@ -237,40 +229,32 @@ def _undecided_with_count(
     return Headline(UNDECIDED, reason, [*remarks, *_still_open(estimates)])
 
 
-def _without_estimate(open_checks: Sequence[Check], comparison: Comparison) -> str:
-    if not open_checks:
+def _without_estimate(checks: Sequence[Check], comparison: Comparison) -> str:
+    if not checks:
         return ": no gate has measured anything"
-    if open_checks[0].name == SPEED and comparison.speedup and comparison.speedup.doubt:
+    if checks[0].name == SPEED and comparison.speedup and comparison.speedup.doubt:
         return f": it seems too slow, but {comparison.speedup.doubt}; time it again"
-    titles = with_and([words.check_title(check) for check in open_checks])
-    return _fullest(f"{_after_round(comparison)}: {open_checks[0].text}", f" on {titles}")
+    titles = with_and([words.check_title(check) for check in checks])
+    return _fullest(f"{_after_round(comparison)}: {checks[0].text}", f" on {titles}")
 
 
-def _estimates(open_checks: Sequence[Check], comparison: Comparison) -> list[Estimate]:
-    """The estimates of the undecided gates. The most worrying leads, and among equals the suite's own question."""
-    estimates = []
-    for check in open_checks:
-        if judged := _judged(check, comparison):
-            estimates.append(estimate_of(*judged, SINCE_FIRST * check.since_first))
-    return sorted(estimates, key=lambda e: (-e.concern, not is_the_question(e.metric, comparison.suite)))
-
-
-def _still_open(estimates: Sequence[Estimate]) -> list[Remark]:
-    return [Remark(f"also undecided: {estimate.words}", is_shown_below=True) for estimate in estimates]
+def _still_open(estimates: Sequence[Estimate], said: Sequence[Estimate] = ()) -> list[Remark]:
+    """A remark on each estimate. It names its metric if its topic has been mentioned, also by the estimates that the
+    headline has `said`. A probable loss is worth a line although the table has it."""
+    remarks, topics = [], {estimate.topic for estimate in said}
+    for estimate in estimates:
+        metric = plain_title(estimate.change.metric)
+        text = f"{metric}, {words.change_words(estimate.change)}" if estimate.topic in topics else estimate.words
+        remarks.append(Remark(f"also undecided: {text}", is_shown_below=estimate.concern < Concern.PROBABLE))
+        topics.add(estimate.topic)
+    return remarks
 
 
 def _too_few(count: int, comparison: Comparison) -> list[str]:
-    """Endings that say that `count` prompts are too few, and what would decide the verdict; the fullest first."""
-    too_few = f"{_counted(count, comparison)} {'is too little' if count == 1 else 'are too few'}"
-    seeds, needed = advised_seeds(comparison), words.needed(comparison)
-    if seeds:
-        enough = f" (try {seeds} seeds)"
-    elif is_out_of_reach(comparison):
-        enough = " (many more needed)"
-    elif needed:
-        enough = f" (about {needed}{'' if comparison.has_prompts else ' samples'} needed)"
-    else:
-        enough = f" (at least {MIN_PROMPTS} needed)" if count < MIN_PROMPTS else ""
+    """Endings that say that `count` prompts are too few, and how many seeds would do; the fullest first."""
+    too_few = f"{counted(count, comparison.units)} {'is not enough' if count == 1 else 'are too few'}"
+    seeds = advised_seeds(comparison)
+    enough = f" (try {seeds} seeds)" if seeds else ""
     in_brief = f"; too few {comparison.units}"
     return [f", but {too_few} to be sure{enough}", f"; {too_few}{enough}", f"; {too_few}", in_brief, ""]
 

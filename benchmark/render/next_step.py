@@ -12,7 +12,7 @@ from ..results.result import is_undistilled
 from ..samples.matching.file_names import listed
 from ..samples.speed import SPEED
 from ..suites import FIRST_FRAMES, SUITES, load_prompts
-from .causes import ranked_failures
+from .causes import doubtful_prompts, leading_count, ranked_failures
 from .more_seeds import command_for_both, how_to_add_seeds, is_out_of_reach, next_seeds, time_for
 from .remedies import remedy
 from .sampling import has_other_noise
@@ -26,7 +26,7 @@ def next_step(comparison: Comparison, command: str = "", pace: float = 0.0, ways
     if comparison.is_unfinished:
         return "continue its benchmark with --until-decided, against this base and with these gates"
     if comparison.verdict == UNDECIDED:
-        return _before_more_samples(comparison) or _more_samples(comparison, command, pace)
+        return _advice_on_counts(comparison) or _look_and_decide(comparison, command, pace)
     if comparison.verdict != FAILED:
         return ""
     if comparison.failed == [SPEED]:
@@ -41,11 +41,7 @@ def next_step(comparison: Comparison, command: str = "", pace: float = 0.0, ways
     if isinstance(cause.evidence, Outcome) and cause.evidence.bound is None:
         unjudged = f"measure {check_title(cause)} in the same way for both models, or take out its gate"
         return more_prompts(comparison) if cause.evidence.rows else unjudged
-    if cause.fault and cause.fault.advice:
-        return cause.fault.advice
-    if _is_accelerated_base(comparison) and not (cause.fault and cause.fault.is_from_training):
-        return SAME_SCENES_ADVICE
-    return remedy(cause.name, comparison.results.student.result, ways) or _where_to_look(cause, comparison)
+    return _diagnosis(cause, comparison, ways) or _where_to_look(cause, comparison)
 
 
 def advised_seeds(comparison: Comparison) -> int:
@@ -53,6 +49,29 @@ def advised_seeds(comparison: Comparison) -> int:
     if comparison.verdict != UNDECIDED or comparison.is_unfinished or _before_more_samples(comparison):
         return 0
     return next_seeds(comparison)
+
+
+def _look_and_decide(comparison: Comparison, command: str, pace: float) -> str:
+    """The advice for an undecided verdict: which samples to look at, what their artefact would mean, and how to get a
+    verdict. A benchmark that more seeds will decide needs no look, unless it has an artefact."""
+    to_decide = _before_more_samples(comparison) or _more_samples(comparison, command, pace)
+    prompts, reason = doubtful_prompts(comparison)
+    leading = leading_count(comparison)
+    if not prompts or (advised_seeds(comparison) and not leading):
+        return to_decide
+    look = f"look at {listed(prompts)} ({reason})"
+    if leading and (diagnosis := _diagnosis(leading[0], comparison, ways=1)):
+        look += f". If you see it too, {diagnosis}"
+    return f"{look}. {to_decide[0].upper()}{to_decide[1:]}"
+
+
+def _diagnosis(cause: Check, comparison: Comparison, ways: int | None) -> str:
+    """What a loss or an artefact says about the student, and what to try; empty if nothing is known."""
+    if cause.fault and cause.fault.advice:
+        return cause.fault.advice
+    if _is_accelerated_base(comparison) and not (cause.fault and cause.fault.is_from_training):
+        return SAME_SCENES_ADVICE
+    return remedy(cause.name, comparison.results.student.result, ways)
 
 
 def _where_to_look(gate: Check, comparison: Comparison) -> str:
@@ -70,7 +89,7 @@ def _before_more_samples(comparison: Comparison) -> str:
     if comparison.has_prompts and comparison.results.has_other_seed_count:
         return f"give both models the same --seeds{_then_accept(comparison)}"
     if comparison.has_prompts and _is_accelerated_base(comparison):
-        return f"{SAME_SCENES}, so add --same-seed, which judges each pair by itself"
+        return f"{SAME_SCENES}, so add --same-seed --tolerance 2, which judges each pair by the limits for a cache"
     return ""
 
 
@@ -108,7 +127,7 @@ def _more_samples(comparison: Comparison, command: str, pace: float) -> str:
         return f"{more_prompts(comparison)} (a larger --limit in the benchmark of both models)"
     has_other = comparison.results.other_noise or has_other_noise(base, student)
     same_noise = ", from the same noise for both models" if has_other else ""
-    return more_prompts(comparison) + same_noise + _where_prompts_are(comparison)
+    return f"for a verdict, {more_prompts(comparison)}{same_noise}{_where_prompts_are(comparison)}"
 
 
 def _then_accept(comparison: Comparison) -> str:

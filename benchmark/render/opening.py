@@ -11,7 +11,7 @@ from ..results.result import is_undistilled
 from ..results.saved import SavedResult
 from .exhibits import Shown
 
-ORDINARY = "Near the median"  # the heading of ordinary samples; "typical" is a geometric mean
+ORDINARY = "Near the median"  # the heading of ordinary samples; "typical" names a row of the flow
 ROW_ASPECT = 7.4  # the greatest width of the row's samples together, over their height
 MAX_PROMPTS = 4
 MAX_MODELS = 6

@@ -31,6 +31,7 @@ FURTHER_TOPICS = "text", "camera", "prompt accuracy"
 #: If a model fails on quality, a higher value in these topics does not count as a gain.
 RAISED_BY_ARTEFACTS = "motion", "diversity", "sharpness"
 FALSE_GAIN_LEGEND = "* Not a gain: the model fails on quality, and artefacts raise this value too."
+TYPICAL_LEGEND = '"Typical" gives each moving prompt the same weight (docs/compare.md).'
 DISTANCE = "distance to the base"
 DISTANCE_LEGEND = "0 means that DINOv2 cannot tell the two models apart, and no gate judges it"
 
@@ -53,7 +54,7 @@ class ModelRow:
     """One model against the base. `kept` is by topic, such as "motion". A row that `has_answer` has the reason for its
     verdict above the table. `details` say what else the cells cannot. `changes` has a line for each metric without a
     share. `to_base` has the value and the interval in each column of --same-seed, by its head. `evidence` has the
-    prompt that shows a failure best, with the reason."""
+    prompt that best shows what its headline is about, with the reason."""
 
     label: str
     saved: SavedResult
@@ -124,6 +125,7 @@ class Overview:
     advice: Sequence[str] = ()
     gates: str = ""  # the file of the user's gates, if they gave the verdicts
     script_lines: Sequence[str] = ()
+    intervals: Sequence[str] = ()  # sentences on their level and their tails
 
     @property
     def base(self) -> ModelRow:
@@ -217,8 +219,9 @@ class Overview:
 
     @property
     def featured(self) -> ModelRow | None:
-        """The first student whose failure a sample shows."""
-        return next((row for row in self.rows if row.has_answer and row.evidence), None)
+        """The first of the worst students whose loss a sample shows."""
+        students = [row for row in self.rows if row.has_answer and row.status and row.evidence]
+        return min(students, key=lambda row: STATUS_ORDER.index(row.status), default=None)
 
     @property
     def worst_first(self) -> dict[str, SavedResult]:
@@ -259,8 +262,9 @@ class Overview:
                 sentences.append(f"Lower {title(name)} is {spec.better}.")
         if self.topics:
             sentences.append("What a model keeps is a share of the base, with the interval that its gate judges.")
+            sentences += self.intervals
         if "typical motion" in self.topics:
-            sentences.append("Typical motion is the geometric mean over prompts.")
+            sentences.append(TYPICAL_LEGEND)
         if "sharpness" in self.topics:
             sentences.append("The sharpness kept is a ratio of geometric means; over 100 % is not better.")
         if self.distance_head:

@@ -14,13 +14,14 @@ from . import words
 from .answer import beside_the_shares, gained_and_kept, share_columns, shares_kept
 from .artefact_table import artefact_table
 from .base_ids import ids_in_base, with_ids_of_base
-from .comparison_page import evidence_of_failure
+from .comparison_page import opening_evidence
 from .headline import failed_gates, headline_of
 from .more_seeds import pace_of
 from .overview import ABSENT, BASE, Answer, ModelRow, Overview
 from .overview_notes import advice_for, against_undistilled, differences
 from .sampling import other_sampling
 from .summary import EARLY_STOP
+from .tables import about_intervals
 
 
 def model_rows(results: Mapping[str, SavedResult], verdicts: Mapping[str, Verdict]) -> list[ModelRow]:
@@ -74,6 +75,7 @@ def overview_with_sentences(
         advice=advice_for(judged, command, pace_of(results, started) if started else 0.0),
         gates=next((verdict.own_gates for verdict in verdicts.values()), ""),
         script_lines=script_lines,
+        intervals=list(dict.fromkeys(map(about_intervals, judged.values()))),
     )
 
 
@@ -112,5 +114,5 @@ def _row(label: str, base: SavedResult, student: SavedResult, verdict: Verdict, 
         fails_on_quality=comparison.fails_on_quality,
         status=verdict.status,
         has_answer=has_answer,
-        evidence={base_ids.get(key, key): reason for key, reason in evidence_of_failure(comparison).items()},
+        evidence={base_ids.get(key, key): reason for key, reason in opening_evidence(comparison).items()},
     )

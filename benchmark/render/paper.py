@@ -74,6 +74,12 @@ STAND_INS = {
     "dinov3_similarity": ("sprites_similarity", "pictures_alike"),
     "lpips": ("sprites_distance", "pictures_alike"),
 }
+#: By `Causes.flow_chosen_by`: why DIS has measured the flow, and what to change for RAFT.
+CHOICES_OF_DIS = {
+    "option": ("--flow chose DIS", "Leave out --flow"),
+    "base": ("the base was measured by DIS", "The stored base has only DIS, so measure both models"),
+    "gates": ("the gates name DIS", f"Take {DIS} out of the names of the gates"),
+}
 
 
 def paper_rows(result: Result) -> tuple[PaperRow, ...]:
@@ -89,12 +95,33 @@ def not_run(result: Result) -> str:
     lacking = _lacking(result)
     if not lacking:
         return ""
-    by_raft = " by RAFT" if "raft" in _networks(lacking) else ""
-    sentence = f"The paper's {' and '.join(map(title, lacking))}{by_raft} did not run"
+    sentence = f"The {_did_not_run(lacking)}"
     stand_ins = dict.fromkeys(filter(None, (_stand_in(result, name) for name in lacking)))
     if stand_ins:
         sentence += f"; {' and '.join(stand_ins)} stand{'s' * (len(stand_ins) == 1)} in"
     return f"{sentence}. {how_to_run(result)}"
+
+
+def not_run_in_brief(result: Result) -> str:
+    """A remark on which of the paper's metrics did not run, and why. Empty if all of them ran."""
+    lacking = _lacking(result)
+    if not lacking:
+        return ""
+    reason, _ = _choice_of_dis(result) or ("--fetch downloads the weights", "")
+    return f"the {_did_not_run(lacking)} ({reason})"
+
+
+def _did_not_run(metrics: Sequence[str]) -> str:
+    by_raft = " by RAFT" if "raft" in _networks(metrics) else ""
+    return f"paper's {' and '.join(map(title, metrics))}{by_raft} did not run"
+
+
+def _choice_of_dis(result: Result) -> tuple[str, str] | None:
+    """What has chosen DIS for a result, and how to undo that; None if only RAFT's weights were missing."""
+    causes = causes_of(result)
+    if not causes.chose_flow or "raft" not in _networks(_lacking(result)):
+        return None
+    return CHOICES_OF_DIS.get(causes.flow_chosen_by, ("DIS was chosen", "Measure it again without choosing DIS"))
 
 
 def how_to_run(result: Result) -> str:
@@ -103,8 +130,8 @@ def how_to_run(result: Result) -> str:
     if not networks:
         return ""
     add = "Add" if can_run() else "Install torch, and add"
-    if "raft" in networks and causes_of(result).chose_flow:
-        add = "Leave out the --flow, base or gate that has chosen DIS, and add"
+    if choice := _choice_of_dis(result):
+        add = f"{choice[1]}, and {add.lower()}"
     time = raft_time(_flops_of_raft(result), "cpu")
     return f"{add} --fetch to download {' and '.join(map(with_size, networks))}. {time}".rstrip()
 

@@ -8,13 +8,13 @@ from ..judging.artefact_counts import ArtefactCount
 from ..judging.checks import NOT_MEASURED, UNDECIDED, word
 from ..judging.comparison import Change, Comparison, Judged, as_change
 from ..judging.gate_files import NON_INFERIOR
-from ..judging.gates import MEAN, TYPICAL, Outcome
+from ..judging.gates import AT_EQUAL_CONTRAST, MEAN, TYPICAL, Outcome
 from ..judging.paired_tests import MIN_PROMPTS, Ratio
 from ..metrics.table import title
 from ..samples.speed import SPEED, rounded
 from ..stats import Interval
 from .figures import is_from_contrast
-from .overview import NFE
+from .overview import NFE, TYPICAL_LEGEND
 from .words import (
     DIGITS,
     amount,
@@ -37,12 +37,12 @@ TONE_DECIMALS = 3
 @dataclass(frozen=True)
 class TableRow:
     """A change with its interval. `allowed` is the change at the gate's margin, and `means` are the base's and the
-    student's. A row that does not hold up the verdict has `counts` False."""
+    student's, if the change follows from them. A row that does not hold up the verdict has `counts` False."""
 
     title: str
-    means: tuple[float, float]
+    means: tuple[float, float] | None
     scale: str
-    change: float
+    change: float | None  # None if the base has no motion
     interval: Interval | None
     allowed: float | None = None
     status: str = ""
@@ -52,19 +52,19 @@ class TableRow:
     @property
     def is_open_ended(self) -> bool:
         """Whether the upper end of its interval tells nothing. Never if that end can fail the gate."""
-        if self.interval is None or self.scale != Ratio.name or (self.allowed or 0) > 0:
+        if self.change is None or self.interval is None or self.scale != Ratio.name or (self.allowed or 0) > 0:
             return False
         return is_open_ended(self.change, self.interval.low, self.interval.high)
 
     @property
     def cells(self) -> list[str]:
         """The text under HEAD."""
-        means = [f"{mean:.4g}" + GEOMETRIC * self.is_geometric for mean in self.means]
-        change = amount(self.change, self.scale, DIGITS, sign="+")
+        means = [f"{mean:.4g}" + GEOMETRIC * self.is_geometric for mean in self.means] if self.means else ["", ""]
+        change = "the base is still" if self.change is None else amount(self.change, self.scale, DIGITS, sign="+")
         if self.interval:
             ends = self.interval.low, self.interval.high
             low, high = (number(end, self.scale, digits_beside(end, self.allowed), sign="+") for end in ends)
-            change += f" (at least {low})" if self.is_open_ended else f" ({low} to {high})"
+            change += f" (at worst {low})" if self.is_open_ended else f" ({low} to {high})"
         allowed = "" if self.allowed is None else amount(self.allowed, self.scale, sign="+")
         return [self.title, *means, change, allowed, word(self.status) + NOT_COUNTED * (not self.counts)]
 
@@ -74,13 +74,12 @@ def table_rows(comparison: Comparison) -> list[TableRow]:
     outcomes = {outcome.metric: outcome for outcome in comparison.outcomes}
     rows = []
     for change in filter(has_row, comparison.changes):
+        shown, outcome = [leading(change).judged], outcomes.get(change.metric)
         if any(row.name == TYPICAL for row in change.rows):  # both rows of flow are always of interest
             shown = sorted(change.rows, key=lambda row: row.name == TYPICAL)
-        else:
-            shown = [leading(change).judged]
-        if change.metric in outcomes and is_from_contrast(change, outcomes[change.metric]):
+        elif shown[0].name == AT_EQUAL_CONTRAST or (outcome and is_from_contrast(change, outcome)):
             shown = sorted(change.rows, key=lambda row: row.name)
-        rows += [_table_row(change, row, outcomes.get(change.metric)) for row in shown]
+        rows += [_table_row(change, row, outcome) for row in shown]
     for tone in comparison.tone:
         rows.append(_tone_row(tone))
     return rows
@@ -146,11 +145,15 @@ def has_row(change: Change) -> bool:
 
 def _table_row(change: Change, row: Judged, outcome: Outcome | None) -> TableRow:
     name = title(change.metric)
-    means = (change.base, change.student) if row.name == MEAN else (row.base, row.student)  # as in all other reports
     if row.name:
         name += f", {row.name.removesuffix(' prompt')}"
-    is_geometric = change.scale == Ratio.name and row.name != MEAN
-    ungated = TableRow(name, means, change.scale, row.change, row.interval, is_geometric=is_geometric)
+    ungated = TableRow(name, (change.base, change.student), change.scale, row.change, row.interval)
+    if change.has_still_base:
+        ungated = replace(ungated, change=None, interval=None)
+    elif row.name == TYPICAL:  # each pair has a floor of its own, so neither side has a mean that could be checked
+        ungated = replace(ungated, means=None)
+    elif row.name != MEAN:
+        ungated = replace(ungated, means=(row.base, row.student), is_geometric=change.scale == Ratio.name)
     if outcome is None:
         return ungated
     allowed = as_change(outcome.margin, change.direction)
@@ -158,19 +161,29 @@ def _table_row(change: Change, row: Judged, outcome: Outcome | None) -> TableRow
     return replace(ungated, allowed=allowed, status=status, counts=outcome.counts)
 
 
+def about_intervals(comparison: Comparison) -> str:
+    """The level of the gates' intervals, which all gates share, and their two tails."""
+    prompts = max((change.n for change in comparison.changes), default=0)
+    if prompts < MIN_PROMPTS:
+        return f"An interval needs {MIN_PROMPTS} {comparison.units} or more."
+    over = f"confidence intervals over {prompts} {comparison.units}"
+    for outcome in comparison.outcomes:
+        if outcome.level and (interval := outcome.rows[0].interval):
+            tails = 1 - outcome.level, outcome.level - interval.level
+            good, bad = (f"{100 * tail:.2g} %" for tail in (tails[::-1] if outcome.require == NON_INFERIOR else tails))
+            unequal = f", with unequal tails: {good} on the good side, {bad} on the bad" if good != bad else ""
+            return f"Brackets hold {100 * interval.level:.3g} % {over}{unequal}."
+    return f"Brackets hold {100 * comparison.level:g} % {over}."
+
+
 def legend(comparison: Comparison, has_means: bool = True) -> str:
     """How to read the main table, with or without its columns of means."""
-    prompts = max((change.n for change in comparison.changes), default=0)
-    sentences = [f"Brackets hold confidence intervals over {prompts} {comparison.units}."]
-    if prompts < MIN_PROMPTS:
-        sentences = [f"An interval needs {MIN_PROMPTS} {comparison.units} or more."]
-    rows = table_rows(comparison)
-    if any(row.is_open_ended for row in rows):
-        sentences.append('"At least" is the lowest plausible change.')
-    if not has_means and any(change.by_row(TYPICAL).judged.name == TYPICAL for change in comparison.changes):
-        sentences.append('"Typical" is the geometric mean.')
-    if any(row.allowed is None for row in rows):
-        sentences.append("Rows without a verdict never fail.")
+    sentences, rows = [about_intervals(comparison)], table_rows(comparison)
+    if any(row.means is None for row in rows):
+        sentences.append(TYPICAL_LEGEND)
+    if ungated := [row.interval for row in rows if row.allowed is None]:
+        levels = [f", and have {100 * interval.level:.3g} % intervals" for interval in ungated if interval]
+        sentences.append(f"Rows without a verdict never fail{levels[0] if levels else ''}.")
     if not all(outcome.counts for outcome in comparison.outcomes):
         sentences.append(f"{NOT_COUNTED} Not counted in the verdict: a secondary metric without a proven loss.")
     if comparison.speedup and comparison.speedup.doubt:
@@ -194,6 +207,18 @@ def sensitivity(outcome: Outcome, scale: str) -> str:
     if outcome.unchanged is not None:
         return unchanged_words(outcome)
     return "–" if outcome.detectable is None else amount(outcome.detectable, scale)
+
+
+def gate_in_words(outcome: Outcome, scale: str) -> str:
+    """What a gate's row under GATE_HEAD says, as a sentence; empty if the gate has no interval."""
+    if outcome.bound is None:
+        return ""
+    loss = f"the loss is {loss_text(outcome, scale)}" if outcome.bound > 0 else "no loss is shown"
+    if outcome.unchanged is not None:
+        return f"{loss}; the gate {unchanged_words(outcome)}"
+    if outcome.detectable is None:
+        return loss
+    return f"{loss}; with this many samples, a true loss of {sensitivity(outcome, scale)} would usually fail the gate"
 
 
 def gate_rows(comparison: Comparison) -> list[list[str]]:

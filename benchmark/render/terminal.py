@@ -28,6 +28,7 @@ from .overview import SECONDS, SPEEDUP, Overview
 from .paper import how_to_run, not_run
 from .summary import blank_note, summary
 from .visible_artefacts import unpaired_table
+from .words import counted
 
 MAX_NAMED_SAMPLES = 3  # of those without a value
 MAX_LINES = 14  # for one student, at 80 columns
@@ -128,7 +129,7 @@ def _captioned_table(overview: Overview, console: Console) -> list[RenderableTyp
     base, columns = overview.base.saved.result, _columns_for(console, overview)
     cells = list(chain.from_iterable(columns.values()))
     doubt = " (? marks an unreliable time)" if any(cell.endswith("?") for cell in cells) else ""
-    caption = Text(visible(f"{base.suite}: {base.planned} {base.units}{doubt}"), "dim")
+    caption = Text(visible(f"{base.suite}: {counted(base.planned, base.units)}{doubt}"), "dim")
     footnotes = overview.footnotes if any("%*" in cell for cell in cells) else []
     return [Text(), caption, _overview_table(columns), *map(Text, footnotes)]
 

@@ -149,6 +149,12 @@ def unpaired_table(by_label: Mapping[str, SavedResult]) -> ArtefactTable:
     return ArtefactTable(what, {label: _unpaired_counts(saved) for label, saved in by_label.items()})
 
 
+def is_read_exactly(artefact: str, saved: SavedResult) -> bool:
+    """Whether a test world's reader says exactly what this artefact only guesses from thumbnails: whether samples show
+    their own prompts. Many of a world's prompts look alike."""
+    return artefact in ("twin", "stranger") and saved.result.metric("fidelity") is not None
+
+
 def _unpaired_counts(saved: SavedResult) -> dict[str, ModelCount]:
     """The counts that need no partner, by description, as far as the result has their statistics."""
     rows = [row for row in saved.items if row.get("look") and row["frames"] != "0"]
@@ -159,7 +165,7 @@ def _unpaired_counts(saved: SavedResult) -> dict[str, ModelCount]:
         detector = detectors()[name]
         if detector.paired or detector.in_base or (detector.needs and not samples.has(detector.needs)):
             continue
-        if name in saved.inapplicable_artefacts:
+        if name in saved.inapplicable_artefacts or is_read_exactly(name, saved):
             continue
         affected = list(compress(rows, has_artefact))
         prompts, files = [row["id"] for row in affected], [row["file"] for row in affected]

@@ -23,6 +23,7 @@ UNGUARDED = "nothing here checks that the samples show their prompts: look at th
 ARTEFACT_CAVEAT = "artefacts also raise motion and diversity"
 SAME_FILES = "both folders hold the same files: was the student's LoRA applied?"
 UNCHANGED = "it is unchanged, with the same files as its baseline"
+STILL_BASE = "the base has no visible motion to lose"
 DIGITS, MAX_DIGITS = 2, 6  # significant digits of a change
 LARGE_CHANGE = 1.2  # the factor from which the headline names a clear change of tone
 #: An interval is open-ended if it reaches beyond this gain, and this many times as far up as down.
@@ -44,10 +45,13 @@ def tone_changes(comparison: Comparison) -> list[str]:
     """The clear and large changes of tone, the largest first, such as "32 % more colour"."""
     changes = []
     for tone in sorted(comparison.tone, key=lambda tone: -abs(math.log1p(tone.change))):
-        is_clear = tone.interval is not None and (tone.interval.low > 0 or tone.interval.high < 0)
-        if is_clear and not 1 / LARGE_CHANGE < 1 + tone.change < LARGE_CHANGE:
+        if is_clear(tone) and not 1 / LARGE_CHANGE < 1 + tone.change < LARGE_CHANGE:
             changes.append(tone_words(tone))
     return changes
+
+
+def is_clear(row: Judged) -> bool:
+    return row.interval is not None and (row.interval.low > 0 or row.interval.high < 0)
 
 
 def tone_words(tone: Judged) -> str:
@@ -69,19 +73,23 @@ def check_title(check: Check) -> str:
 
 
 def more_prompts(comparison: Comparison) -> str:
+    """A single prompt more or less can change the number that is needed severalfold, so it is rounded up to one
+    digit."""
     n, what = needed(comparison), "prompts" if comparison.has_prompts else "samples"
-    return f"compare about {n} {what}" if n else f"compare more {what}"
+    step = 10 ** max(1, len(str(n)) - 1)
+    return f"compare more {what}" + (f" (roughly {math.ceil(n / step) * step})" if n else "")
 
 
 def needed(comparison: Comparison) -> int:
-    """How many prompts, or samples without prompts, will probably decide what is undecided, rounded up to two digits;
-    0 if that is not known."""
-    n = comparison.prompts_needed
-    if not comparison.has_prompts:
-        base = comparison.results.base
-        n = n * len(base.items) // len(base.by_prompt)
-    step = 10 ** max(1, len(str(n)) - 2)
-    return -(-n // step) * step
+    """How many prompts, or samples without prompts, will probably decide what is undecided; 0 if that is not known."""
+    base = comparison.results.base
+    samples_per_prompt = 1 if comparison.has_prompts else len(base.items) / len(base.by_prompt)
+    return int(comparison.prompts_needed * samples_per_prompt)
+
+
+def counted(count: int, units: str) -> str:
+    """Such as "8 prompts" or "1 prompt"."""
+    return f"{count} {units.removesuffix('s') if count == 1 else units}"
 
 
 def line_of(check: Check) -> str:
@@ -161,7 +169,7 @@ def answer(change: Change | None, outcome: Outcome | None) -> Check:
     elif outcome is None:
         text = change_words(change)
     elif outcome.bound is None:
-        text = f"{change_words(change)} in {change.judged.n} prompt{'s' * (change.judged.n != 1)}, too few to judge"
+        text = f"{change_words(change)} in {counted(change.judged.n, 'prompts')}, too few to judge"
     else:
         margin = abs(as_change(outcome.margin, change.direction))
         text = change_words(change, margin) + limit(change, margin)
@@ -189,6 +197,8 @@ def leading(change: Change) -> Change:
 def change_words(change: Change, margin: float | None = None) -> str:
     """A change with its interval, such as "36 % less motion (34 to 38)" or "no clear change (7.1 % less to 5.6 % more
     motion)"."""
+    if change.has_still_base:
+        return STILL_BASE
     judged = change.judged
     text = ROW_WORDS.get(judged.name, "") + _mean_words(change, margin)
     return f"{text}, and {stopped_words(change)}" if judged.stopped > 0 else text

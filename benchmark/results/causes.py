@@ -18,24 +18,27 @@ CAUSES = "causes"
 
 @dataclass(frozen=True)
 class Causes:
-    """The missing metrics by their cause, and the files that are grids or copies. `chose_flow` is true if the user has
-    named the estimator of optical flow."""
+    """The missing metrics by their cause, and the files that are grids or copies. `chose_flow` is true if the
+    estimator of optical flow was chosen, and `flow_chosen_by` is then "option", "base" or "gates". Results up to 0.12.0
+    lack the latter."""
 
     no_weights: tuple[str, ...]
     failed_network: tuple[str, ...]
     unusable_files: tuple[str, ...]
     not_samples: tuple[str, ...]
     chose_flow: bool
+    flow_chosen_by: str = ""
 
 
-def causes_record(missing: Sequence[Missing], left_out: Mapping[str, str], chose_flow: bool) -> dict[str, Any]:
+def causes_record(missing: Sequence[Missing], left_out: Mapping[str, str], flow_chosen_by: str) -> dict[str, Any]:
     """The entry for the provenance of a result that lacks these metrics, and leaves out these files."""
 
     def metrics(cause: type[Missing]) -> tuple[str, ...]:
         return tuple(entry.metric for entry in missing if isinstance(entry, cause))
 
     not_samples = tuple(file for file, reason in left_out.items() if isinstance(reason, NotASample))
-    causes = Causes(metrics(NoWeights), metrics(FailedNetwork), metrics(UnusableFiles), not_samples, chose_flow)
+    by_cause = metrics(NoWeights), metrics(FailedNetwork), metrics(UnusableFiles)
+    causes = Causes(*by_cause, not_samples, bool(flow_chosen_by), flow_chosen_by)
     return {CAUSES: {key: list(value) if isinstance(value, tuple) else value for key, value in asdict(causes).items()}}
 
 

@@ -55,7 +55,7 @@ def with_chosen_flow(request: Request, folders: Sequence[SampleFolder], gates: G
     )
     if request.shard.rank == 0 and is_news:
         log(f"flow is measured by {flow}, " + (f"as in {base.path}" if base and of_base else "which the gates name"))
-    return replace(request, flow=flow)
+    return replace(request, flow=flow, flow_chooser="base" if of_base else "gates")
 
 
 def check_weights(

@@ -178,7 +178,7 @@ def make_scorer(request: Request, networks: Mapping[str, Any], domain: str) -> S
     if request.suite.compares_seeds:
         raise UserError(f"suite {request.suite.name} has metrics of optical flow and of seeds; make two suites of it")
     dis = dis_version(request.flow or domain_of(domain).flow)
-    return replace(scorer, networks={"dis": dis, **usable}, chose_flow=bool(request.flow))
+    return replace(scorer, networks={"dis": dis, **usable}, flow_chooser=request.flow_chooser if request.flow else "")
 
 
 def check_sizes(request: Request, networks: Mapping[str, Any]) -> None:

@@ -69,6 +69,7 @@ class Request:
     gates: Path | None = None  # a file of gates for the verdicts; None: the suite's default gates
     until_decided: bool = False  # whether each model stops once it has passed or failed against the base
     metrics: Sequence[Any] = ()  # the user's own: FILE.py:NAME, functions or MetricSpecs; they are loaded here
+    flow_chooser: str = "option"  # where `flow` comes from; like_base.py sets "base" or "gates"
 
     def __post_init__(self) -> None:
         for name, value in converted(vars(self)).items():

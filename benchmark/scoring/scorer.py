@@ -64,7 +64,7 @@ class Scorer:
     command       repeats the run, and appears in reports
     gathered      the scores that the ranks of a distributed run have measured
     failures      why optional networks cannot be used
-    chose_flow    whether the user has named the estimator of optical flow
+    flow_chooser  what has chosen DIS for the flow: "option", "base" or "gates"; empty if nothing has
     device        that of the networks
     user_metrics  those of --metric, by their names
     """
@@ -74,7 +74,7 @@ class Scorer:
     command: str = field(default_factory=provenance.command)
     gathered: Rows | None = None
     failures: Mapping[str, NetworkError] = field(default_factory=dict)
-    chose_flow: bool = False
+    flow_chooser: str = ""
     device: str = "cpu"
     user_metrics: Mapping[str, UserMetric] = field(default_factory=dict)
 

@@ -215,11 +215,11 @@ def pair_over_shared_samples(results: AlignedResults, metric: str) -> PairedValu
     paired = pair_values(results, metric, recomputed=before.keys() & after.keys())
     base = np.array([before.get(key, stored) for key, stored in zip(paired.ids, paired.base, strict=True)])
     student = np.array([after.get(key, stored) for key, stored in zip(paired.ids, paired.student, strict=True)])
-    gain = _contrast_gain(results, paired.ids) if metric == SHARPNESS else None
+    gain = contrast_gain(results, paired.ids) if metric == SHARPNESS else None
     return replace(paired, base=base, student=student, contrast_gain=gain)
 
 
-def _contrast_gain(results: AlignedResults, ids: Sequence[str]) -> np.ndarray | None:
+def contrast_gain(results: AlignedResults, ids: Sequence[str]) -> np.ndarray | None:
     before, after = statistic_by_prompt(results, CONTRAST)
     gains = [max(after.get(key, 1), 1) / max(before.get(key, 1), 1) for key in ids]
     return np.array(gains) if before and after else None

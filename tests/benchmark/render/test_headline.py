@@ -70,13 +70,13 @@ def test_undecided_tells_a_good_model_from_a_probable_loss(tmp_path) -> None:
     assert "4 prompts are too few" in str(headline_of(good))
     assert "it probably lost 3" in str(headline_of(bad))
     assert "8 prompts are too few" in str(headline_of(bad))
-    assert str(headline_of(bad)).endswith((" seeds)", " needed)"))
+    assert str(headline_of(bad)).endswith(" seeds)")
 
 
 @pytest.mark.parametrize(
     ("change", "low", "high", "cell"),
     [
-        (0.049, -0.12, 46, "+4.9 % (at least -12)"),
+        (0.049, -0.12, 46, "+4.9 % (at worst -12)"),
         (0.62, -0.71, 1.7, "+62 % (-71 to +170)"),
         (-0.52, -0.55, -0.25, "-52 % (-55 to -25)"),  # this upper end fails the gate
     ],

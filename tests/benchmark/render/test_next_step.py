@@ -42,7 +42,7 @@ def test_advice_that_nobody_could_afford_is_not_given(make_renderer, tmp_path):
     checks = []
     for check in comparison.checks:
         checks.append(replace(check, evidence=replace(check.evidence, needed=9000)) if not check.fault else check)
-    assert next_step.next_step(replace(comparison, checks=checks)).startswith("no affordable number")
+    assert "No affordable number" in next_step.next_step(replace(comparison, checks=checks))
     assert "margin" not in next_step.next_step(comparison)
 
 

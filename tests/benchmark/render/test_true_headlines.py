@@ -92,8 +92,8 @@ def test_both_tables_and_the_advice_have_the_headline_s_figures(models) -> None:
             in_bench = [kept.percent for name, kept in overview.rows[1].kept.items() if name.endswith(topic)]
             assert in_bench in ([f"{share} %"], []), headline
             checked += 1
-        for number in re.findall(r"\((?:try|about) (\d+) (?:seeds|needed)", headline):
-            assert re.search(rf"(--seeds|about) {number}\b", next_step(comparison)), headline
+        for seeds in re.findall(r"\(try (\d+) seeds", headline):
+            assert re.search(rf"--seeds {seeds}\b", next_step(comparison)), headline
         assert "margin" not in next_step(comparison)
     assert checked > 5
 

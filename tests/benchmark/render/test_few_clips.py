@@ -1,0 +1,175 @@
+"""Most people bring a few samples. They are told what to look at, and can check the figures that they are shown."""
+
+from __future__ import annotations
+
+import re
+import tarfile
+from dataclasses import replace
+from pathlib import Path
+
+import cv2
+import numpy as np
+import pytest
+
+import pdmd
+from pdmd.benchmark.judge import judge_all
+from pdmd.benchmark.judging.comparison import Comparison
+from pdmd.benchmark.render import causes, tables
+from pdmd.benchmark.render.comparison_page import opening_evidence
+from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.headline import headline_of
+from pdmd.benchmark.render.next_step import next_step
+from pdmd.benchmark.render.paper import how_to_run
+from pdmd.benchmark.render.reporter import Medium
+from pdmd.benchmark.report import overview_of
+from pdmd.benchmark.results.saved import read_saved
+from pdmd.media import write_png, write_video
+from tests.support.film_clips import film
+from tests.support.viewer_students import levels
+
+REPORTS = Path(__file__).parents[3] / "reports"
+
+
+@pytest.fixture(autouse=True)
+def in_its_folder(tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def stored(archive: str, *folders: str) -> list[Path]:
+    with tarfile.open(REPORTS / archive) as files:
+        files.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
+        prefixes = tuple(f"{folder}/" for folder in folders)
+        files.extractall("stored", [member for member in files if member.name.startswith(prefixes)])
+    return [Path("stored", folder) for folder in folders]
+
+
+def published(name: str, model: str) -> Comparison:
+    return pdmd.compare(*stored("real/results.tar.xz", f"{name}/{model}/base", f"{name}/{model}/{model}"))
+
+
+def picture(number: int, blur: float = 0.0, contrast: float = 1.0) -> np.ndarray:
+    """A frame of the film, float32 (96, 224, 3), mixed with this share of a blurred copy."""
+    sharp = film(number)[0, :96].astype(np.float32)
+    mixed = (1 - blur) * sharp + blur * cv2.GaussianBlur(sharp, (0, 0), 1.5)
+    return mixed + (contrast - 1) * (mixed.mean(axis=-1, keepdims=True) - mixed.mean())
+
+
+def pans(name: str, speeds: list[int], blurs: list[float] | None = None, turned: bool = False) -> str:
+    for number, speed in enumerate(speeds):
+        scene = picture(number, blurs[number] if blurs else 0.0)
+        frames = np.stack([scene[:, speed * frame : speed * frame + 96] for frame in range(5)])
+        frames = frames.swapaxes(1, 2) if turned else frames  # another scene with the same statistics
+        write_video(Path(name, f"{'abcde'[number]}.mp4"), np.ascontiguousarray(levels(frames)), 16)
+    return name
+
+
+def images(name: str, blur: float, contrasts: list[float], turned: bool = False) -> str:
+    for number, contrast in enumerate(contrasts):
+        square = picture(number, blur, contrast)[:, :96]
+        square = square.swapaxes(0, 1) if turned else square
+        write_png(Path(name, f"{'abcde'[number]}.png"), np.ascontiguousarray(levels(square)))
+    return name
+
+
+def test_a_counted_artefact_opens_the_page_and_gets_its_diagnosis() -> None:
+    comparison = published("turbodiffusion-wan", "fastvideo")
+    garish = next(count.prompts for count in comparison.faults if count.name == "garish")
+    assert comparison.verdict == "undecided"
+    assert opening_evidence(comparison) == {garish[0]: "Clips that have burnt, garish colours"}
+    look, diagnosis, to_decide = next_step(comparison).split(". ")
+    assert look.startswith(f"look at {garish[0]}")
+    assert "the samples are burnt" in diagnosis
+    assert re.search(r"compare more prompts \(roughly \d0+\)", to_decide)
+
+
+def test_a_loss_of_mean_flow_opens_with_the_clip_that_lost_most_pixels() -> None:
+    comparison = published("sfv-svd", "sfv")
+    flow = next(change for change in comparison.changes if change.metric == "optical_flow_dis")
+    worst = max(flow.prompts, key=lambda prompt: prompt.base - prompt.student).id
+    assert opening_evidence(comparison) == {worst: "Greatest loss of motion"}
+    assert next_step(comparison).startswith(f"look at {worst} ")
+    assert str(headline_of(comparison)).endswith("9 prompts are too few to be sure")
+
+
+def test_the_typical_row_has_no_means_and_the_footer_has_both_tails() -> None:
+    """The means had a floor that depends on the other side, so one base showed other values for each student."""
+    comparison = published("sfv-svd", "sfv")
+    mean, typical, *_ = tables.table_rows(comparison)
+    assert mean.cells[1] == f"{pdmd.results(comparison.results.base.path).optical_flow_dis.mean():.4g}"
+    assert typical.cells[:3] == ["optical flow (DIS), typical", "", ""]
+    rows = sum(len(outcome.rows) for outcome in comparison.outcomes)
+    assert f"{95 - 5 / rows:.3g} % confidence intervals" in tables.legend(comparison)
+    assert f"{5 / rows:.2g} % on the good side, 5 % on the bad" in tables.legend(comparison)
+
+
+def test_a_base_without_motion_gets_no_ratio() -> None:
+    """The floor would make any moving student ten times as fast."""
+    comparison = pdmd.compare(pans("base", [0] * 4), pans("student", [3] * 4, turned=True), quiet=True)
+    assert tables.table_rows(comparison)[0].cells[3] == "the base is still"
+    assert not re.search(r"10 times|1000 %|900 %", str(comparison))
+    assert "no visible motion to lose" in str(comparison)
+
+
+def test_a_second_probable_loss_is_said_above_the_table() -> None:
+    student = pans("student", [5, 7, 5, 5, 5], [0.15, 0.6, 0.65, 0.55, 0.6], turned=True)
+    comparison = pdmd.compare(pans("base", [8] * 5), student, quiet=True)
+    findings = ComparisonReporter(comparison).findings(Medium.TERMINAL)
+    said = " ".join([findings.headline, *findings.answers])
+    assert comparison.verdict == "undecided"
+    assert re.search(r"lost \d+ % of the (typical )?motion", said)
+    assert re.search(r"lost \d+ % of the sharpness", said)
+
+
+def test_a_student_with_more_contrast_shows_both_rows_of_sharpness() -> None:
+    base, student = images("base", 0.15, [0.6] * 3), images("student", 0.45, [1.0] * 3, turned=True)
+    comparison = pdmd.compare(base, student, quiet=True)
+    plain, at_equal_contrast = (row for row in tables.table_rows(comparison) if row.title.startswith("sharpness"))
+    assert plain.change > 0 > at_equal_contrast.change
+    assert re.match(r"undecided: with \d+ % more contrast, it may have lost", str(headline_of(comparison)))
+    assert list(opening_evidence(comparison).values()) == ["Greatest loss of sharpness at equal contrast"]
+
+
+def test_a_change_of_contrast_that_is_not_shown_is_not_stated() -> None:
+    student = images("student", 0.0, [0.6, 1.1, 0.7, 1.1], turned=True)
+    comparison = pdmd.compare(images("base", 0.0, [1.0] * 4), student, quiet=True)
+    assert re.search(r"it may have \d+ % less contrast, which would lower", str(headline_of(comparison)))
+
+
+def test_two_metrics_of_diversity_do_not_contradict_each_other(monkeypatch) -> None:
+    comparison = published("img-aa-lcm", "other")
+    first, *_ = causes.ranked_estimates(comparison)
+    second = replace(first, change=replace(first.change, metric="seeds_alike"), words="its diversity looks fine")
+    monkeypatch.setattr("pdmd.benchmark.render.headline.ranked_estimates", lambda _: [first, second])
+    headline = headline_of(comparison)
+    assert "its diversity is borderline" in headline.reason
+    assert "looks fine" not in headline.remarks[-1].text
+    assert headline.remarks[-1].text.startswith("also undecided: similarity of")
+
+
+@pytest.mark.parametrize(
+    ("settings", "reason", "remedy"),
+    [
+        ({}, "--fetch downloads the weights", "Add --fetch"),
+        ({"flow": "dis-2"}, "--flow chose DIS", "Leave out --flow, and add --fetch"),
+        ({"gates": "gates.toml"}, "the gates name DIS", "Take _dis out"),
+        ({"base": "first/base"}, "the base was measured by DIS", "so measure both models"),
+    ],
+)
+def test_a_pass_without_the_paper_s_metrics_names_the_reason(settings: dict, reason: str, remedy: str) -> None:
+    Path("gates.toml").write_text("gate.optical_flow_dis.margin = 0.2")
+    pdmd.compare(pans("base", [3] * 4), pans("student", [3] * 4, [0.01] * 4), out="first", quiet=True)
+    settings = {"base": "base", **settings}
+    comparison = pdmd.compare(settings.pop("base"), "student", out="second", quiet=True, **settings)
+    assert comparison.passed
+    line = ComparisonReporter(comparison).findings(Medium.TERMINAL).answers[0]
+    assert line == f"the paper's optical flow and dynamic degree by RAFT did not run ({reason})"
+    assert remedy in how_to_run(comparison.results.student.result)
+
+
+@pytest.mark.integration
+def test_a_world_that_reads_its_prompts_shows_no_count_of_similar_prompts() -> None:
+    base, student = stored("gates/values.tar.xz", "results/1-seeds/pans", "results/1-seeds/pans-sgts-seed1")
+    results = {"base": read_saved(base), "student": read_saved(student)}
+    verdicts = judge_all(results)
+    assert any(count.name == "twin" and count.base for count in verdicts["student"].comparison.faults)
+    assert "look like another prompt's" not in overview_of(results, verdicts).artefacts.artefacts
