@@ -9,8 +9,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from itertools import cycle
+from functools import partial
+from itertools import compress, cycle
 from pathlib import Path
+from statistics import median
 
 import cv2
 import numpy as np
@@ -42,14 +44,16 @@ NOISE_IMAGES = 3
 
 
 @dataclass(frozen=True)
-class CleanerClip:
-    """A clip with less noise than its partner. `row` and `partner` are rows of items.csv, and `side` is 0 for the base
-    and 1 for the student. `noise_to_add` is in grey levels (SD)."""
+class PairedClip:
+    """A clip and its partner, as rows of items.csv. Their sides are 0 for the base and 1 for the student.
+    `extra_noise` would make the partner as noisy as the clip, in grey levels (SD); it is 0 if none is needed."""
 
     side: int
+    partner_side: int
     row: ItemRow
     partner: ItemRow
-    noise_to_add: float
+    is_pure_noise: bool
+    extra_noise: float
 
 
 class NoisyFrames:
@@ -77,60 +81,62 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
     """The optical flow of two results at equal noise levels, and a note if any flow was measured again. That is
     impossible if a clip is gone, RAFT measured the flow, or noise hides the motion. The prompt is then left out, unless
     the noisier clip has less flow even so. A clip of pure noise counts as still."""
-    positions, cleaner_clips = {key: i for i, key in enumerate(paired.ids)}, list[CleanerClip]()
-    seeds = Counter[tuple[int, str]]()  # how many samples each side's value of a prompt averages
-    pure_noise = list[tuple[int, ItemRow]]()  # these clips show no motion, whatever their flow
-    for side, noisy in enumerate(reversed(results.samples)):  # `noisy` is the other side
-        noises = zip(noisy.rows, noisy.partners, noisy.own("noise"), noisy.partner("noise"), strict=True)
-        for (row, partner, noise, partner_noise), is_static in zip(noises, newly_static(noisy), strict=True):
-            if row["id"] not in positions or not (row[paired.metric] and partner[paired.metric]):
-                continue
-            if key_of(row) in results.ruined_in_base:
-                continue
-            seeds[1 - side, row["id"]] += 1
-            if is_static:
-                pure_noise.append((1 - side, row))
-            elif partner_noise < noise - NOISE_TOLERANCE and not (
-                _mostly_blank(row, paired.metric) or _mostly_blank(partner, paired.metric)
-            ):
-                cleaner_clips.append(CleanerClip(side, partner, row, float(np.sqrt(noise**2 - partner_noise**2))))
-    counted_as_still = {(side, key_of(row)) for side, row in pure_noise}
-    cleaner_clips = [clip for clip in cleaner_clips if (clip.side, key_of(clip.row)) not in counted_as_still]
-    if not (cleaner_clips or pure_noise) or paired.same:
+    clips = list(_paired_clips(paired, results))
+    pure_noise = [clip for clip in clips if clip.is_pure_noise]
+    still = {(clip.side, key_of(clip.row)) for clip in pure_noise}
+    noisier = [clip for clip in clips if clip.extra_noise and (clip.partner_side, key_of(clip.partner)) not in still]
+    if not (noisier or pure_noise) or paired.same:
         return paired, []
-    estimator = VERSIONS.get(results.base.result.provenance.get("flow", {}).get("name", ""))
-    sides, flows = (results.base, results.student), (paired.base.copy(), paired.student.copy())
 
-    def flow_with_noise(clip: CleanerClip, progress: TaskProgress) -> float | None:
-        progress.advance(0)
-        if not estimator:
-            return None
-        try:
-            return _flow(sides[clip.side].file_of(clip.row), size_of(clip.row), clip.noise_to_add, estimator())
-        except (OSError, UserError):
-            return None
+    seeds = Counter((clip.side, clip.row["id"]) for clip in clips)  # how many clips a prompt's value averages
+    flows, left_out = (paired.base.copy(), paired.student.copy()), set[str]()
+    for clip in pure_noise:
+        prompt, corrected = clip.row["id"], without_blank_frames(clip.row, paired.metric)
+        flow = float(clip.row[paired.metric]) if corrected is None else corrected
+        flows[clip.side][paired.ids.index(prompt)] -= flow / seeds[clip.side, prompt]
+    for clip, after in zip(noisier, in_parallel(noisier, partial(_flow_of_partner, results)), strict=True):
+        prompt, flow, before = clip.row["id"], float(clip.row[paired.metric]), float(clip.partner[paired.metric])
+        if after is not None:
+            equalised = after if clip.extra_noise > STRONG_NOISE else median((before, flow, after))
+            change = (equalised - before) / seeds[clip.partner_side, prompt]
+            flows[clip.partner_side][paired.ids.index(prompt)] += change
+        elif not flow < before:
+            left_out.add(prompt)
 
-    for side, row in pure_noise:
-        stated = without_blank_frames(row, paired.metric)
-        flow = float(row[paired.metric]) if stated is None else stated
-        flows[side][positions[row["id"]]] -= flow / seeds[side, row["id"]]
-    measurable = np.ones(len(positions), bool)
-    for clip, noisy_flow in zip(cleaner_clips, in_parallel(cleaner_clips, flow_with_noise), strict=True):
-        position = positions[clip.row["id"]]
-        original_flow, partner_flow = (float(row[paired.metric]) for row in (clip.row, clip.partner))
-        if noisy_flow is None:
-            measurable[position] &= partner_flow < original_flow
-        else:
-            median = sorted((original_flow, partner_flow, noisy_flow))[1]
-            equalised = noisy_flow if clip.noise_to_add > STRONG_NOISE else median
-            flows[clip.side][position] += (equalised - original_flow) / seeds[clip.side, clip.row["id"]]
-    ids = tuple(key for key, position in positions.items() if measurable[position])
-    remeasured = len({clip.row["id"] for clip in cleaner_clips} & {*ids})
+    remeasured = len({clip.row["id"] for clip in noisier} - left_out)
     note = f"noise counts as motion: for {remeasured} of the pairs, noise was made equal before the flow was compared"
-    note += f", and {len(measurable) - len(ids)} were left out" if len(ids) < len(measurable) else ""
-    notes = [note] if cleaner_clips else []
-    base, student = np.maximum(flows, 0.0)[:, measurable]  # a prompt's value may lack the flow of blank frames
-    return replace(paired, ids=ids, base=base, student=student), notes
+    note += f", and {len(left_out)} were left out" if left_out else ""
+    is_kept = [prompt not in left_out for prompt in paired.ids]
+    base, student = np.maximum(flows, 0.0)[:, is_kept]  # a prompt's value may lack the flow of blank frames
+    ids = tuple(compress(paired.ids, is_kept))
+    return replace(paired, ids=ids, base=base, student=student), [note] if noisier else []
+
+
+def _paired_clips(paired: PairedValues, results: AlignedResults) -> Iterator[PairedClip]:
+    """The clips of both sides whose flow is compared."""
+    prompts, metric = set(paired.ids), paired.metric
+    for side, partner_side in (1, 0), (0, 1):
+        samples = results.samples[side]
+        columns = samples.rows, samples.partners, samples.own("noise"), samples.partner("noise"), newly_static(samples)
+        for row, partner, noise, partner_noise, is_pure_noise in zip(*columns, strict=True):
+            if row["id"] in prompts and row[metric] and partner[metric] and key_of(row) not in results.ruined_in_base:
+                is_noisier = not is_pure_noise and partner_noise < noise - NOISE_TOLERANCE
+                needs_noise = is_noisier and not (_mostly_blank(row, metric) or _mostly_blank(partner, metric))
+                extra_noise = float(np.sqrt(noise**2 - partner_noise**2)) if needs_noise else 0.0
+                yield PairedClip(side, partner_side, row, partner, is_pure_noise, extra_noise)
+
+
+def _flow_of_partner(results: AlignedResults, clip: PairedClip, progress: TaskProgress) -> float | None:
+    """The flow of a clip's partner with the extra noise; None if it cannot be measured."""
+    progress.advance(0)
+    estimator = VERSIONS.get(results.base.result.provenance.get("flow", {}).get("name", ""))
+    if not estimator:
+        return None
+    try:
+        path = (results.base, results.student)[clip.partner_side].file_of(clip.partner)
+        return _flow(path, size_of(clip.partner), clip.extra_noise, estimator())
+    except (OSError, UserError):
+        return None
 
 
 def _mostly_blank(row: ItemRow, metric: str) -> bool:
