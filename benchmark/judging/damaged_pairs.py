@@ -113,7 +113,7 @@ class _Pairs:
             is_same_scene.append(is_similar or redrawn([align(*lumas)]) < MAX_REDRAWN)
             at_the_start.append(similarity(base.cells[0, ..., LUMA], student.cells[0, ..., LUMA]))
         evidence = self._damaged_pairs() if np.mean(is_same_scene) >= MIN_SURVEYED_SHARE else PairEvidence()
-        if 2 * len(self.results.other_length) > len(self.results.student.items):  # only their beginnings are known
+        if np.mean([len(base) != len(student) for base, student in surveyed]) > 1 / 2:  # only beginnings are known
             return evidence
         if np.median(in_the_middle) > CLOSE:
             return replace(evidence, follows_its_base=True)
@@ -178,7 +178,9 @@ class _Pairs:
     def _signatures(self, rows: tuple[ItemRow, ItemRow]) -> tuple[Signature, Signature] | None:
         """Both signatures of a pair. None if either is missing, or if the base's sample is black."""
         base, student = self.read_base(rows[0].get("sha256", "")), self.read_student(rows[1].get("sha256", ""))
-        return (base, student) if base and student and _fit(base, student) and not is_black(rows[0]) else None
+        if not (base and student and _fit(base, student)) or is_black(rows[0]):
+            return None
+        return _without_extra_frame(base, student), _without_extra_frame(student, base)
 
     def _count(
         self, name: str, damage: Sequence[Sequence[Damage]], telling: Sequence[Sequence[Damage]]
@@ -234,6 +236,15 @@ def with_repeats_marked(checks: Sequence[Check], main_cause: str) -> list[Check]
 
 def _fit(reference: Signature, new: Signature) -> bool:
     return reference.cells.shape[1:] == new.cells.shape[1:]
+
+
+def _without_extra_frame(clip: Signature, other: Signature) -> Signature:
+    """A clip at the length of the `other`, if it is one frame longer. Their key frames are then at most one frame
+    apart, and can be compared. The timeline loses the frame without which it is closest to the other's."""
+    if len(clip) != len(other) + 1 or len(clip.cells) != len(other.cells):
+        return clip
+    timelines = (np.delete(clip.timeline, frame, axis=0) for frame in range(len(clip)))
+    return Signature(clip.cells, min(timelines, key=lambda timeline: abs(timeline - other.timeline).sum()))
 
 
 def _failed(reference: Signature, new: Signature, allow: Collection[str]) -> list[Damage]:

@@ -176,6 +176,36 @@ def test_a_student_that_only_moves_more_does_not_decay() -> None:
     assert not compared("base", "student").failed
 
 
+@pytest.mark.parametrize("change", [swapped, lambda x: np.concatenate([x[:4], swapped(x[4:])])])
+def test_a_damaged_clip_that_lacks_a_frame_still_fails(change) -> None:
+    """Also if the damage begins after the first frame."""
+    sides = folder("base"), folder("student", lambda frames: change(frames)[:-1])
+    assert "damaged" in compared(*sides).failed
+    assert not compared(*sides, same_seed=True, allow=["length"]).passed
+    assert not pdmd.compare(*(Path(side, FILMS[0].name) for side in sides), allow=["length"]).passed
+
+
+@pytest.mark.parametrize("dropped", [0, LENGTH // 2, LENGTH - 1])
+def test_a_sound_cache_may_lack_any_one_frame(dropped: int) -> None:
+    """Converters lose a frame. A flash that both clips have must not seem to come at another time."""
+    flash = 60 * (np.arange(LENGTH) == 4)[:, None, None, None]
+    base = folder("base", lambda frames: frames + flash)
+    comparison = compared(base, folder("student", lambda frames: np.delete(frames + flash, dropped, axis=0)))
+    assert comparison.follows_its_base
+    assert "damaged" not in [check.name for check in comparison.checks]
+
+
+def test_one_frame_less_does_not_make_a_cache_of_a_model_that_only_starts_alike() -> None:
+    """Its first frames may differ in a region, as they may at equal lengths."""
+    for number, file in enumerate(FILMS[:4]):
+        frames = np.concatenate([film(number)[:1], film(number + 4)[1:-1]])
+        frames[0, 10:50, 20:60] = 0
+        write_video(Path("student", file.name), frames, 8)
+    comparison = compared(folder("base"), "student")
+    assert not comparison.follows_its_base
+    assert "damaged" not in [check.name for check in comparison.checks]
+
+
 def test_a_pair_of_another_scene_is_named_and_excuses_no_damage() -> None:
     base = folder("base", count=6, images=True)
     for name, change in ("sound", unchanged), ("damaged", swapped):
