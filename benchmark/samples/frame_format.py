@@ -112,10 +112,10 @@ def _common_format(samples: Sequence[FrameFormat], differing: FormatPairs) -> tu
     if other_rates := [(base, new) for base, new in differing if not replace(base, size=new.size).fits(new)]:
         fps = min(sample.fps for sample in samples if sample.fps)
         if all(base.frames == student.frames for base, student in other_rates):
-            goals.append(f"{fps:.5g} fps (keep every frame, and change only the stated rate)")
+            goals.append(f"{fps:.5g} fps (keep every frame, and change only the stated frame rate)")
             stated_rate = f"-r {fps:.5g} "
         else:
-            goals.append(f"{fps:.5g} fps (drop frames to reach the lower rate)")
+            goals.append(f"{fps:.5g} fps (drop frames to reach the lower frame rate)")
             filters.append(f"fps={fps:.5g}")
     return size, fps, " and ".join(goals), f'{stated_rate}-i "$f"' + (f" -vf {','.join(filters)}" if filters else "")
 

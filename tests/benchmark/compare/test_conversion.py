@@ -105,7 +105,10 @@ def test_if_only_some_pairs_fit_the_remedy_comes_before_measuring_and_again_afte
     [
         ([(832, 480, "16", 81)], "add --downscale"),
         ([(832, 480, "16", 81), (480, 480, "16", 81)], "convert a and b to 480x480 (scale down and crop), then"),
-        ([(1280, 720, "24", 49)], "convert b to 16 fps (drop frames to reach the lower rate), then compare a with"),
+        (
+            [(1280, 720, "24", 49)],
+            "convert b to 16 fps (drop frames to reach the lower frame rate), then compare a with",
+        ),
         ([(720, 720, "16", 81), (720, 720, "8", 41)], "convert a and b to 720x720 (scale down and crop) and 8 fps"),
     ],
 )
