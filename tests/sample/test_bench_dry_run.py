@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -9,6 +10,8 @@ from pathlib import Path
 from unittest.mock import patch
 
 import pytest
+import torch
+from safetensors.torch import save_file
 
 import pdmd
 from pdmd.benchmark.generate import generate
@@ -17,6 +20,7 @@ from pdmd.benchmark.running.request import Request
 from pdmd.benchmark.suites import load_prompts
 from pdmd.config import make_config
 from pdmd.memory.advice import requirements
+from pdmd.memory.estimate import on_disk
 from pdmd.memory.machine import GB, read_gpus
 from pdmd.memory.sizes import find_size
 from tests.support.foreign_models import DMD2, write_settings
@@ -137,13 +141,16 @@ def test_wan_is_priced_by_the_trainers_estimate_without_a_gpu_or_a_download(dry_
 
 
 def test_readme_has_the_disk_space_that_the_dry_runs_state(dry_run, tmp_path) -> None:
-    """People rent a disk by it. Training and the benchmark share the teacher's download."""
+    """People rent a disk by it. Training and the benchmark share the teacher's download. The LoRA has rank 32."""
     with serving(tmp_path / "hub"), patch("pdmd.benchmark.commands.dry_run.downloads.find", return_value=None):
         printed = dry_run(f"--suite=all --model={WAN} --device=cuda --fetch")
     downloaded = float(re.search(r"the downloads: (\S+) GB\n", printed)[1])
-    training = requirements(find_size(WAN), make_config(None, WAN), 1)
-    total = downloaded + (training["disk_bytes"] + training["embedding_bytes"]) / GB
-    assert f"{total:.0f} GB of disk" in (ROOT / "README.md").read_text(encoding="utf-8")
+    save_file({"layer.lora_A.weight": torch.ones(32, 1)}, tmp_path / "mine.safetensors")
+    size, config = find_size(WAN), make_config(None, WAN, None, [f"teacher_lora={tmp_path / 'mine.safetensors'}"])
+    training, (_, student) = requirements(size, config, 1), on_disk(size, config)
+    exported = 1.5 * student  # the export adds PEFT's format to the student's two
+    total = math.ceil(downloaded + (training["disk_bytes"] + training["embedding_bytes"] + exported) / GB)
+    assert f"{total} GB of disk" in (ROOT / "README.md").read_text(encoding="utf-8")
 
 
 @pytest.mark.parametrize("suite", ["motion", "diversity --clips"])
