@@ -14,7 +14,7 @@ from pdmd.domains import Reader, domain_of
 from pdmd.errors import UserError
 from pdmd.io.checksums import digest
 from pdmd.io.files import parse_json
-from pdmd.media import Clip, Size, Video, path_inside, read_through, read_video
+from pdmd.media import Clip, Size, path_inside, read_through
 
 from ..suites import NO_PROMPTS
 from .frame_format import size_in_words
@@ -125,10 +125,6 @@ class SampleFolder:
             return digest(path_inside(self.path, file))
         except (OSError, UserError):
             return ""
-
-    def read(self, sample: Sample) -> Video:
-        """A sample's frames. Raises UserError if they cannot be read."""
-        return read_video(self.file_of(sample), self.sizes.get(sample.file))
 
     def read_through(self, sample: Sample, measure: Callable[[Clip], T], moving: bool = False) -> T:
         """As `pdmd.media.read_through`, for a sample."""

@@ -14,24 +14,20 @@ from typing import Any
 
 import numpy as np
 import safetensors
-import safetensors.numpy
 
 from pdmd.errors import UserError
 from pdmd.io.checksums import REINSTALL
-from pdmd.io.files import write_bytes
 
 from ..features.dino import PREPROCESSING
 
 FOLDER = Path(__file__).with_name("shipped_sets")
-#: A file has the pixels of this many images, enough for a row in a report.
-IMAGES = 16
 #: These say where and how a model is computed. They change its images far less than chance changes a metric.
 OF_THE_MACHINE = ("path", "dtype", "device")
 
 
 @dataclass(frozen=True)
 class ShippedSet:
-    """`embeddings` (n, d) belong to consecutive seeds. `pixels`, uint8 (IMAGES, H, W, 3), are the first images."""
+    """`embeddings` (n, d) belong to consecutive seeds. `pixels`, uint8 (16, H, W, 3), are the first images."""
 
     embeddings: np.ndarray
     pixels: np.ndarray
@@ -56,10 +52,3 @@ def find(wanted: Mapping[str, Any]) -> ShippedSet | None:
         except (OSError, ValueError, KeyError, safetensors.SafetensorError) as error:
             raise UserError(f"{path} is damaged: {REINSTALL}") from error
     return None
-
-
-def write(name: str, made_by: Mapping[str, Any], images: ShippedSet) -> None:
-    """Save a set in FOLDER, with its embeddings in float16. `made_by` is the record that `find` looks for."""
-    tensors = {"embeddings": images.embeddings.astype(np.float16), "pixels": images.pixels[:IMAGES]}
-    record = json.dumps({"recipe": made_by, "provenance": images.provenance})
-    write_bytes(FOLDER / f"{name}.safetensors", safetensors.numpy.save(tensors, {"record": record}))

@@ -1,7 +1,6 @@
 """The built-in world: coloured shapes that move over a textured ground.
 
-`sample_scene` draws a random `Scene`, `render` turns it into pixels, and `masks` gives its exact object masks. The last
-two are pure functions of the scene.
+`sample_scene` draws a random `Scene`, and `render`, a pure function of the scene, turns it into pixels.
 
 Lengths are in pixels of a 64 x 64 frame, x to the right and y downwards. Speeds are in pixels per frame.
 """
@@ -178,15 +177,6 @@ def coverage(shape: str, centre: np.ndarray, radius: float) -> np.ndarray:
     """The share of each pixel that the shape covers, float32 (SIZE, SIZE) in [0, 1]."""
     x, y = _grid()
     return np.clip(0.5 - distance(shape, x - centre[0], y - centre[1], radius), 0, 1).astype(np.float32)
-
-
-def masks(scene: Scene) -> np.ndarray:
-    """The share of each pixel that each object covers in each frame, float32 (FRAMES, objects, SIZE, SIZE)."""
-    shape = str(scene.factors["shape"])
-    frames = []
-    for centres in scene.track:
-        frames.append([coverage(shape, centre, scene.radius) for centre in centres])
-    return np.stack(frames)
 
 
 def render(scene: Scene, frames: int = FRAMES) -> np.ndarray:

@@ -277,9 +277,11 @@ class Teacher(protocol.Teacher, Protocol):
         """The number of tokens in a latent with this many frames; None if context parallelism is not supported."""
         return None
 
-    @abstractmethod
     def grid(self, steps: int) -> tuple[float, ...]:
         """The family's own noise levels for this many steps: 1 >= t_0 > ... > t_N = 0."""
+        from pdmd.flow import time_grid  # loads torch
+
+        return time_grid(steps, self.shift)
 
     def timesteps_at(self, t: Tensor) -> Tensor:
         """The timesteps (n,) that stand for the noise levels t (n,) in this model."""

@@ -7,21 +7,28 @@ What a file already has is kept, and new images are cached, so the program can b
 
 from __future__ import annotations
 
+import json
 import sys
+from collections.abc import Mapping
+from typing import Any
 
 import numpy as np
+import safetensors.numpy
 
 from pdmd.benchmark import features
 from pdmd.benchmark.results import provenance
 from pdmd.benchmark.unpaired import shipped
 from pdmd.benchmark.unpaired.images import generated
 from pdmd.benchmark.unpaired.unconditional import SECOND_DRAW, samplers_of
+from pdmd.io.files import write_bytes
 from pdmd.io.progress import add_bar, progress_bars
 from pdmd.sample import Guided
 from pdmd.teachers import Teacher, load_teacher
 
 TEACHER = "google/ddpm-cifar10-32"
 BATCH = 8
+#: A file has the pixels of this many images, enough for a row in a report.
+SHOWN_IMAGES = 16
 
 
 def sets_of(teacher: Teacher) -> dict[str, tuple[Guided, int]]:
@@ -30,6 +37,13 @@ def sets_of(teacher: Teacher) -> dict[str, tuple[Guided, int]]:
     sets = {"reference": (samplers.reference, 0), "second-draw": (samplers.reference, SECOND_DRAW)}
     sets |= {f"euler-{steps}": (sampler, SECOND_DRAW) for steps, sampler in samplers.euler.items()}
     return sets | {f"best-solver-{steps}": (sampler, SECOND_DRAW) for steps, sampler in samplers.best_solver.items()}
+
+
+def write(name: str, made_by: Mapping[str, Any], images: shipped.ShippedSet) -> None:
+    """Save a set in shipped.FOLDER, with its embeddings in float16. `made_by` is the record that `find` looks for."""
+    tensors = {"embeddings": images.embeddings.astype(np.float16), "pixels": images.pixels[:SHOWN_IMAGES]}
+    record = json.dumps({"recipe": made_by, "provenance": images.provenance})
+    write_bytes(shipped.FOLDER / f"{name}.safetensors", safetensors.numpy.save(tensors, {"record": record}))
 
 
 def main(images: int, names: list[str]) -> None:
@@ -41,7 +55,7 @@ def main(images: int, names: list[str]) -> None:
             drawn = generated(sampler, name, seeds, encoder, BATCH, add_bar(bars, name))
         origin = {"teacher": TEACHER, "images": images, **provenance.record()}
         record = shipped.sampler_record(sampler.identity, encoder.digest, first_seed)
-        shipped.write(f"cifar10-{name}", record, shipped.ShippedSet(drawn.embeddings, np.array(drawn.shown), origin))
+        write(f"cifar10-{name}", record, shipped.ShippedSet(drawn.embeddings, np.array(drawn.shown), origin))
 
 
 if __name__ == "__main__":

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from pdmd.sprites import grammar, reader, world
-from tests.support.true_flow import true_flow
+from tests.support.true_flow import masks, true_flow
 
 
 def scene(seed: int, **stated: str) -> world.Scene:
@@ -30,7 +30,7 @@ def h264(video: np.ndarray, crf: int) -> np.ndarray:
 def test_objects_stay_inside_the_frame_and_apart():
     for seed in range(60):
         s = scene(seed)
-        cover = world.masks(s)
+        cover = masks(s)
         area = np.pi * s.radius**2
         assert np.allclose(cover.sum((2, 3)), area, rtol=0.03), s.factors
         assert cover.sum(1).max() <= 1.0 + 1e-6
@@ -48,8 +48,8 @@ def test_stated_factors_hold_and_open_ones_are_uniform():
 
 def test_true_flow_moves_the_first_frames_pixels_onto_the_second():
     s = scene(3, motion="right", speed="quickly", count="one", shape="square")
-    flow, masks = true_flow(s), world.masks(s)
-    inside = masks[0, 0] > 0.5
+    flow = true_flow(s)
+    inside = masks(s)[0, 0] > 0.5
     assert np.allclose(flow[0][inside], s.track[1, 0] - s.track[0, 0], atol=1e-5)
     assert np.all(flow[0][~inside] == 0)
     assert 1.85 <= np.linalg.norm(flow[0][inside], axis=-1).mean() <= 2.05

@@ -2,7 +2,16 @@
 
 import numpy as np
 
-from pdmd.sprites.world import Scene, masks
+from pdmd.sprites.world import Scene, coverage
+
+
+def masks(scene: Scene) -> np.ndarray:
+    """The share of each pixel that each object covers in each frame, float32 (FRAMES, objects, SIZE, SIZE)."""
+    shape = str(scene.factors["shape"])
+    frames = []
+    for centres in scene.track:
+        frames.append([coverage(shape, centre, scene.radius) for centre in centres])
+    return np.stack(frames)
 
 
 def true_flow(scene: Scene) -> np.ndarray:

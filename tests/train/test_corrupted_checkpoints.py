@@ -99,11 +99,11 @@ def test_a_changed_media_file_is_named_and_not_measured(tmp_path):
     from pdmd.io.checksums import sha256
 
     sample = Sample("a", "", 0, "a.png", sha256(tmp_path / "a.png"))
-    assert media.read(sample).frames.shape == (1, 8, 8, 3)
+    assert media.read_through(sample, lambda clip: clip.whole()).shape == (1, 8, 8, 3)
     for at in range(len(content)):
         (tmp_path / "a.png").write_bytes(flipped(content, at))
         with pytest.raises(UserError, match=r"a\.png is damaged"):
-            media.read(sample)
+            media.read_through(sample, lambda clip: clip.whole())
 
 
 def test_a_changed_byte_of_a_shipped_folder_is_found_and_its_file_named(tmp_path):

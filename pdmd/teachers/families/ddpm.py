@@ -23,7 +23,7 @@ from torch import Tensor, nn
 
 from pdmd.distributed import processes
 from pdmd.errors import UserError, explained, first_line, without_logged_warnings
-from pdmd.flow import euler, time_grid
+from pdmd.flow import euler
 from pdmd.io.checksums import cached_sha256, json_sha256
 from pdmd.io.files import parse_json
 from pdmd.teachers.families.ddpm_schedule import CLIPPING_OPTIONS, Schedule, radius
@@ -93,9 +93,6 @@ class Ddpm(Teacher):
         if frames != 1:
             raise UserError(f"{self.name} makes single images, not {frames} frames")
         return (self.unet.config.in_channels, *image_size(self.unet.config))
-
-    def grid(self, steps: int) -> tuple[float, ...]:
-        return time_grid(steps, self.shift)
 
     def timesteps_at(self, t: Tensor) -> Tensor:
         return self.schedule.timesteps(t)

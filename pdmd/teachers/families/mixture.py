@@ -23,7 +23,6 @@ from safetensors.torch import load_file, save_file
 from torch import Tensor, nn
 
 from pdmd.errors import UserError, explained
-from pdmd.flow import time_grid
 from pdmd.io.checksums import check_sums
 from pdmd.plan import expert_at
 from pdmd.teachers.family import Family, TeacherOptions, copy_weights
@@ -163,9 +162,6 @@ class Mixture(Teacher):
 
     def shape(self, frames: int) -> tuple[int, ...]:
         return (len(self.means[0]),)
-
-    def grid(self, steps: int) -> tuple[float, ...]:
-        return time_grid(steps, self.shift)
 
     def check_student(self, grid: Sequence[float], lora: bool) -> None:
         if lora:

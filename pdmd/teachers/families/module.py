@@ -20,7 +20,7 @@ from torch import Tensor, nn
 from torch.utils._pytree import tree_leaves, tree_map
 
 from pdmd.errors import OptionError, UserError, explained, warn
-from pdmd.flow import guide, time_grid, x0_from_velocity
+from pdmd.flow import guide, x0_from_velocity
 from pdmd.flow_model import CHANNELS, FlowModel
 from pdmd.io.checksums import json_sha256
 from pdmd.io.modes import ordinary_modes
@@ -170,9 +170,6 @@ class ModuleTeacher(Teacher):
             advice = "; for the diversity of its clips, add clips=True or --clips" if frames == 1 else ""
             raise UserError(f"{self.name} makes samples of {self.frames} frame(s), not of {frames}{advice}")
         return tuple(self.model.shape)
-
-    def grid(self, steps: int) -> tuple[float, ...]:
-        return time_grid(steps, self.shift)
 
     def timesteps_at(self, t: Tensor) -> Tensor:
         return self.caller.schedule.timesteps(t) if self.caller.schedule else t

@@ -20,7 +20,7 @@ from torch.nn.utils.rnn import pad_sequence
 
 from pdmd.domains import domain_of
 from pdmd.errors import OptionError, UserError
-from pdmd.flow import guide, shift_of, time_grid
+from pdmd.flow import guide, shift_of
 from pdmd.io.checksums import json_sha256
 from pdmd.io.progress import Update
 from pdmd.teachers.interface import CONFIGURATION, Compute, Prompts, References, TokenLimit
@@ -367,9 +367,6 @@ class PipelineTeacher(Runner):
     def _negative_cond(self) -> Any:
         """The condition of the negative prompt, on the device: a `Cond` with one row."""
         return self.encode([self.negative_prompt_text]).to(self.device)
-
-    def grid(self, steps: int) -> tuple[float, ...]:
-        return time_grid(steps, self.shift)
 
     @torch.no_grad()
     def decode(self, x: Tensor) -> np.ndarray:

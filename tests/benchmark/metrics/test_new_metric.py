@@ -127,7 +127,8 @@ def test_the_documented_metric_is_in_results_reports_and_comparisons(program, ma
     paths = run_suite(Request(get_suite("motion"), models, tmp_path, limit=2, quiet=True))
     metric = result.load(paths[0]).metric("exposure")
     media = read_media(tmp_path / "one", "motion")
-    assert metric.value == pytest.approx(sum(media.read(s).frames.mean() / 255 for s in media.samples) / 2)
+    means = [media.read_through(sample, lambda clip: clip.whole().mean()) for sample in media.samples]
+    assert metric.value == pytest.approx(sum(means) / 255 / 2)
     assert metric.value == pytest.approx(pd.read_csv(tmp_path / "one" / "items.csv")["exposure"].mean())
     assert "**exposure**: Higher is brighter" in (tmp_path / "one" / "report.md").read_text()
     assert "share of white; higher is brighter" in (tmp_path / "report.html").read_text()
@@ -178,7 +179,7 @@ def test_a_new_metric_of_seeds(alone, make_renderer, tmp_path, monkeypatch) -> N
     paths = run_suite(Request(suite, models, tmp_path, limit=2, quiet=True))
 
     media = read_media(tmp_path / "one", suite.name)
-    images = np.stack([media.read(sample).frames[0] for sample in media.samples])
+    images = np.stack([media.middle(sample)[1] for sample in media.samples])
     expected = [by_seed.std(axis=0).mean() / 255 for by_seed in np.split(images, 2)]
     assert pd.read_csv(tmp_path / "one" / "prompts.csv")["pixel_spread"].tolist() == pytest.approx(expected)
     assert result.load(paths[0]).metric("pixel_spread").value == pytest.approx(np.mean(expected))

@@ -13,7 +13,7 @@ from pdmd.errors import UserError
 from pdmd.io.progress import no_progress
 from pdmd.sample import Guided
 from pdmd.teachers import Compute, load_teacher
-from tests.scripts.ship_sets import TEACHER, sets_of
+from tests.scripts.ship_sets import TEACHER, sets_of, write
 from tests.support.embeddings import Thumbnails
 from tests.support.tiny_pipelines import unconditional
 
@@ -28,7 +28,7 @@ def model(tmp_path, monkeypatch) -> Guided:
     monkeypatch.setattr(shipped, "FOLDER", tmp_path / "shipped")
     model = Guided(load_teacher(str(unconditional(tmp_path / "teacher"))), 2)
     pixels = model.generate([""] * 16, range(16))[:, 0]
-    shipped.write(
+    write(
         "a", shipped.sampler_record(model.identity, "thumbnails", 0), shipped.ShippedSet(np.ones((24, 12)), pixels, {})
     )
     return model
