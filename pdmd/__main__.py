@@ -2,6 +2,7 @@
 
 import atexit
 import gc
+import sys
 
 from pdmd._startup._allocator import reuse_freed_memory
 from pdmd._startup._openmp import yielding_to_other_work
@@ -23,7 +24,7 @@ def _collect_garbage_rarely() -> None:
     and again at the exit, would take a third of a short command's time. Young objects are collected as usual."""
     young, middle, _ = gc.get_threshold()
     gc.set_threshold(young, middle, FULL_COLLECTION_THRESHOLD)
-    atexit.register(gc.freeze)
+    atexit.register(lambda: None if "triton" in sys.modules else gc.freeze())  # triton would report them as leaks
 
 
 def _command_line() -> None:
