@@ -74,7 +74,7 @@ def doubtful_prompts(comparison: Comparison) -> tuple[list[str], str]:
     if leading := leading_count(comparison):
         count = leading[1].as_judged
         return [] if count.name == MISSING else list(count.prompts), f"{comparison.results.what} that {count.says}"
-    for estimate in ranked_estimates(comparison):
+    for estimate in ranked_estimates(comparison)[:1]:
         if worst := _worst_prompt(estimate.change, comparison):
             where = f" {AT_EQUAL_CONTRAST}" if estimate.change.judged.name == AT_EQUAL_CONTRAST else ""
             return [worst], f"greatest loss of {estimate.topic}{where}"

@@ -111,8 +111,9 @@ def _common_format(samples: Sequence[FrameFormat], differing: FormatPairs) -> tu
         filters += [f"scale={size}:flags=lanczos:force_original_aspect_ratio=increase", f"crop={width}:{height}"]
     if other_rates := [(base, new) for base, new in differing if not replace(base, size=new.size).fits(new)]:
         fps = min(sample.fps for sample in samples if sample.fps)
-        if all(base.frames == student.frames for base, student in other_rates):
-            goals.append(f"{fps:.5g} fps (keep every frame, and change only the stated frame rate)")
+        if all(nearly(base.frames, student.frames, apart=1) for base, student in other_rates):
+            otherwise = f"if the models really make other frame rates, replace -r with the filter fps={fps:.5g}"
+            goals.append(f"{fps:.5g} fps (keep every frame, and change only the stated frame rate; {otherwise})")
             stated_rate = f"-r {fps:.5g} "
         else:
             goals.append(f"{fps:.5g} fps (drop frames to reach the lower frame rate)")

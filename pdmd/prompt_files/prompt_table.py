@@ -93,6 +93,10 @@ def _rows_with_separator(text: str, name: str, separator: str, quote: str | None
                 raise UserError(
                     f"{where}: it has more cells than the first row; put quotes around text with {separator!r}"
                 )
+            if quote is None and len(row) < len(header) and row[-1].count('"') % 2:
+                raise UserError(
+                    f"{where}: a quoted cell continues on the next line, but other quotation marks are text"
+                )
             values = {key: value for key, value in zip(header, row, strict=False) if key and value}
             values.pop("tags", None)  # a list, which a cell cannot be
             yield where, {**values, "text": values.get(column, "")}

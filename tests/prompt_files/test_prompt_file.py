@@ -103,6 +103,12 @@ def test_quotation_marks_between_tabs_are_text_unless_they_quote_a_cell(tmp_path
     assert texts(read_rows(tmp_path / "a.tsv")) == [prompt, "a cat, asleep"]
 
 
+def test_a_quoted_cell_of_two_lines_never_becomes_two_prompts(tmp_path: Path) -> None:
+    (tmp_path / "a.tsv").write_text('Prompt\tTopic\n"two\nlines"\tx\n"EXIT" on a door\tx\n')
+    with pytest.raises(UserError, match="line 4: not a valid table"):
+        read_rows(tmp_path / "a.tsv")
+
+
 LISTS = {
     "a.txt": "# people\nA cat --w 832 --h 480 --d 42 --n blurry, dark\n#A bird\nA dog -- asleep --then up\n",
     "a.jsonl": '{"text": "A cat --ar 16:9 --tile"}\n{"text": "A dog -- asleep --then up"}\n',

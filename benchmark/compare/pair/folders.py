@@ -72,8 +72,8 @@ def pair_and_check(
         for line in summary(pairs, names, remarks):
             log(line)
     pair_checks.check_pairs(pairs, paths, same_noise)
-    if warning := pair_checks.check_formats(pair_checks.format_pairs(pairs, formats), homes):
-        warn(warning)
+    if not all(base.fits(student) for base, student in pair_checks.some_format_pairs(pairs, formats)):
+        warn(pair_checks.check_formats(pair_checks.format_pairs(pairs, formats), homes))
     return media
 
 

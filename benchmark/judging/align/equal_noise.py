@@ -104,8 +104,9 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
             left_out.add(prompt)
 
     remeasured = len({clip.row["id"] for clip in noisier} - left_out)
-    note = f"noise counts as motion: for {remeasured} of the pairs, noise was made equal before the flow was compared"
-    note += f", and {len(left_out)} were left out" if left_out else ""
+    steps = [f"for {remeasured} of the pairs, noise was made equal before the flow was compared"] if remeasured else []
+    steps += [f"the flow of {len(left_out)} of the prompts was left out"] if left_out else []
+    note = f"noise counts as motion: {', and '.join(steps)}"
     is_kept = [prompt not in left_out for prompt in paired.ids]
     base, student = np.maximum(flows, 0.0)[:, is_kept]  # a prompt's value may lack the flow of blank frames
     ids = tuple(compress(paired.ids, is_kept))

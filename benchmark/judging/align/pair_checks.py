@@ -15,7 +15,7 @@ from ...samples.matching.pairing import UNCOUNTABLE, JointTable, Unit, without_c
 
 #: The share of the files that must have a partner, if two folders could also be compared as sets.
 MIN_PAIRED_FILES = 0.2
-#: The sizes of about this many pairs show whether counted files belong together.
+#: About this many pairs show whether two folders differ in format, and whether counted files belong together.
 CHECKED_PAIRS = 50
 
 
@@ -41,6 +41,11 @@ def format_pairs(pairs: JointTable, formats: Sequence[Formats], step: int = 1) -
     return [(base, student) for base, student in both if base and student]
 
 
+def some_format_pairs(pairs: JointTable, formats: Sequence[Formats]) -> FormatPairs:
+    """About CHECKED_PAIRS of the `format_pairs`, since a file that is not measured yet has to be decoded."""
+    return format_pairs(pairs, formats, step=1 + len(pairs.pairs) // CHECKED_PAIRS)
+
+
 def check_enough_pairs(pairs: JointTable) -> None:
     """Raises NoPairsError if there are so few pairs that their names probably agree by accident, as two grid.png do."""
     paired = sum(len(base.samples) for base, _ in pairs.pairs)
@@ -56,7 +61,7 @@ def check_more_than_counters(pairs: JointTable, folders: Sequence[Path], formats
     for side in pairs.sides:
         if len({re.sub(r"\d+", "", Path(sample.file).stem) for sample in side}) > 1:
             return
-    checked = format_pairs(pairs, formats, step=1 + len(pairs.pairs) // CHECKED_PAIRS)
+    checked = some_format_pairs(pairs, formats)
     differing = [(base, student) for base, student in checked if not base.fits(student)]
     if len(checked) - len(differing) < MIN_PAIRED_FILES * len(checked):
         base, student = differing[0]

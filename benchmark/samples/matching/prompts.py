@@ -12,6 +12,8 @@ Five ways are tried, in this order:
 
 from __future__ import annotations
 
+import re
+import shlex
 from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
@@ -29,6 +31,8 @@ from .file_names import listed, names_of
 from .name_pattern import NamePattern, other_reading, samples_by_pattern
 from .named_prompts import named_after, prompts_by_line, prompts_named, states_ids
 from .pairing import own_table
+
+LAST_NUMBER = re.compile(r"\d+(?=\D*$)")
 
 
 @dataclass(frozen=True)
@@ -143,7 +147,9 @@ def _match_folder(
         return replace(matched, samples=samples, left_out={**media.left_out, **matched.left_out})
     if file:
         problem = f"no file in {folder} is named after one of them, such as {sets[0].prompts[0].id}.mp4"
-        advice = 'if the files are numbered by line, add --names "{prompt}", or --names "{prompt+1}" if from 0'
+        numbered = LAST_NUMBER.sub("{prompt}", PurePosixPath(media.files[0]).stem) if media.files else ""
+        pattern = shlex.quote(numbered if "{prompt}" in numbered else "{prompt}")
+        advice = f"if the files are numbered by line, add --names {pattern}, with {{prompt+1}} if they count from 0"
         raise UserError(f"--prompts {file}: {problem}; {advice}")
     samples = [Sample(str(file), "", 0, str(file), why=NAME) for file in media.files]
     samples = own_table(samples, max_samples=len(suite.seeds) if alone else 1, others=other_files)

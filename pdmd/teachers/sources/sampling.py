@@ -189,7 +189,7 @@ def _only_lora(name: str, files: Sequence[str]) -> str:
     candidates = [file for file in files if file in USUAL_LORA_FILES] or sorted(files)
     if not candidates:
         raise UserError(f"{name} has no .safetensors file, so it holds no LoRA")
-    if "expert_2.safetensors" in candidates:
+    if {"expert_1.safetensors", "expert_2.safetensors"} <= set(candidates):
         raise UserError(f"{name} holds several experts of a student, not one LoRA; {AS_STUDENT}")
     if len(candidates) > 1:
         raise UserError(f"{name} has {len(candidates)} .safetensors files; name one, such as {name}/{candidates[0]}")

@@ -109,6 +109,7 @@ def test_if_only_some_pairs_fit_the_remedy_comes_before_measuring_and_again_afte
             [(1280, 720, "24", 49)],
             "convert b to 16 fps (drop frames to reach the lower frame rate), then compare a with",
         ),
+        ([(1280, 720, "10", 80)], "convert a to 10 fps (keep every frame"),  # a tool has lost one
         ([(720, 720, "16", 81), (720, 720, "8", 41)], "convert a and b to 720x720 (scale down and crop) and 8 fps"),
     ],
 )

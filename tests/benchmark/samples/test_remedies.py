@@ -1,5 +1,6 @@
 """What pdmd says about files that it cannot match has a remedy, and the remedy works."""
 
+import re
 from pathlib import Path
 
 import numpy as np
@@ -21,14 +22,15 @@ def write_images(folder: Path, names: list[str]) -> Path:
     return folder
 
 
-@pytest.mark.parametrize(("first", "pattern"), [(0, "{prompt+1}"), (1, "{prompt}")])
-def test_numbered_files_are_sent_to_names(tmp_path, first: int, pattern: str) -> None:
+@pytest.mark.parametrize(("first", "name"), [(0, "{}"), (1, "{}"), (1, "ComfyUI_{:05}_"), (0, "wan2.1 video_{}")])
+def test_numbered_files_are_sent_to_names(tmp_path, first: int, name: str) -> None:
     prompts, file = ["a heron", "a tram", "a kite"], tmp_path / "list.txt"
     file.write_text("\n".join(prompts))
-    folder = write_images(tmp_path / "images", [str(first + k) for k in range(3)])
+    folder = write_images(tmp_path / "images", [name.format(first + k) for k in range(3)])
     with pytest.raises(UserError) as caught:
         match(folder, DIVERSITY, file)
-    assert f'--names "{pattern}"' in str(caught.value)
+    (pattern,) = re.findall(r"--names '(.+)', with \{prompt\+1\} if they count from 0", str(caught.value))
+    pattern = pattern.replace("{prompt}", "{prompt+1}") if first == 0 else pattern
     samples = match(folder, DIVERSITY, file, pattern=parse_pattern(pattern)).samples
     assert [sample.prompt for sample in samples] == prompts
 
