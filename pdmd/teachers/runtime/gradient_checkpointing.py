@@ -14,7 +14,7 @@ from pdmd.teachers.runtime.lora import active_adapters, layers_of, switched
 
 Context = AbstractContextManager[Any]
 #: Attention's saved output is not offloaded. torch 2.16 needs to be told so; earlier versions lack the argument.
-NO_OFFLOAD = dict.fromkeys({"respect_saved_tensors_hooks"} & signature(checkpoint).parameters.keys(), False)
+NO_OFFLOAD: Any = dict.fromkeys({"respect_saved_tensors_hooks"} & signature(checkpoint).parameters.keys(), False)
 
 
 def checkpoint_blocks(net: Any, keep_attention: bool = False) -> None:
