@@ -7,6 +7,7 @@ linear heads come with the package; the trunk's ImageNet weights do not.
 
 from __future__ import annotations
 
+import pickletools
 import warnings
 from collections.abc import Mapping
 from importlib.metadata import version
@@ -27,6 +28,21 @@ RELEASED = {"7be5be79": "alex", "397923af": "vgg"}
 MIN_IMAGE_SIDE = 32  # pixels; AlexNet's last layers are empty for a shorter side
 
 
+def read_heads(file: Path) -> dict[str, torch.Tensor]:
+    """The package's linear heads. torch 2.16 refuses their old format under `weights_only`, so nothing is unpickled."""
+    heads = {}
+    with file.open("rb") as stream:
+        for _ in range(3):  # the format's header
+            list(pickletools.genops(stream))
+        texts = [value for _, value, _ in pickletools.genops(stream) if isinstance(value, str)]
+        names = dict(zip(filter(str.isdigit, texts), (text for text in texts if text.endswith(".weight")), strict=True))
+        keys = [value for _, value, _ in pickletools.genops(stream) if isinstance(value, str)]
+        for key in keys:  # each storage is its length, and then its float32 values
+            values = bytearray(stream.read(4 * int.from_bytes(stream.read(8), "little")))
+            heads[names[key]] = torch.frombuffer(values, dtype=torch.float32).reshape(1, -1, 1, 1)
+    return heads
+
+
 def load_network(trunk: str, tensors: Mapping[str, torch.Tensor]) -> lpips.LPIPS:
     """The package's network with its own heads, and with the trunk's convolutions from a torchvision state dict.
 
@@ -36,7 +52,7 @@ def load_network(trunk: str, tensors: Mapping[str, torch.Tensor]) -> lpips.LPIPS
         warnings.simplefilter("ignore")  # the package calls torchvision in an old way
         net = lpips.LPIPS(net=trunk, version=VERSION, pretrained=False, pnet_rand=True, verbose=False)
     heads = Path(lpips.__file__).parent / "weights" / f"v{VERSION}" / f"{trunk}.pth"
-    net.load_state_dict(torch.load(heads, map_location="cpu", weights_only=True), strict=False, assign=True)
+    net.load_state_dict(read_heads(heads), strict=False, assign=True)
     names = {f"features.{name.split('.', 1)[1]}": name for name in net.net.state_dict()}  # slice1.0.bias: features.0
     convolutions = {name: t for name, t in tensors.items() if not name.startswith("classifier.")}
     check(convolutions, {name: net.net.state_dict()[package_name] for name, package_name in names.items()})

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
+import lpips
 import numpy as np
 import pytest
 import torch
@@ -34,3 +37,11 @@ def test_nothing_random_passes_for_the_real_thing(random_weights, monkeypatch) -
     assert f"AlexNet (weights {measured.digest[:8]}), at 64x72" in measured.label(72, 64)
     monkeypatch.setitem(ours.RELEASED, measured.digest[:8], "alex")  # as if this were torchvision's file
     assert "AlexNet (ImageNet)" in measured.label(72, 64)
+
+
+@pytest.mark.parametrize("trunk", ours.TRUNKS)
+def test_the_heads_are_read_as_torch_reads_them(trunk) -> None:
+    """torch 2.16 opens their old format only by unpickling it, which pdmd does not do."""
+    file = Path(lpips.__file__).parent / "weights" / f"v{ours.VERSION}" / f"{trunk}.pth"
+    expected = torch.load(file, map_location="cpu", weights_only=False)
+    torch.testing.assert_close(ours.read_heads(file), dict(expected), rtol=0, atol=0)

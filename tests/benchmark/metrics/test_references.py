@@ -278,6 +278,7 @@ def lpips_package(net: str, trunk: str, weights: Path) -> lpips.LPIPS:
     model.load_state_dict(torch.load(weights), strict=False, assign=True)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(lpips.pretrained_networks, "tv", SimpleNamespace(**{trunk: lambda **_: model}))
+        patch.setenv("TORCH_FORCE_NO_WEIGHTS_ONLY_LOAD", "1")  # torch 2.16 opens the package's old files only so
         return lpips.LPIPS(net=net, verbose=False).requires_grad_(False)
 
 
