@@ -308,7 +308,7 @@ def test_markdown_is_inert_and_holds_the_numbers(old, tmp_path) -> None:
     assert "<circle>" not in text
     assert "*moving*" not in text.replace("\\*", "")
     for change in comparison.changes:
-        assert f"{change.judged.student:.4g}" in text
+        assert f"{change.student:.4g}" in text
     assert "| -20 % | FAILED |" in text.replace("\\", "")
     assert len(text) < 65536  # what a pull request's comment holds
     widths = {line.count(" | ") for line in text.splitlines() if line.startswith("| ")}
@@ -529,7 +529,7 @@ def test_a_loss_since_the_first_baseline_can_be_undecided(old, tmp_path) -> None
     assert comparison.first.summary[0].startswith("motion: v2 against old: undecided: it probably lost 28 %")
     cases = ET.fromstring(ComparisonReporter(comparison).junit()).iter("testcase")
     own, first = (case for case in cases if case.get("name") == "optical_flow_dis")
-    assert "allowed: passed; loss" in own.findtext("system-out", "")
+    assert "allowed: passed; the loss is at least" in own.findtext("system-out", "")
     skipped = first.find("skipped")
     assert skipped is not None
     assert skipped.get("message", "").endswith("allowed: undecided")

@@ -57,7 +57,9 @@ def test_twin_prompts_that_were_stored_as_one_still_compare(suite: str, name: st
     assert counts["sharpness"] == 6
     if metrics:
         assert counts["spread"] == 4
-        assert "on spread (the base was stored with other groups of files)" in " ".join(comparison.caveats)
+        assert "on spread (the base was stored with other groups of files; measure it again)" in " ".join(
+            comparison.caveats
+        )
 
 
 def test_files_that_were_stored_one_by_one_join_their_prompts(monkeypatch) -> None:

@@ -105,8 +105,8 @@ def test_results_of_0_11_are_judged_by_what_they_recorded(results: Path, tmp_pat
         file.write_text(json.dumps(content))
     assert pdmd.compare(tmp_path / "same", results / "same" / "clips").statuses["glow"] == "passed"
     edited = pdmd.compare(tmp_path / "reworded", results / "same" / "clips")
-    assert edited.statuses["glow"] == "passed"
-    assert "the base may have other code for glow" in " ".join(edited.caveats)
+    assert edited.failed == ["glow"]
+    assert "pdmd 0.11.0 counts any edit" in str(edited)
     assert pdmd.compare(tmp_path / "plain", tmp_path / "plain", gates=results / "named.toml").passed
 
 

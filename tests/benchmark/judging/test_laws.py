@@ -74,7 +74,7 @@ def status_by_eye(low: float, high: float, allowed: float) -> str:
 
 
 PRINTED_ROW = re.compile(
-    r"\((?:at least )?([\d.e+-]+)(?: to ([\d.e+-]+))?\)[ |]+(-[\d.]+)[ a-z%|]*?(FAILED|passed|undecided)"
+    r"\((?:at worst )?([\d.e+-]+)(?: to ([\d.e+-]+))?\)[ |]+(-[\d.]+)[ a-z%|]*?(FAILED|passed|undecided)"
 )
 
 
