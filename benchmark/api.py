@@ -147,7 +147,7 @@ def _settings(function: str, settings: dict[str, Any], further: Iterable[str]) -
         return {}
     from .running.request import Request  # slow to import
 
-    internal = "models", "media", "reports", "needed", "gated", "same_seed", "stored_base", "gates", "until_decided"
+    internal = "models media reports needed gated same_seed stored_base gates until_decided flow_chooser".split()
     of_request = [field.name for field in fields(Request) if field.name not in internal]
     values = checked(function, settings, [*of_request, *FOLDER_SETTINGS, *further])
     return values | ({"suite": as_text("suite", values["suite"])} if "suite" in values else {})

@@ -66,7 +66,7 @@ def _as_weights(name: str, weights: Any) -> dict[str, Path]:
 
 
 _SETTINGS_BY_CONVERTER: dict[Callable[[str, Any], Any], str] = {
-    as_text: "action command domain dynamic_degree flow negative_prompt scheduler",
+    as_text: "action command domain dynamic_degree flow flow_chooser negative_prompt scheduler",
     as_name: "base",
     as_path: "first_frames json out prompts stored_base",
     as_flag: "as_sets clips downscale dry_run fetch lossless media_first most_must_pair needs_pairs quiet "

@@ -7,7 +7,7 @@ import json
 import os
 import subprocess
 from collections.abc import Callable
-from dataclasses import fields
+from dataclasses import fields, replace
 from importlib.resources import files
 from pathlib import Path
 from typing import Any
@@ -185,5 +185,6 @@ def test_the_sentences_of_an_earlier_result_give_the_causes_that_a_new_one_recor
     left_out = {"grid.png": NotASample("is not a sample but a grid"), "cat.png": "does not fit --names"}
     problems = {file: {"left out": reason} for file, reason in left_out.items()}
     earlier = result.Result(1, "diversity", "a", {}, {"command": "pdmd bench --flow dis-1"}, 1, (), missing, problems)
-    new = result.Result(1, "diversity", "a", {}, causes_record(missing, left_out, True), 1, (), (), {})
-    assert causes_of(earlier) == causes_of(new) == Causes(("lpips",), ("content",), ("sharpness",), ("grid.png",), True)
+    new = result.Result(1, "diversity", "a", {}, causes_record(missing, left_out, "option"), 1, (), (), {})
+    assert causes_of(earlier) == Causes(("lpips",), ("content",), ("sharpness",), ("grid.png",), True)
+    assert causes_of(new) == replace(causes_of(earlier), flow_chosen_by="option")

@@ -148,8 +148,8 @@ def _match_folder(
     if file:
         problem = f"no file in {folder} is named after one of them, such as {sets[0].prompts[0].id}.mp4"
         numbered = LAST_NUMBER.sub("{prompt}", PurePosixPath(media.files[0]).stem) if media.files else ""
-        pattern = shlex.quote(numbered if "{prompt}" in numbered else "{prompt}")
-        advice = f"if the files are numbered by line, add --names {pattern}, with {{prompt+1}} if they count from 0"
+        quoted = shlex.quote(numbered if "{prompt}" in numbered else "{prompt}")
+        advice = f"if the files are numbered by line, add --names {quoted}, with {{prompt+1}} if they count from 0"
         raise UserError(f"--prompts {file}: {problem}; {advice}")
     samples = [Sample(str(file), "", 0, str(file), why=NAME) for file in media.files]
     samples = own_table(samples, max_samples=len(suite.seeds) if alone else 1, others=other_files)
