@@ -11,17 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError
 from pdmd.flow_model import FlowModel
-from pdmd.io.arguments import (
-    as_device,
-    as_dtype,
-    as_flag,
-    as_name,
-    as_path,
-    as_setting,
-    as_text,
-    optional,
-    refusal,
-)
+from pdmd.io.arguments import as_device, as_dtype, as_flag, as_name, as_path, as_setting, as_text, optional, refusal
 from pdmd.io.modes import ordinary_modes, restoring_bars
 
 if TYPE_CHECKING:  # `import pdmd` needs no torch

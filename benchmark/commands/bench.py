@@ -12,8 +12,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError, visible
+from pdmd.flow_model import FlowModel
+from pdmd.io.checksums import json_sha256
 from pdmd.io.files import as_json, named_files, parse_json, write_text
 from pdmd.io.outputs import json_output
+from pdmd.teachers import Compute, compute_in
+from pdmd.teachers.sources.names import FUNCTION, FUNCTION_NAME, ModelSource, find_students_module
+from pdmd.teachers.sources.sampling import spacing_options
 
 from ..suites import (
     ALL,
@@ -34,10 +39,7 @@ from .bench_options import Options
 from .bench_without_prompts import WITHOUT_PROMPTS, Measured
 
 if TYPE_CHECKING:
-    from pdmd.flow_model import FlowModel
     from pdmd.sample import Model
-    from pdmd.teachers import Compute
-    from pdmd.teachers.sources.names import ModelSource
 
     from ..running.request import Request
     from ..running.unloaded import LazyModel
@@ -130,7 +132,8 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
         options, command = replace(options, model=[name]), provenance.command("--model", name)
     names = [name for name in options.model or [] if name not in call.in_memory]
     options = replace(options, model=with_each_checkpoint(options.model)) if options.model else options
-    teacher = _own_module(call.teacher or options.teacher)
+    module, advice = call.teacher or options.teacher, "; to measure a teacher, use --with-teacher or --model"
+    teacher = None if module is None else find_students_module(module, advice)
     sources = _find_models(options, call, teacher)
     forces_suite = is_program and options.prompts  # with its own prompts, a program may put any model through a suite
     for kind, bench_of_kind in WITHOUT_PROMPTS.items():
@@ -174,24 +177,9 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
 def _compute(options: Options) -> Compute:
     """How the models run. Raises UserError for an unknown device or dtype. A dry run may name a GPU of another
     machine."""
-    from pdmd.teachers import compute_in
-
     if lacks_gpu(options):
         return replace(compute_in("cpu", options.dtype or "bfloat16"), device=options.device)
     return compute_in(options.device, options.dtype)
-
-
-def _own_module(teacher: FlowModel | str | None) -> ModelSource | None:
-    """The module that --teacher names. Its file runs here. Raises UserError for any other kind of teacher."""
-    from pdmd.teachers.sources.names import find_module
-
-    source = find_module(teacher)
-    if teacher is not None and source is None:
-        raise UserError(
-            f"--teacher {teacher}: only a student of your own module needs it, as FILE.py:FUNCTION; to measure a "
-            "teacher, use --with-teacher or --model"
-        )
-    return source
 
 
 def _find_models(options: Options, call: Call, teacher: ModelSource | None) -> list[ModelSource]:
@@ -222,7 +210,6 @@ def _find_models(options: Options, call: Call, teacher: ModelSource | None) -> l
 
 def _find_model(name: str, options: Options, teacher: ModelSource | None) -> ModelSource:
     """A model by name. Beside the students of the user's own `teacher`, there may be that teacher and any rival."""
-    from pdmd.teachers.sources.names import FUNCTION_NAME
     from pdmd.train.trained import find_trained
 
     if options.dry_run:
@@ -249,8 +236,6 @@ def _with_prompts_of(module: FlowModel, request: Request) -> Request:
 
 def prompt_file(prompts: Sequence[str], out: Path) -> Path:
     """Write a list of prompts into `out`, under a name that no other list has, and return that file."""
-    from pdmd.io.checksums import json_sha256
-
     file = out / f"prompts-{json_sha256(list(prompts))[:8]}.jsonl"
     write_text(file, "".join(json.dumps({"text": text}) + "\n" for text in prompts))
     return file
@@ -271,8 +256,6 @@ def _with_base(request: Request, sources: Sequence[ModelSource], is_dry_run: boo
 
 def _table_name(source: ModelSource) -> str:
     """The name of a model that is sampled in only one way."""
-    from pdmd.teachers.sources.names import FUNCTION
-
     if source.module and not source.student:
         return source.module.name
     return f"{source.folder.stem}-{source.spec}" if source.kind == FUNCTION else source.short_name
@@ -281,7 +264,6 @@ def _table_name(source: ModelSource) -> str:
 def _plan(options: Options, sources: Sequence[ModelSource], call: Call, is_program: bool) -> list[LazyModel]:
     """The models to measure. Prints how each is sampled."""
     from pdmd.io.terminal import show
-    from pdmd.teachers.sources.sampling import spacing_options
 
     from .models import SamplingOptions, UndistilledBaselines, plan_models
 

@@ -8,14 +8,7 @@ from typing import Annotated
 
 import typer
 
-from pdmd.teachers.sources.sampling import (
-    HEIGHT_HELP,
-    LORA_HELP,
-    SCHEDULER_HELP,
-    SHIFT_HELP,
-    TIMESTEPS_HELP,
-    WIDTH_HELP,
-)
+from pdmd.commands import shared_options as shared
 
 from ..suites import ALL, SUITES
 
@@ -49,14 +42,14 @@ class Options:
             help="For students of your own module: its FlowModel, whose prompts replace the suite's.",
         ),
     ] = None
-    lora: Annotated[list[str] | None, typer.Option(metavar="FILE", help=LORA_HELP)] = None
+    lora: shared.Lora = None
     lora_strength: Annotated[
         list[float] | None,
         typer.Option(metavar="X", help="The LoRA scale; repeat it for a sweep.  [1]"),
     ] = None
-    scheduler: Annotated[str | None, typer.Option(metavar="NAME", help=SCHEDULER_HELP)] = None
-    shift: Annotated[float | None, typer.Option(metavar="X", help=SHIFT_HELP)] = None
-    timesteps: Annotated[str | None, typer.Option(metavar="T,T,...", help=TIMESTEPS_HELP)] = None
+    scheduler: shared.Scheduler = None
+    shift: shared.Shift = None
+    timesteps: shared.Timesteps = None
     base: Annotated[
         str | None,
         typer.Option(
@@ -72,10 +65,7 @@ class Options:
             help="Sample in rounds, and stop a model once it has passed or failed against the base.",
         ),
     ] = False
-    gates: Annotated[
-        Path | None,
-        typer.Option(metavar="FILE", help="A TOML file of gates, which replace the default gates (docs/compare.md)."),
-    ] = None
+    gates: shared.Gates = None
     with_teacher: Annotated[
         bool,
         typer.Option(
@@ -109,13 +99,7 @@ class Options:
             help="A folder of videos or images from any tool, which pdmd only reads (docs/measure.md); repeatable.",
         ),
     ] = None
-    names: Annotated[
-        list[str] | None,
-        typer.Option(
-            metavar="PATTERN",
-            help="How the files of --media are named, such as {category}/{prompt}_{seed}; repeatable.  [guessed]",
-        ),
-    ] = None
+    names: shared.Names = None
     domain: Annotated[
         str | None,
         typer.Option(help="Whose prompts: open (real models), sprites or pans.  [the manifest's, else open]"),
@@ -124,22 +108,9 @@ class Options:
         Path | None,
         typer.Option(metavar="DIR", help="The folder for results; --suite all adds one per suite.  [bench/SUITE]"),
     ] = None
-    metric: Annotated[
-        list[str] | None,
-        typer.Option(
-            metavar="FILE.py:NAME", help="Your own metric: a function of one sample, or a MetricSpec; repeatable."
-        ),
-    ] = None
-    weights: Annotated[
-        list[str] | None,
-        typer.Option(
-            metavar="NAME=PATH",
-            help="Weights for raft, dinov2, dinov3, lpips_trunk, musiq or qwen_vl; repeatable.  [the cached weights]",
-        ),
-    ] = None
-    fetch: Annotated[
-        bool, typer.Option("--fetch", help="Download missing weights. Their names and sizes are printed first.")
-    ] = False
+    metric: shared.Metric = None
+    weights: shared.Weights = None
+    fetch: shared.Fetch = False
     prompts: Annotated[
         Path | None,
         typer.Option(metavar="FILE", help="A file of prompts to use instead of the suite's: text, JSON or a table."),
@@ -181,14 +152,10 @@ class Options:
             "the reference.",
         ),
     ] = None
-    guidance: Annotated[
-        float | None, typer.Option(metavar="X", help="A pipeline's CFG scale; 0 and 1 turn it off.")
-    ] = None
-    negative_prompt: Annotated[
-        str | None, typer.Option(metavar="TEXT", help="A pipeline's negative prompt.  [the family's own]")
-    ] = None
-    height: Annotated[int | None, typer.Option(metavar="N", help=HEIGHT_HELP)] = None
-    width: Annotated[int | None, typer.Option(metavar="N", help=WIDTH_HELP)] = None
+    guidance: shared.Guidance = None
+    negative_prompt: shared.NegativePrompt = None
+    height: shared.Height = None
+    width: shared.Width = None
     batch_size: Annotated[
         int | None,
         typer.Option(
@@ -203,7 +170,7 @@ class Options:
         typer.Option("--same-seed", help="With several models: also report PSNR, SSIM and LPIPS against the base."),
     ] = False
     lossless: Annotated[bool, typer.Option("--lossless", help="Write lossless videos: FFV1 instead of H.264.")] = False
-    device: Annotated[str, typer.Option(help="The torch device: cpu, cuda, cuda:1.")] = "cpu"
+    device: shared.Device = "cpu"
     dtype: Annotated[
         str | None,
         typer.Option(help="The precision: float32 or bfloat16.  [bfloat16; on a CPU float32, unless unconditional]"),
@@ -212,9 +179,7 @@ class Options:
         bool, typer.Option("--dry-run", help="Estimate the samples, time, cost and downloads without sampling.")
     ] = False
     quiet: Annotated[bool, typer.Option("--quiet", help="Show no progress bars or settings.")] = False
-    json: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="Write the numbers as JSON to this file; - is standard output.")
-    ] = None
+    json: shared.Json = None
 
     @property
     def wants_untrained(self) -> bool:

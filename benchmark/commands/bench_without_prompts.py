@@ -6,18 +6,17 @@ import sys
 from collections.abc import Sequence
 from dataclasses import asdict, fields
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from pdmd import teachers
 from pdmd.errors import UserError, check_number, visible
-from pdmd.io.files import named_files
+from pdmd.io.files import check_place, named_files
 from pdmd.io.modes import ordinary_modes
+from pdmd.teachers import compute_in, faster_dtype
+from pdmd.teachers.sources.names import ModelSource
 
 from ..suites import MIXTURE, UNCONDITIONAL
 from .bench_options import Options
-
-if TYPE_CHECKING:
-    from pdmd.teachers.sources.names import ModelSource
 
 #: The options that only make sense for models with prompts.
 PROMPT_OPTIONS = (
@@ -49,9 +48,6 @@ class Measured(NamedTuple):
 @ordinary_modes()
 def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> Measured:
     """Compare unconditional models with their teacher, print the answer and write the reports."""
-    from pdmd.io.files import check_place
-    from pdmd.teachers import compute_in, faster_dtype
-
     from .. import features
     from ..generating.generation import BATCH_SIZE
     from ..generating.shard import own_shard

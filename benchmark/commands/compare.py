@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from pdmd.commands import shared_options as shared
 from pdmd.errors import UserError, check_known, visible, warn
 from pdmd.io.files import is_device, named_files
 from pdmd.io.outputs import check_output, json_output
@@ -74,13 +75,7 @@ def compare(
             "--as", metavar="pairs|sets", help="Compare file by file, or as sets of images.  [pairs, if names match]"
         ),
     ] = None,
-    names: Annotated[
-        list[str] | None,
-        typer.Option(
-            metavar="PATTERN",
-            help="How the files are named, such as {category}/{prompt}_{seed}; repeatable.  [guessed]",
-        ),
-    ] = None,
+    names: shared.Names = None,
     clips: Annotated[bool, typer.Option("--clips", help="For diversity: the folders have clips, not images.")] = False,
     downscale: Annotated[
         bool, typer.Option("--downscale", help="If the sizes differ, measure both at the smaller size.")
@@ -95,32 +90,16 @@ def compare(
         Path | None, typer.Option(metavar="DIR", help="The folder for the measurements.  [bench/SUITE]")
     ] = None,
     device: Annotated[str, typer.Option(help="Where the metrics' networks run: cpu, cuda, cuda:1.")] = "cpu",
-    weights: Annotated[
-        list[str] | None,
-        typer.Option(
-            metavar="NAME=PATH",
-            help="Weights for raft, dinov2, dinov3, lpips_trunk, musiq or qwen_vl; repeatable.  [the cached weights]",
-        ),
-    ] = None,
-    fetch: Annotated[
-        bool, typer.Option("--fetch", help="Download missing weights into the libraries' caches.")
-    ] = False,
+    weights: shared.Weights = None,
+    fetch: shared.Fetch = False,
     flow: Annotated[
         str | None,
         typer.Option(
             metavar="NAME", help="Estimate flow by DIS, such as dis-2.  [the base's; else RAFT if you have its weights]"
         ),
     ] = None,
-    metric: Annotated[
-        list[str] | None,
-        typer.Option(
-            metavar="FILE.py:NAME", help="Your own metric: a function of one sample, or a MetricSpec; repeatable."
-        ),
-    ] = None,
-    gates: Annotated[
-        Path | None,
-        typer.Option(metavar="FILE", help="A TOML file of gates, which replace the default gates (docs/compare.md)."),
-    ] = None,
+    metric: shared.Metric = None,
+    gates: shared.Gates = None,
     markdown: Annotated[
         Path | None, typer.Option(metavar="FILE", help="Write a pull-request comment to this file.")
     ] = None,
@@ -139,9 +118,7 @@ def compare(
         typer.Option(metavar="PATH", help="A file or folder of votes from that page; repeatable."),
     ] = None,
     junit: Annotated[Path | None, typer.Option(metavar="FILE", help="Write JUnit XML to this file.")] = None,
-    json: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="Write everything as JSON to this file; - is standard output.")
-    ] = None,
+    json: shared.Json = None,
     other_noise: Annotated[
         bool, typer.Option("--other-noise", help="Allow the two sides to have different seeds.")
     ] = False,

@@ -17,10 +17,7 @@ from pdmd.teachers.sources.model_files import pin_record
 
 from ..samples.rounds import PLANNED
 from ..suites import SEED_BLOCK, Suite
-from .earlier import (
-    RECORD,
-    SCHEDULE,
-)
+from .earlier import RECORD, SCHEDULE
 
 if TYPE_CHECKING:
     from pdmd.sample import Model

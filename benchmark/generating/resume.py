@@ -25,12 +25,7 @@ from pdmd.prompt_files.prompt_set import Prompt
 from pdmd.teachers.interface import CONFIGURATION
 
 from ..samples.manifest import Sample, is_file, line, read_manifest
-from .earlier import (
-    RECORD,
-    make_room,
-    recorded_schedule,
-    warn_of_other_libraries,
-)
+from .earlier import RECORD, make_room, recorded_schedule, warn_of_other_libraries
 from .generation import Generation, write_record
 from .shard import Shard
 

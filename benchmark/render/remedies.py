@@ -8,6 +8,8 @@ from typing import get_args
 
 from pdmd.errors import UserError
 from pdmd.plan import DEFAULT_SHIFT, Regression
+from pdmd.teachers.sources.model_files import read_student
+from pdmd.teachers.sources.names import CHECKPOINTS
 
 from ..artefacts.faults import FAULTS
 from ..metrics.common.diagnoses import ALIKE, BURNT, DECAYS, FAR, OFF_PROMPT, STILL, UNFINISHED, UNSTABLE
@@ -129,8 +131,6 @@ def training_of(student: Result) -> Training:
     model = student.generation.get("model", {})
     if model.get("kind") != "student":
         return Training()
-    from pdmd.teachers.sources.model_files import read_student
-    from pdmd.teachers.sources.names import CHECKPOINTS
     from pdmd.train.run_config import read_config  # slow to import, and most comparisons have no run
 
     folder = Path(str(model.get("path")))

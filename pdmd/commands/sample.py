@@ -9,28 +9,19 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from pdmd.commands import shared_options as shared
 from pdmd.errors import UserError, check_number, visible, warn
 from pdmd.io.files import check_place, write_bytes
 from pdmd.io.markers import SAMPLE
 from pdmd.io.outputs import keeping_earlier
+from pdmd.teachers import MIXTURE, UNCONDITIONAL, References, Teacher, compute_in
+from pdmd.teachers.interface import aspect_ratio
+from pdmd.teachers.sources.names import ModelSource, Outline, find_students_module
 from pdmd.teachers.sources.published import TI2V_ADVICE
-from pdmd.teachers.sources.sampling import (
-    HEIGHT_HELP,
-    LORA_HELP,
-    SCHEDULER_HELP,
-    SHIFT_HELP,
-    STRENGTHS,
-    TIMESTEPS_HELP,
-    WIDTH_HELP,
-    check_sides,
-    spacing_options,
-)
+from pdmd.teachers.sources.sampling import STRENGTHS, check_sides, spacing_options
 
 if TYPE_CHECKING:
-    from pdmd.flow_model import FlowModel
     from pdmd.sample import Model, Sampler
-    from pdmd.teachers import References, Teacher
-    from pdmd.teachers.sources.names import ModelSource, Outline
 
 #: The number of samples on an unconditional model's sheet, and in each of its rows.
 SHEET_SAMPLES, SHEET_COLUMNS = 64, 8
@@ -57,21 +48,17 @@ def sample(
         Path | None, typer.Option(metavar="FILE", help="An .mp4 for a clip, or a .png for an image or a contact sheet.")
     ] = None,
     frames: Annotated[int | None, typer.Option(metavar="N", help="Clip length; 1 is an image.  [the model's]")] = None,
-    height: Annotated[int | None, typer.Option(metavar="N", help=HEIGHT_HELP)] = None,
-    width: Annotated[int | None, typer.Option(metavar="N", help=WIDTH_HELP)] = None,
+    height: shared.Height = None,
+    width: shared.Width = None,
     steps: Annotated[int | None, typer.Option(metavar="N", help="A pipeline's sampling steps.")] = None,
-    guidance: Annotated[
-        float | None, typer.Option(metavar="X", help="A pipeline's CFG scale; 0 and 1 turn CFG off.")
-    ] = None,
-    negative_prompt: Annotated[
-        str | None, typer.Option(metavar="TEXT", help="What CFG steers away from.  [the family's own]")
-    ] = None,
-    lora: Annotated[list[str] | None, typer.Option(metavar="FILE", help=LORA_HELP)] = None,
+    guidance: shared.Guidance = None,
+    negative_prompt: shared.NegativePrompt = None,
+    lora: shared.Lora = None,
     lora_strength: Annotated[list[float] | None, typer.Option(metavar="X", help="The LoRA scale.  [1]")] = None,
-    scheduler: Annotated[str | None, typer.Option(metavar="NAME", help=SCHEDULER_HELP)] = None,
-    shift: Annotated[float | None, typer.Option(metavar="X", help=SHIFT_HELP)] = None,
-    timesteps: Annotated[str | None, typer.Option(metavar="T,T,...", help=TIMESTEPS_HELP)] = None,
-    device: Annotated[str, typer.Option(help="The torch device: cpu, cuda, cuda:1.")] = "cpu",
+    scheduler: shared.Scheduler = None,
+    shift: shared.Shift = None,
+    timesteps: shared.Timesteps = None,
+    device: shared.Device = "cpu",
     dtype: Annotated[
         str | None, typer.Option(help="The precision: float32 or bfloat16.  [bfloat16; on a CPU float32]")
     ] = None,
@@ -84,7 +71,6 @@ def sample(
     Unconditional models, such as google/ddpm-cifar10-32, take no prompt and make a sheet of 64 samples. For the teacher
     mixture and its students, a picture shows 3,000 samples.
     """
-    from pdmd.teachers import MIXTURE, UNCONDITIONAL, compute_in
     from pdmd.train.trained import find_trained
 
     strength = lora_strength[-1] if lora_strength else None
@@ -100,7 +86,7 @@ def sample(
     for file in image or ():
         if not file.exists():
             raise UserError(f"--image {file} does not exist")
-    module = _own_module(teacher)
+    module = None if teacher is None else find_students_module(teacher).module
     source = find_trained(model, device, module=module).with_options(**spacing)
     source = source.with_options(steps=steps, guidance=guidance, negative_prompt=negative_prompt, scheduler=scheduler)
     source = source.with_options(height=height, width=width, lora=lora, lora_strength=strength)
@@ -171,16 +157,6 @@ def _report(model: Model, path: Path) -> None:
     print(visible(path))
 
 
-def _own_module(teacher: str | None) -> FlowModel | None:
-    """The FlowModel that --teacher names. Raises UserError for any other kind of teacher."""
-    from pdmd.teachers.sources.names import find_module
-
-    source = find_module(teacher)
-    if teacher is not None and source is None:
-        raise UserError(f"--teacher {teacher}: only a student of your own module needs it, as FILE.py:FUNCTION")
-    return source.module if source else None
-
-
 def _write_array(model: Sampler, prompt: str, seeds: list[int], frames: int | None, path: Path) -> Path:
     """Write samples that are not images as an array of numpy, with a row for each seed. Returns the path."""
     import numpy as np
@@ -208,8 +184,6 @@ def _read_references(files: list[Path]) -> References:
 def _follow_shape(teacher: Teacher, source: ModelSource, images: References) -> None:
     """Make an edit in the shape of its image, unless the user has set a size. A student always has a size, which is
     that of its training; only a pdmd.json beside LoRA files is the user's."""
-    from pdmd.teachers.interface import aspect_ratio
-
     if source.student:
         size_is_set = bool(source.student.lora and source.settings.keys() & {"height", "width"})
     else:

@@ -7,7 +7,6 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-import diffusers
 import torch
 
 from pdmd.teachers import Compute
@@ -16,7 +15,7 @@ from pdmd.teachers.load_pipeline import FAMILIES
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows
 from pdmd.teachers.runtime.lora import in_dtype
 from pdmd.teachers.sources.names import find_planned
-from pdmd.teachers.sources.published import Blueprint
+from pdmd.teachers.sources.published import Blueprint, build_part
 
 #: Tokens of a prompt. Wan pads them to 512.
 TOKENS = 128
@@ -54,16 +53,12 @@ class _Embeddings(Embeddings):
 
 def blank_teacher(spec: str, blueprint: Blueprint, compute: Compute) -> PipelineTeacher:
     """A teacher built from a blueprint and ready to run."""
-    family = FAMILIES[blueprint.pipeline]
-
-    def build(config: dict[str, Any]) -> Any:
-        return getattr(diffusers, config["_class_name"]).from_config(config)
-
-    experts = [in_dtype(build(blueprint.transformer), getattr(torch, compute.dtype)) for _ in range(blueprint.experts)]
+    family, dtype = FAMILIES[blueprint.pipeline], getattr(torch, compute.dtype)
+    experts = [in_dtype(build_part(blueprint.transformer), dtype) for _ in range(blueprint.experts)]
     second = {"transformer_2": experts[1]} if len(experts) > 1 else {}
     pipeline = family.pipeline_class(
-        vae=build(blueprint.vae),
-        scheduler=build(blueprint.scheduler),
+        vae=build_part(blueprint.vae),
+        scheduler=build_part(blueprint.scheduler),
         tokenizer=_Tokenizer(),
         text_encoder=None,
         transformer=experts[0],

@@ -20,7 +20,7 @@ from pdmd.libraries.differences import dtype_option
 from pdmd.teachers.interface import DTYPES, TokenLimit
 from pdmd.teachers.runtime.embeddings import model_class
 from pdmd.teachers.sources.names import ModelSource, find_planned
-from pdmd.teachers.sources.published import Blueprint
+from pdmd.teachers.sources.published import Blueprint, build_part
 from pdmd.train.sizes import size_settings, size_shares
 
 if TYPE_CHECKING:  # they load diffusers
@@ -100,15 +100,13 @@ def block_activations(dtype: str, hidden: float, feed_forward: float, blocks: fl
 def size_in(blueprint: Blueprint, overrides: Mapping[str, Any] | None = None) -> Size:
     """The sizes of a teacher that is built from a blueprint, by its family's formulas. `overrides` are keys as in a
     pdmd.json. Raises KeyError if it has no family, or if the blueprint lacks a value."""
-    import diffusers
     from diffusers.configuration_utils import FrozenDict
 
     from pdmd.teachers.load_pipeline import FAMILIES, WITH_FORMULAS
 
     family, vae = FAMILIES[blueprint.pipeline], blueprint.vae
     with torch.device("meta"):
-        net = getattr(diffusers, blueprint.transformer["_class_name"]).from_config(blueprint.transformer)
-        autoencoder = getattr(diffusers, vae["_class_name"]).from_config(vae)
+        net, autoencoder = build_part(blueprint.transformer), build_part(vae)
         encoder = build_encoder(blueprint)
     scheduler = SimpleNamespace(config=FrozenDict(blueprint.scheduler))
     defaults = family.defaults(SimpleNamespace(config=blueprint.options, transformer=net, scheduler=scheduler))

@@ -9,7 +9,7 @@ from typing import Annotated
 
 import typer
 
-from pdmd.errors import INTERRUPTED, UserError, check_known, check_number
+from pdmd.errors import INTERRUPTED, Interrupted, UserError, check_known, check_number
 from pdmd.io.files import named_files
 from pdmd.reproduce.tables import ABLATIONS, FAST_MOTION, PAPER_BASELINES, TABLES, THREE_METHODS
 
@@ -79,7 +79,6 @@ def reproduce(
     files = named_files("--weights", weights or [])
 
     from pdmd.benchmark.results import provenance
-    from pdmd.errors import Interrupted
     from pdmd.reproduce import fast_motion, modes, one_dimension, three_methods
     from pdmd.reproduce.make_table import make, prepare
     from pdmd.reproduce.model_results import all_lines

@@ -9,17 +9,7 @@ from typing import Any
 
 from pdmd.errors import OptionError, UserError, warn
 from pdmd.flow_model import FlowModel
-from pdmd.io.arguments import (
-    as_device,
-    as_float,
-    as_int,
-    as_list,
-    as_name,
-    as_setting,
-    as_text,
-    optional,
-    refusal,
-)
+from pdmd.io.arguments import as_device, as_float, as_int, as_list, as_name, as_setting, as_text, optional, refusal
 from pdmd.io.modes import ordinary_modes, restoring_bars, sampling_modes
 from pdmd.sample.foreign import function_model
 from pdmd.sample.resolve import resolve

@@ -24,7 +24,7 @@ from pdmd.sample.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
 from pdmd.teachers import MODULE, PIPELINE, Compute, Cond, Pictured, References, Teacher
 from pdmd.teachers.families.module import ModuleTeacher
 from pdmd.teachers.families.module_fingerprint import coarse_sha256, weights_sha256
-from pdmd.teachers.interface import CONFIGURATION, TokenLimit, each_image, other_shapes
+from pdmd.teachers.interface import CONFIGURATION, Images, TokenLimit, each_image, other_shapes
 from pdmd.teachers.prompt_text import prompt_warnings
 from pdmd.teachers.solvers import expert_flow, guided_flow, noise
 from pdmd.teachers.sources.names import BUILT_IN
@@ -49,11 +49,7 @@ class Model(Protocol):
     def identity(self) -> dict[str, Any]: ...
 
     def generate(
-        self,
-        prompts: Sequence[str],
-        seeds: Sequence[int],
-        frames: int | None = None,
-        images: Sequence[References] | None = None,
+        self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
     ) -> np.ndarray:
         """One clip or image per prompt and seed: pixels, uint8 (n, frames, H, W, 3)."""
 
@@ -170,11 +166,7 @@ class Sampler(ABC):
     @sampling_modes()
     @torch.no_grad()
     def warm_up(
-        self,
-        prompts: Sequence[str],
-        seeds: Sequence[int],
-        frames: int | None = None,
-        images: Sequence[References] | None = None,
+        self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
     ) -> None:
         """Run every network on this batch without timing it. The first call of a network is slower than later ones."""
         stopwatch, self.stopwatch = self.stopwatch, None
@@ -187,8 +179,8 @@ class Sampler(ABC):
         return self.stopwatch.timing(part, samples) if self.stopwatch else nullcontext()
 
     def _request(
-        self, prompts: object, seeds: object, frames: object, images: Sequence[References] | None
-    ) -> tuple[list[str], list[int], int | None, Sequence[References] | None]:
+        self, prompts: object, seeds: object, frames: object, images: Images
+    ) -> tuple[list[str], list[int], int | None, Images]:
         """The converted arguments of `generate`. A model that ignores its prompts gets an empty one."""
         kind = self.teacher.kind
         return as_request(prompts if kind in (PIPELINE, MODULE) else [""], seeds, frames, images, kind != MODULE)
@@ -196,11 +188,7 @@ class Sampler(ABC):
     @sampling_modes()
     @torch.no_grad()
     def latents(
-        self,
-        prompts: Sequence[str],
-        seeds: Sequence[int],
-        frames: int | None = None,
-        images: Sequence[References] | None = None,
+        self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
     ) -> Tensor:
         """The samples before they are decoded, float32 (n, ...)."""
         return self._denoise(self.flow, *self._request(prompts, seeds, frames, images))[0]
@@ -211,7 +199,7 @@ class Sampler(ABC):
         prompts: Sequence[str],
         seeds: Sequence[int],
         frames: int | None,
-        images: Sequence[References] | None,
+        images: Images,
     ) -> tuple[Tensor, Cond]:
         """The finished latents, and their conditions."""
         x = noise(self.teacher, seeds, frames or self.teacher.frames)
@@ -256,11 +244,7 @@ class Sampler(ABC):
     @sampling_modes()
     @torch.no_grad()
     def generate(
-        self,
-        prompts: Sequence[str],
-        seeds: Sequence[int],
-        frames: int | None = None,
-        images: Sequence[References] | None = None,
+        self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
     ) -> np.ndarray:
         """Pixels, uint8 (n, frames, H, W, 3). Raises UserError if a sample is not finite."""
         prompts, seeds, frames, images = self._request(prompts, seeds, frames, images)

@@ -25,6 +25,8 @@ if TYPE_CHECKING:  # commands refuse bad input before they load torch
 
 #: What comes with one prompt: an image, uint8 (H, W, 3) of any size, or a tuple of several reference images.
 References: TypeAlias = "np.ndarray | tuple[np.ndarray, ...]"
+#: The images of some prompts; None if the prompts have none.
+Images = Sequence[References] | None
 #: The built-in teachers other than `pans`, which is a module (BUILT_IN_MODULES). None needs a download.
 EMBEDDED = ("sprites", "sprites-i2v", "mixture")
 #: The kinds of models. The first two take no prompts, and their `domain` is their kind.
@@ -61,7 +63,7 @@ class Prompts:
     """Prompt texts. For editing and for image to video, `images` has what each sample starts from."""
 
     texts: list[str]
-    images: Sequence[References] | None = None
+    images: Images = None
 
     def __len__(self) -> int:
         return len(self.texts)
@@ -332,7 +334,7 @@ class Teacher(protocol.Teacher, Protocol):
         raise OptionError(f"teacher {self.name} has no conditions and takes no negative prompt")
 
     @abstractmethod
-    def encode(self, prompts: Sequence[str], images: Sequence[References] | None = None) -> Any:
+    def encode(self, prompts: Sequence[str], images: Images = None) -> Any:
         """The conditions of the prompts (a `Cond`), one row per prompt. They are in host memory, because all prompts
         together would fill a GPU. `images` has each prompt's images, if the family needs them. Raises UserError if a
         prompt has several, unless the teacher takes `several_references`."""
@@ -341,7 +343,7 @@ class Teacher(protocol.Teacher, Protocol):
         """Encode batches of prompts in advance, for later calls of `encode`. They replace earlier batches."""
         return
 
-    def store(self, prompts: Sequence[str], images: Sequence[References] | None, progress: Update | None) -> bool:
+    def store(self, prompts: Sequence[str], images: Images, progress: Update | None) -> bool:
         """Add the missing prompts to the disk cache. Returns whether `encode` reads from that cache."""
         return False
 

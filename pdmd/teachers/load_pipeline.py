@@ -25,11 +25,7 @@ from pdmd.teachers.family import Family, TeacherOptions, student_identity
 from pdmd.teachers.fine_tune import identity_of, merge
 from pdmd.teachers.interface import Compute, Teacher, check_device
 from pdmd.teachers.load_empty import empty_teacher
-from pdmd.teachers.runtime.embeddings import (
-    Embeddings,
-    load_encoder,
-    precision,
-)
+from pdmd.teachers.runtime.embeddings import Embeddings, load_encoder, precision
 from pdmd.teachers.runtime.fused_lora import fuse_adapters, is_rounded_away
 from pdmd.teachers.runtime.lora import Adapted, merged_in_place, plain
 from pdmd.teachers.runtime.reading import read_pipeline

@@ -6,13 +6,13 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-import diffusers
 import torch
 
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.load_empty import empty_teacher
 from pdmd.teachers.load_pipeline import family_of
 from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.published import build_part
 
 
 def planned_teacher(source: ModelSource, overrides: Mapping[str, Any]) -> PipelineTeacher:
@@ -23,8 +23,8 @@ def planned_teacher(source: ModelSource, overrides: Mapping[str, Any]) -> Pipeli
     student = (source.alias_of or source).student
     if blueprint:
         with torch.device("meta"):
-            net, vae = _build(blueprint.transformer), _build(blueprint.vae)
-        parts = {"transformer": net, "vae": vae, "scheduler": _build(blueprint.scheduler)}
+            net, vae = build_part(blueprint.transformer), build_part(blueprint.vae)
+        parts = {"transformer": net, "vae": vae, "scheduler": build_part(blueprint.scheduler)}
         parts |= {"transformer_2": net} if blueprint.experts > 1 else {}
         pipeline = family.pipeline_class(tokenizer=None, text_encoder=None, **parts, **blueprint.options)
         return family(pipeline, model.name, Path(), family.settings_for(pipeline, {**model.settings, **overrides}))
@@ -34,7 +34,3 @@ def planned_teacher(source: ModelSource, overrides: Mapping[str, Any]) -> Pipeli
     teacher.guidance = overrides.get("guidance", 1.0)
     teacher.set_experts([teacher.experts[0]] * student.expert_count, student.bounds)
     return teacher
-
-
-def _build(config: Mapping[str, Any]) -> Any:
-    return getattr(diffusers, config["_class_name"]).from_config(config)

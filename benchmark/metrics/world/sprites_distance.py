@@ -5,14 +5,8 @@ It is computed like LPIPS, with the built-in world's small encoder in place of A
 
 from __future__ import annotations
 
-from ..common.arithmetic import pair_mean
-from ..common.inputs import SeedsView
 from ..common.spec import MetricSpec, bounded
-
-
-def sprites_distance(samples: SeedsView) -> float:
-    return pair_mean(samples.network.distances(samples.images))
-
+from ..lpips import lpips
 
 SPEC = MetricSpec(
     unit="mean distance of pairs",
@@ -22,5 +16,5 @@ SPEC = MetricSpec(
     interval=bounded(0, 2),
     network="sprites",
     world=True,
-    of_seeds=sprites_distance,
+    of_seeds=lpips,
 )

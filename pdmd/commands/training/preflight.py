@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING, Any
 from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.errors import UserError
 from pdmd.libraries.requirements import require
-from pdmd.teachers import MIXTURE, MODULE
+from pdmd.teachers import MIXTURE, MODULE, check_device
 from pdmd.teachers.sources.names import RUNS, ModelSource
+from pdmd.teachers.sources.public_students import needs_few_steps
 
 if TYPE_CHECKING:
     from pdmd.config import Config
@@ -141,8 +142,6 @@ def _check_settings(config: Config, source: ModelSource, has_begun: bool) -> Non
     from pdmd.config import Config
     from pdmd.distributed import processes
     from pdmd.recipes.module import check_module_settings
-    from pdmd.teachers import check_device
-    from pdmd.teachers.sources.public_students import needs_few_steps
     from pdmd.train.schedule import share_of_start
 
     check_device(config.device)

@@ -20,7 +20,7 @@ from pdmd.io.python_imports import sha256_with_imports
 from pdmd.media.pixels import as_pixels
 from pdmd.sample.stopwatch import WHOLE_SAMPLE, Stopwatch
 from pdmd.teachers import Compute, References
-from pdmd.teachers.interface import CONFIGURATION
+from pdmd.teachers.interface import CONFIGURATION, Images
 from pdmd.teachers.sources.names import FUNCTION
 
 #: The frame rate of clips if the function states none.
@@ -70,11 +70,7 @@ class FunctionModel:
         return identity | ({"path": str(self.file)} if self.file else {}) | self.compute.stated
 
     def warm_up(
-        self,
-        prompts: Sequence[str],
-        seeds: Sequence[int],
-        frames: int | None = None,
-        images: Sequence[References] | None = None,
+        self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
     ) -> None:
         """Make the first sample without timing it, unless that is done."""
         if self.first_sample is None:
@@ -82,21 +78,13 @@ class FunctionModel:
             self.first_sample, self.first_length = hashlib.sha256(pixels.tobytes()).hexdigest(), len(pixels)
 
     def generate(
-        self,
-        prompts: Sequence[str],
-        seeds: Sequence[int],
-        frames: int | None = None,
-        images: Sequence[References] | None = None,
+        self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
     ) -> np.ndarray:
         """Pixels, uint8 (n, frames, H, W, 3). Raises UserError if the function fails, or returns anything else."""
         return np.array(self.generate_without_copy(prompts, seeds, frames, images))
 
     def generate_without_copy(
-        self,
-        prompts: Sequence[str],
-        seeds: Sequence[int],
-        frames: int | None = None,
-        images: Sequence[References] | None = None,
+        self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
     ) -> np.ndarray:
         """As `generate`, but a single sample may be the function's own array, which its next call may overwrite."""
         prompts, seeds, frames, images = as_request(prompts, seeds, frames, images, only_text=False)

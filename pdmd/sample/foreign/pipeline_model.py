@@ -44,7 +44,7 @@ from pdmd.teachers.families.pipeline import LONGEST_PROMPT
 from pdmd.teachers.families.stock import arguments
 from pdmd.teachers.families.stock.prompts import takes_several_references
 from pdmd.teachers.fine_tune import identity_of, merge
-from pdmd.teachers.interface import AS_PIPELINE, CONFIGURATION, TokenLimit, each_image, only_image
+from pdmd.teachers.interface import AS_PIPELINE, CONFIGURATION, Images, TokenLimit, each_image, only_image
 from pdmd.teachers.load_pipeline import hide_bars
 from pdmd.teachers.prompt_text import pipeline_limits
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
@@ -136,11 +136,7 @@ class PipelineModel:
     @sampling_modes()
     @torch.no_grad()
     def warm_up(
-        self,
-        prompts: Sequence[str],
-        seeds: Sequence[int],
-        frames: int | None = None,
-        images: Sequence[References] | None = None,
+        self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
     ) -> None:
         """Make the first sample without timing it. Not every pipeline can take fewer steps."""
         self._sample(prompts[0], seeds[0], frames, images[0] if images else None, stopwatch=None)
@@ -148,11 +144,7 @@ class PipelineModel:
     @sampling_modes()
     @torch.no_grad()
     def generate(
-        self,
-        prompts: Sequence[str],
-        seeds: Sequence[int],
-        frames: int | None = None,
-        images: Sequence[References] | None = None,
+        self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
     ) -> np.ndarray:
         """Pixels, uint8 (n, frames, H, W, 3), without any sound. Raises UserError if the pipeline fails."""
         prompts, seeds, frames, images = as_request(prompts, seeds, frames, images)
@@ -164,11 +156,7 @@ class PipelineModel:
     @sampling_modes()
     @torch.no_grad()
     def latents(
-        self,
-        prompts: Sequence[str],
-        seeds: Sequence[int],
-        frames: int | None = None,
-        images: Sequence[References] | None = None,
+        self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
     ) -> Tensor:
         """The latents (n, ...) that the pipeline returns if it does not decode them."""
         prompts, seeds, frames, images = as_request(prompts, seeds, frames, images)

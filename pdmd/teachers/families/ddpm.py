@@ -28,16 +28,7 @@ from pdmd.io.checksums import cached_sha256, json_sha256
 from pdmd.io.files import parse_json
 from pdmd.teachers.families.ddpm_schedule import CLIPPING_OPTIONS, Schedule, radius
 from pdmd.teachers.family import TeacherOptions
-from pdmd.teachers.interface import (
-    CONFIGURATION,
-    UNCONDITIONAL,
-    Compute,
-    Lora,
-    Prompts,
-    References,
-    Teacher,
-    check_device,
-)
+from pdmd.teachers.interface import CONFIGURATION, UNCONDITIONAL, Compute, Images, Lora, Prompts, Teacher, check_device
 from pdmd.teachers.sources.names import ModelSource
 from pdmd.teachers.sources.pipeline_folder import WEIGHT_SUFFIXES, read_table, unet_weights, variant_of
 
@@ -144,7 +135,7 @@ class Ddpm(Teacher):
         """The teacher's own velocity. There are no prompts, so there is no guidance."""
         return self.velocity(self._frozen, x, t, cond)
 
-    def encode(self, prompts: Sequence[str], images: Sequence[References] | None = None) -> Tensor:
+    def encode(self, prompts: Sequence[str], images: Images = None) -> Tensor:
         return torch.zeros(len(prompts), 1)
 
     def decode(self, x: Tensor) -> np.ndarray:

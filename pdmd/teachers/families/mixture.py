@@ -26,7 +26,7 @@ from pdmd.errors import UserError, explained
 from pdmd.io.checksums import check_sums
 from pdmd.plan import expert_at
 from pdmd.teachers.family import Family, TeacherOptions, copy_weights
-from pdmd.teachers.interface import MIXTURE, Compute, Lora, Prompts, References, Teacher
+from pdmd.teachers.interface import MIXTURE, Compute, Images, Lora, Prompts, Teacher
 from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile
 from pdmd.teachers.sources.names import ModelSource
 
@@ -179,7 +179,7 @@ class Mixture(Teacher):
         """The exact velocity. There are no conditions, so there is no guidance."""
         return self.exact_velocity(x, t)
 
-    def encode(self, prompts: Sequence[str], images: Sequence[References] | None = None) -> Tensor:
+    def encode(self, prompts: Sequence[str], images: Images = None) -> Tensor:
         return torch.zeros(len(prompts), 1, 1)
 
     def decode(self, x: Tensor) -> np.ndarray:

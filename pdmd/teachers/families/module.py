@@ -38,7 +38,7 @@ from pdmd.teachers.families.module_fingerprint import (
     weights_sha256,
 )
 from pdmd.teachers.family import Family, TeacherOptions, copy_weights, student_identity
-from pdmd.teachers.interface import MODULE, Compute, Lora, Prompts, References, Teacher
+from pdmd.teachers.interface import MODULE, Compute, Images, Lora, Prompts, Teacher
 from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile
 from pdmd.teachers.sources.names import ModelSource, run_of_checkpoint
 from pdmd.teachers.sources.pipeline_folder import read_table
@@ -230,7 +230,7 @@ class ModuleTeacher(Teacher):
         self.negative = None if self.guidance == 1 else self.encode([prompt])
 
     @torch.no_grad()
-    def encode(self, prompts: Sequence[str], images: Sequence[References] | None = None) -> Tensor | Conditions:
+    def encode(self, prompts: Sequence[str], images: Images = None) -> Tensor | Conditions:
         if not self.model.condition:
             return torch.zeros(len(prompts))
         prompts = [self._as_trained(prompt) for prompt in prompts]

@@ -23,7 +23,7 @@ from pdmd.errors import OptionError, UserError
 from pdmd.flow import guide, shift_of
 from pdmd.io.checksums import json_sha256
 from pdmd.io.progress import Update
-from pdmd.teachers.interface import CONFIGURATION, Compute, Prompts, References, TokenLimit
+from pdmd.teachers.interface import CONFIGURATION, Compute, Images, Prompts, TokenLimit
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows, Text, on_cpu
 from pdmd.teachers.runtime.lora import FineTune, change_encoder, changes_sha256
 from pdmd.teachers.runtime.runner import Runner, offloaded, place
@@ -285,7 +285,7 @@ class PipelineTeacher(Runner):
         return [TokenLimit("text_encoder", self.tokenizer, self.length - self.template_tokens)]
 
     @torch.no_grad()
-    def store(self, prompts: Sequence[str], images: Sequence[References] | None, progress: Update | None) -> bool:
+    def store(self, prompts: Sequence[str], images: Images, progress: Update | None) -> bool:
         if self.embeddings is None:
             return False
         changes = self.tuned_encoders_sha256
@@ -294,7 +294,7 @@ class PipelineTeacher(Runner):
         return True
 
     @torch.no_grad()
-    def encode(self, prompts: Sequence[str], images: Sequence[References] | None = None) -> Any:
+    def encode(self, prompts: Sequence[str], images: Images = None) -> Any:
         """The conditions of the prompts, read from the disk cache if there is one. Otherwise the text encoder stays in
         memory, and encodes every batch that `encode_ahead` has not encoded."""
         if self.embeddings is not None:

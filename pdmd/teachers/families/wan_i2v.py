@@ -21,7 +21,7 @@ from pdmd.flow import velocity_from_x0
 from pdmd.io.progress import Update
 from pdmd.teachers.compat import Pictured
 from pdmd.teachers.families.wan import TIMESTEP_SCALE, Wan, settings_of
-from pdmd.teachers.interface import References, only_image
+from pdmd.teachers.interface import Images, References, only_image
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows
 from pdmd.teachers.sources.model_files import Settings
 from pdmd.teachers.sources.published import WAN21_I2V, WAN_HEADS
@@ -101,7 +101,7 @@ class WanI2V(Wan):
         return resized
 
     @torch.no_grad()
-    def encode(self, prompts: Sequence[str], images: Sequence[References] | None = None) -> FirstFrames:
+    def encode(self, prompts: Sequence[str], images: Images = None) -> FirstFrames:
         """Raises UserError unless there is an image for each prompt."""
         if images is None:
             images = [prompt.image for prompt in prompts if isinstance(prompt, Pictured)]
@@ -114,7 +114,7 @@ class WanI2V(Wan):
         return FirstFrames(super().encode(prompts), torch.stack([row["given"] for row in rows]))
 
     @torch.no_grad()
-    def store(self, prompts: Sequence[str], images: Sequence[References] | None, progress: Update | None) -> bool:
+    def store(self, prompts: Sequence[str], images: Images, progress: Update | None) -> bool:
         """Cache the encoded first frames as well as the prompts, since the autoencoder takes seconds for each frame."""
         if self.embeddings is not None and images is not None:
             self._frame_cache.add(*self._by_key(images), self.device, progress)

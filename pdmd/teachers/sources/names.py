@@ -348,6 +348,13 @@ def find_module(teacher: FlowModel | str | None) -> ModelSource | None:
     return replace(of_module(module), name=match[0])
 
 
+def find_students_module(teacher: FlowModel | str, advice: str = "") -> ModelSource:
+    """The module that --teacher names beside its student. Raises UserError for any other kind of teacher."""
+    if source := find_module(teacher):
+        return source
+    raise UserError(f"--teacher {teacher}: only a student of your own module needs it, as FILE.py:FUNCTION{advice}")
+
+
 def of_module(module: FlowModel) -> ModelSource:
     """The source of a user's own module, which has no files."""
     require("models")

@@ -15,6 +15,13 @@ from pdmd.teachers.sources.model_files import Settings
 TI2V_ADVICE = "; to start Wan2.2 TI2V-5B from an image, see docs/train.md#images"
 
 
+def build_part(config: dict[str, Any]) -> Any:
+    """A network with random weights, or a scheduler, from its config in a blueprint."""
+    import diffusers  # slow to import
+
+    return getattr(diffusers, config["_class_name"]).from_config(config)
+
+
 @dataclass(frozen=True)
 class Blueprint:
     """A pipeline's architecture: the name of its diffusers class, its `options` from model_index.json, and the

@@ -45,12 +45,6 @@ IN_HUB_CACHE = re.compile(r"models--([^/]+?)--([^/]+)/snapshots/[^/]+")
 MAX_SIDE = 16384
 #: The limits of --shift and of --timesteps.
 MIN_SHIFT, MAX_SHIFT, MAX_TIMESTEP = 0.01, 100, 1000
-#: The help of the options that `pdmd sample` and `pdmd bench` share.
-HEIGHT_HELP, WIDTH_HELP = (f"The samples' {side} in pixels.  [the model's own]" for side in ("height", "width"))
-LORA_HELP = "A LoRA to merge into the pipeline: a file, or owner/name/FILE on the hub; repeatable."
-SCHEDULER_HELP = f"A scheduler of diffusers, or {EULER} for the steps of pdmd's training.  [the pipeline's own]"
-SHIFT_HELP = "A flow model's time shift. It implies Euler steps, unless you give --scheduler.  [the model's own]"
-TIMESTEPS_HELP = "A pipeline's timesteps, one for each step, such as 999,749,499,249.  [the scheduler's]"
 
 
 class Origin(StrEnum):

@@ -18,13 +18,11 @@ from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.families.stock.conditions import Condition, Conditions, PromptImage, pack, unpack
 from pdmd.teachers.families.stock.refusal import refusing
 from pdmd.teachers.families.stock.survey import Survey
-from pdmd.teachers.interface import References, each_image, only_image
+from pdmd.teachers.interface import Images, References, each_image, only_image
 from pdmd.teachers.runtime.embeddings import Rows
 from pdmd.teachers.runtime.lora import changes_sha256
 from pdmd.teachers.sources.kinds import call_parameters
 
-#: The images of some prompts; None if the prompts have none.
-Images = Sequence[References] | None
 #: The pipelines that take a list of images as the references of one prompt. For the others, a list is a batch.
 SEVERAL_REFERENCES = re.compile(r"Flux2|QwenImageEditPlus|QwenImage21|ZImageOmni")
 

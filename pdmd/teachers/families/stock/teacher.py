@@ -33,14 +33,14 @@ from pdmd.teachers.families.stock import arguments, batches, untouched
 from pdmd.teachers.families.stock.conditions import Condition, Conditions
 from pdmd.teachers.families.stock.loop import Loop
 from pdmd.teachers.families.stock.noise_levels import SCHEDULERS, DiffusionLevels, noise_levels
-from pdmd.teachers.families.stock.prompts import Images, PromptEncoder, takes_several_references
+from pdmd.teachers.families.stock.prompts import PromptEncoder, takes_several_references
 from pdmd.teachers.families.stock.proof import check_steps
 from pdmd.teachers.families.stock.recording import in_float32
 from pdmd.teachers.families.stock.refusal import refusing
 from pdmd.teachers.families.stock.survey import Survey, at_length, example_image, survey, with_aspect_ratio
 from pdmd.teachers.families.stock.tiles import in_tiles_if_needed
 from pdmd.teachers.families.stock.unused import unused_settings
-from pdmd.teachers.interface import GUIDANCE_OFF, Compute, Teacher, TokenLimit
+from pdmd.teachers.interface import GUIDANCE_OFF, Compute, Images, Teacher, TokenLimit
 from pdmd.teachers.prompt_text import pipeline_limits
 from pdmd.teachers.runtime.embeddings import Rows, empty_encoder
 from pdmd.teachers.runtime.lora import base_of
