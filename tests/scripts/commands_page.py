@@ -31,7 +31,9 @@ interruption.
 UNWRAPPED = 10_000
 #: A page of the manual, which becomes a link.
 PAGE = r"docs/(?P<page>[\w-]+\.md)"
-#: What is set as code: options, paths, file names, endings, patterns and settings.
+#: Code of several words.
+PHRASE = r"--set \w+=\w+|--suite all|torchrun --[^)]+"
+#: What else is set as code: options, paths, file names, endings, patterns and settings.
 CODE = r"--[a-z][\w-]*|(?<![\w.])\.[a-z]\w+|[\w{}-]+(?:[/._:=][\w{}-]*[A-Za-z}][\w{}-]*)+(?:=\w+)?"
 
 
@@ -45,7 +47,7 @@ def markdown(text: str) -> str:
     def marked(match: re.Match[str]) -> str:
         return f"[{match['page']}]({match['page']})" if match["page"] else f"`{match[0]}`"
 
-    return re.sub(f"{PAGE}|{CODE}", marked, text)
+    return re.sub(f"{PAGE}|{PHRASE}|{CODE}", marked, text)
 
 
 def table(heading: str, rows: str) -> str:
