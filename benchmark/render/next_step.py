@@ -89,7 +89,10 @@ def _before_more_samples(comparison: Comparison) -> str:
     if comparison.has_prompts and comparison.results.has_other_seed_count:
         return f"give both models the same --seeds{_then_accept(comparison)}"
     if comparison.has_prompts and _is_accelerated_base(comparison):
-        return f"{SAME_SCENES}, so add --same-seed --tolerance 2, which judges each pair by the limits for a cache"
+        base, student = comparison.results.rows
+        differ_in_length = any(base[key]["frames"] != student[key]["frames"] for key in base.keys() & student.keys())
+        options = "--same-seed --tolerance 2" + (" --allow length" if differ_in_length else "")
+        return f"{SAME_SCENES}, so add {options}, which judges each pair by the limits for a cache"
     return ""
 
 

@@ -19,6 +19,7 @@ from pdmd.media import Size
 from pdmd.media.kinds import IMAGES, VIDEOS
 
 RATE_TOLERANCE = 0.01  # relative: containers round
+MIN_COMMON_RATE = 4  # fps, roughly; below it, too few frames are left to measure motion
 #: A clip that was once a GIF shows each frame for whole hundredths of a second, so 7 fps become 7.14. Such a rate is
 #: comparable with the original up to this relative difference, and below this rate: 25 fps are no rounded 24.
 ROUNDED_TOLERANCE, MAX_ROUNDED_FPS = 0.05, 20
@@ -110,15 +111,28 @@ def _common_format(samples: Sequence[FrameFormat], differing: FormatPairs) -> tu
         goals.append(f"{size} (scale down and crop)")
         filters += [f"scale={size}:flags=lanczos:force_original_aspect_ratio=increase", f"crop={width}:{height}"]
     if other_rates := [(base, new) for base, new in differing if not replace(base, size=new.size).fits(new)]:
-        fps = min(sample.fps for sample in samples if sample.fps)
+        rates = {sample.fps for sample in samples if sample.fps}
+        fps = min(rates)
         if all(nearly(base.frames, student.frames, apart=1) for base, student in other_rates):
             otherwise = f"if the models really make other frame rates, replace -r with the filter fps={fps:.5g}"
             goals.append(f"{fps:.5g} fps (keep every frame, and change only the stated frame rate; {otherwise})")
             stated_rate = f"-r {fps:.5g} "
         else:
-            goals.append(f"{fps:.5g} fps (drop frames to reach the lower frame rate)")
+            fps, how = _lower_rate(rates)
+            goals.append(f"{fps:.5g} fps ({how})")
             filters.append(f"fps={fps:.5g}")
     return size, fps, " and ".join(goals), f'{stated_rate}-i "$f"' + (f" -vf {','.join(filters)}" if filters else "")
+
+
+def _lower_rate(rates: Set[float]) -> tuple[float, str]:
+    """The highest frame rate that divides all `rates`, since uneven steps count as unsteady motion; else the lowest of
+    them. Also returns how to reach it, in words."""
+    lowest = min(rates)
+    for divisor in range(1, max(1, round(lowest / MIN_COMMON_RATE)) + 1):
+        strides = [rate * divisor / lowest for rate in rates]
+        if all(abs(stride - round(stride)) <= RATE_TOLERANCE * stride for stride in strides):
+            return lowest / divisor, "drop frames at even intervals"
+    return lowest, "drop frames; the steps will be uneven, so disregard the row on steadiness"
 
 
 def _ffmpeg_loop(folder: str, new_folder: str, samples: Sequence[FrameFormat], options: str) -> str:
@@ -128,8 +142,12 @@ def _ffmpeg_loop(folder: str, new_folder: str, samples: Sequence[FrameFormat], o
     if not all(f.suffix.lower() in (IMAGES if are_images else VIDEOS) and (folder / f).is_file() for f in files):
         return ""
     patterns = " ".join(sorted({f"./{'*/' * (len(file.parts) - 1)}*{file.suffix}" for file in files}))
-    output = '-update 1 "$to/${f%.*}.png"' if are_images else '-an -crf 0 -preset ultrafast "$to/${f%.*}.mp4"'
+    suffix, encoding = (".png", "-update 1") if are_images else (".mp4", "-an -crf 0 -preset ultrafast")
+    output = f'{encoding} "$to/${{f%.*}}{suffix}"'
     loop = f'for f in {patterns}; do mkdir -p "$to/${{f%/*}}"; ffmpeg -n -v error {options} {output}; done'
+    if Path(folder, "manifest.jsonl").is_file():  # it pairs the files, but the copies have other checksums and endings
+        edits = rf's/"sha256"/"source_sha256"/; s/("file": *"[^"]*)[.][^."]*"/\1{suffix}"/'
+        loop = f'mkdir -p "$to" && sed -E {shlex.quote(edits)} manifest.jsonl >"$to/manifest.jsonl" && {loop}'
     return f"(to=$PWD/{new_folder}; cd {shlex.quote(os.path.join('.', folder))} && {loop})"
 
 

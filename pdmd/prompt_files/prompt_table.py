@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from pdmd.errors import UserError, first_line, visible
+from pdmd.errors import UserError, first_line, visible, warn_once
 from pdmd.io.csv_file import as_written
 from pdmd.libraries.installed import install_command, version_of
 
@@ -93,10 +93,10 @@ def _rows_with_separator(text: str, name: str, separator: str, quote: str | None
                 raise UserError(
                     f"{where}: it has more cells than the first row; put quotes around text with {separator!r}"
                 )
-            if quote is None and len(row) < len(header) and row[-1].count('"') % 2:
-                raise UserError(
-                    f"{where}: a quoted cell continues on the next line, but other quotation marks are text"
-                )
+            if quote is None and len(row) < len(header) and row[-1].startswith('"') and row[-1].count('"') % 2:
+                raise UserError(f"{where}: a quoted cell continues on the next line")
+            if separator == "\t" and any("\t" in cell and "\n" in cell for cell in row):
+                warn_once(f"{where}: quotation marks join several rows into one cell; if they are text, use JSON")
             values = {key: value for key, value in zip(header, row, strict=False) if key and value}
             values.pop("tags", None)  # a list, which a cell cannot be
             yield where, {**values, "text": values.get(column, "")}

@@ -103,6 +103,17 @@ def test_quotation_marks_between_tabs_are_text_unless_they_quote_a_cell(tmp_path
     assert texts(read_rows(tmp_path / "a.tsv")) == [prompt, "a cat, asleep"]
 
 
+def test_rows_that_stray_quotation_marks_join_are_named(tmp_path: Path, capsys) -> None:
+    (tmp_path / "a.tsv").write_text('Prompt\tTopic\n"Hello on a wall\tx\na ruler of 12"\ty\n')
+    read_rows(tmp_path / "a.tsv")
+    assert "line 3: quotation marks join several rows" in capsys.readouterr().err
+
+
+def test_an_inch_mark_in_a_short_row_is_text(tmp_path: Path) -> None:
+    (tmp_path / "a.tsv").write_text('Prompt\tTopic\n"OPEN" on a door\tx\na 12" ruler\n')
+    assert texts(read_rows(tmp_path / "a.tsv")) == ['"OPEN" on a door', 'a 12" ruler']
+
+
 def test_a_quoted_cell_of_two_lines_never_becomes_two_prompts(tmp_path: Path) -> None:
     (tmp_path / "a.tsv").write_text('Prompt\tTopic\n"two\nlines"\tx\n"EXIT" on a door\tx\n')
     with pytest.raises(UserError, match="line 4: not a valid table"):

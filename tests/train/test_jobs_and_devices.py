@@ -139,8 +139,9 @@ def test_a_models_files_cannot_ask_for_a_kernel_from_the_hub(refused, wan_folder
     assert f"runs {kernel} from the hub" in refused("train", "--teacher", folder, "--dry-run")
     assert f"runs {kernel} from the hub" in refused("train", "--teacher", folder)
     assert f"runs {kernel} from the hub" in refused("sample", folder, "--prompt=a circle", "--out=clip.mp4")
-    monkeypatch.setenv("USE_HUB_KERNELS", "YES")
-    PipelineFolder.read(folder).check_classes("wan")
+    for consent in "YES", "1", "true":  # as transformers reads it
+        monkeypatch.setenv("USE_HUB_KERNELS", consent)
+        PipelineFolder.read(folder).check_classes("wan")
 
 
 @pytest.mark.parametrize(("stated", "expected"), [({}, "NO"), ({"USE_HUB_KERNELS": "YES"}, "YES")])

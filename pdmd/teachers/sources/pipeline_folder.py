@@ -225,7 +225,7 @@ class PipelineFolder:
                 raise LibraryError(f"the {part} of {model} is a {name}, {missing_class(library)}")
             kernel = str(self.config(f"{part}/config.json").get("attn_implementation"))
             is_from_hub = "/" in kernel or ("flash" in kernel and not find_spec("flash_attn"))
-            if is_from_hub and os.environ.get("USE_HUB_KERNELS") != "YES":
+            if is_from_hub and os.environ.get("USE_HUB_KERNELS", "").upper() not in ("1", "ON", "YES", "TRUE"):
                 raise UserError(f"the {part} of {model} runs {kernel} from the hub; to allow that: USE_HUB_KERNELS=YES")
 
     def has_all(self, weights: Sequence[str]) -> bool:

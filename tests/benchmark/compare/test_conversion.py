@@ -7,14 +7,17 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import cv2
 import numpy as np
 import pytest
 
 import pdmd
 from pdmd.benchmark.render.markup import COMMAND
 from pdmd.benchmark.render.next_step import next_step
+from pdmd.benchmark.samples import manifest
 from pdmd.benchmark.samples.frame_format import frame_format, how_to_match
 from pdmd.errors import UserError
+from pdmd.io.checksums import sha256
 from pdmd.media import read_video, write_png, write_video
 from tests.support.film_clips import drifted, film
 
@@ -81,6 +84,38 @@ def test_the_words_alone_lead_to_a_verdict_without_ffmpeg(case: str) -> None:
 
 
 @needs_ffmpeg
+def test_frame_rates_that_are_no_multiples_keep_their_steadiness() -> None:
+    """Without every fifth frame, an even pan would lose a fifth of its steadiness."""
+    for number, name in enumerate(NAMES):
+        for folder, fps in ("base", 24), (STUDENT, 30):
+            shifts = [np.float32([[1, 0, -30 * frame / fps], [0, 1, 0]]) for frame in range(fps)]
+            pan = [cv2.warpAffine(film(number)[0], shift, (128, 128)) for shift in shifts]
+            write_video(Path(folder, f"{name}.mp4"), np.stack(pan), fps)
+    (steadiness,) = (change for change in follow(refusal()).changes if change.metric == "steadiness_dis")
+    assert steadiness.student == pytest.approx(steadiness.base, abs=0.03)
+
+
+@needs_ffmpeg
+def test_the_copies_are_paired_by_their_manifest() -> None:
+    """The sides number their files in opposite orders, and the copies have other endings and checksums."""
+    for folder, step, numbers in ("base", 1, [0, 1, 2]), (STUDENT, 2, [2, 1, 0]):
+        lines = []
+        for position, number in enumerate(numbers):
+            file = Path(folder, f"{position}.mkv")
+            write_video(file, np.ascontiguousarray(film(number)[::step]), 16 // step)
+            lines.append(manifest.line(manifest.Sample(f"scene-{number}", NAMES[number], 0, file.name, sha256(file))))
+        Path(folder, "manifest.jsonl").write_text("".join(lines))
+    base_rows, _ = follow(refusal()).results.rows
+    assert {row["file"]: row["id"] for row in base_rows.values()} == {f"{n}.mp4": f"scene-{n}" for n in range(3)}
+
+
+def test_the_advice_for_a_cache_allows_for_a_lost_frame(cli) -> None:
+    write_sides(np.s_[:-1], 16)
+    (options,) = re.findall("add (--same-seed .+), which", next_step(pdmd.compare("base", STUDENT, quiet=True)))
+    assert cli("compare", "base", f"./{STUDENT}", *options.split()) == 0
+
+
+@needs_ffmpeg
 def test_images_of_two_shapes_are_both_cropped() -> None:
     for number, name in enumerate(NAMES):
         write_png(Path("base", f"{name}.png"), np.ascontiguousarray(film(number)[0, 8:-8]))
@@ -105,10 +140,9 @@ def test_if_only_some_pairs_fit_the_remedy_comes_before_measuring_and_again_afte
     [
         ([(832, 480, "16", 81)], "add --downscale"),
         ([(832, 480, "16", 81), (480, 480, "16", 81)], "convert a and b to 480x480 (scale down and crop), then"),
-        (
-            [(1280, 720, "24", 49)],
-            "convert b to 16 fps (drop frames to reach the lower frame rate), then compare a with",
-        ),
+        ([(1280, 720, "32", 161)], "convert b to 16 fps (drop frames at even intervals), then compare a with"),
+        ([(1280, 720, "24000/1001", 49)], "convert a and b to 8 fps (drop frames at even intervals)"),
+        ([(1280, 720, "25", 49)], "convert b to 16 fps (drop frames; the steps will be uneven"),
         ([(1280, 720, "10", 80)], "convert a to 10 fps (keep every frame"),  # a tool has lost one
         ([(720, 720, "16", 81), (720, 720, "8", 41)], "convert a and b to 720x720 (scale down and crop) and 8 fps"),
     ],
