@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import numpy as np
 import pytest
 
@@ -63,7 +65,7 @@ def test_a_sweep_and_an_untrained_row_are_measured_against_the_first_steps(wan_f
     assert calls == {f"{name}-4-steps": 8, f"{name}-3-steps": 6, f"{name}-4-steps-euler-4-calls": 4}
     printed = capfd.readouterr().out
     assert f"\n{name}-3-steps against {name}-4-steps: " in printed
-    assert printed.count("verdict") == 1
+    assert len(re.findall("^model .* verdict", printed, re.MULTILINE)) == 1
 
 
 def test_the_teacher_comes_before_a_rival(wan_folder) -> None:

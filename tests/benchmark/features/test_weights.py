@@ -7,6 +7,7 @@ import io
 import json
 from email.message import Message
 from pathlib import Path
+from typing import get_type_hints
 from urllib.response import addinfourl
 
 import huggingface_hub.constants
@@ -38,8 +39,8 @@ def hub_cache(root: Path, repository: str, content: dict[str, torch.Tensor]) -> 
 
 
 def test_the_help_of_bench_names_every_network() -> None:
-    (option,) = (field for field in dataclasses.fields(Options) if field.name == "weights")
-    assert all(name in str(option.type) for name in weights.SOURCES)
+    (option,) = get_type_hints(Options, include_extras=True)["weights"].__metadata__
+    assert all(name in option.help for name in weights.SOURCES)
 
 
 def test_what_is_given_comes_before_the_caches(tmp_path, monkeypatch) -> None:
