@@ -120,7 +120,7 @@ def _common_format(samples: Sequence[FrameFormat], differing: FormatPairs) -> tu
         else:
             fps, how = _lower_rate(rates)
             goals.append(f"{fps:.5g} fps ({how})")
-            filters.append(f"fps={fps:.5g}")
+            filters.append(f"fps={fps:.5g}:eof_action=pass")  # or rounding drops one side's last frame
     return size, fps, " and ".join(goals), f'{stated_rate}-i "$f"' + (f" -vf {','.join(filters)}" if filters else "")
 
 

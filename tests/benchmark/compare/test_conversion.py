@@ -88,10 +88,12 @@ def test_frame_rates_that_are_no_multiples_keep_their_steadiness() -> None:
     """Without every fifth frame, an even pan would lose a fifth of its steadiness."""
     for number, name in enumerate(NAMES):
         for folder, fps in ("base", 24), (STUDENT, 30):
-            shifts = [np.float32([[1, 0, -30 * frame / fps], [0, 1, 0]]) for frame in range(fps)]
+            shifts = [np.float32([[1, 0, -30 * frame / fps], [0, 1, 0]]) for frame in range(fps + 1)]
             pan = [cv2.warpAffine(film(number)[0], shift, (128, 128)) for shift in shifts]
             write_video(Path(folder, f"{name}.mp4"), np.stack(pan), fps)
-    (steadiness,) = (change for change in follow(refusal()).changes if change.metric == "steadiness_dis")
+    comparison = follow(refusal())
+    assert {row["frames"] for side in comparison.results.rows for row in side.values()} == {"7"}
+    (steadiness,) = (change for change in comparison.changes if change.metric == "steadiness_dis")
     assert steadiness.student == pytest.approx(steadiness.base, abs=0.03)
 
 
