@@ -79,11 +79,7 @@ MOVED_NAMES = {
 
 
 def compare(
-    baseline: Path,
-    new: Path,
-    gates_file: Path | None = None,
-    same_noise: bool = True,
-    without_fidelity: bool = False,
+    baseline: Path, new: Path, gates_file: Path | None = None, same_noise: bool = True, without_fidelity: bool = False
 ) -> Comparison:
     """Compare two saved results, as version 0.1.0 did; today's way is `pdmd.compare`. `without_fidelity` is ignored."""
     from .judge import judge

@@ -259,10 +259,7 @@ class Config:
 
 
 def make_config(
-    method: str | None = None,
-    teacher: str | None = None,
-    recipe: Path | None = None,
-    overrides: Sequence[str] = (),
+    method: str | None = None, teacher: str | None = None, recipe: Path | None = None, overrides: Sequence[str] = ()
 ) -> Config:
     """A configuration in three layers: the teacher's recipe, then the file `recipe`, then the `key=value` overrides.
     `recipe` can also name a recipe in pdmd/recipes, which replaces the teacher's recipe.

@@ -23,10 +23,7 @@ class Options:
             metavar="prepare-i2v", help="Only make first frames for the motion-i2v suite.", show_default=False
         ),
     ] = None
-    suite: Annotated[
-        str | None,
-        typer.Option(help=f"{', '.join(SUITES)}, or all that fit the model.  [motion]"),
-    ] = None
+    suite: Annotated[str | None, typer.Option(help=f"{', '.join(SUITES)}, or all that fit the model.  [motion]")] = None
     model: Annotated[
         list[str] | None,
         typer.Option(
@@ -44,8 +41,7 @@ class Options:
     ] = None
     lora: shared.Lora = None
     lora_strength: Annotated[
-        list[float] | None,
-        typer.Option(metavar="X", help="The LoRA scale; repeat it for a sweep.  [1]"),
+        list[float] | None, typer.Option(metavar="X", help="The LoRA scale; repeat it for a sweep.  [1]")
     ] = None
     scheduler: shared.Scheduler = None
     shift: shared.Shift = None
@@ -61,8 +57,7 @@ class Options:
     until_decided: Annotated[
         bool,
         typer.Option(
-            "--until-decided",
-            help="Sample in rounds, and stop a model once it has passed or failed against the base.",
+            "--until-decided", help="Sample in rounds, and stop a model once it has passed or failed against the base."
         ),
     ] = False
     gates: shared.Gates = None

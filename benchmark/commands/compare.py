@@ -62,12 +62,10 @@ def compare(
         typer.Option(metavar="X", help="Multiply the limits for a pair by X; 2 suits a model with a cache.  [1]"),
     ] = None,
     allow: Annotated[
-        list[str] | None,
-        typer.Option(metavar="CAUSE", help="Let one cause of damage pass, such as blur; repeatable."),
+        list[str] | None, typer.Option(metavar="CAUSE", help="Let one cause of damage pass, such as blur; repeatable.")
     ] = None,
     suite: Annotated[
-        str | None,
-        typer.Option(help=f"{', '.join(SUITES)}.  [motion for videos, diversity for images]"),
+        str | None, typer.Option(help=f"{', '.join(SUITES)}.  [motion for videos, diversity for images]")
     ] = None,
     as_: Annotated[
         str | None,
@@ -114,8 +112,7 @@ def compare(
         str | None, typer.Option(metavar="TEXT", help="The question on that page.  [Which one do you prefer?]")
     ] = None,
     votes: Annotated[
-        list[Path] | None,
-        typer.Option(metavar="PATH", help="A file or folder of votes from that page; repeatable."),
+        list[Path] | None, typer.Option(metavar="PATH", help="A file or folder of votes from that page; repeatable.")
     ] = None,
     junit: Annotated[Path | None, typer.Option(metavar="FILE", help="Write JUnit XML to this file.")] = None,
     json: shared.Json = None,

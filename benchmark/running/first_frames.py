@@ -87,12 +87,7 @@ def described(prompt: Prompt, domain: str) -> Prompt:
         raise UserError(f"prompt {prompt.id}: {error}") from error
 
 
-def prepare(
-    generation: Generation,
-    out: Path,
-    progress: Update = no_progress,
-    shard: Shard = ALONE,
-) -> list[Sample]:
+def prepare(generation: Generation, out: Path, progress: Update = no_progress, shard: Shard = ALONE) -> list[Sample]:
     """Generate the first frames of these prompts that `out` does not hold yet: media/ID-SEED.png. Returns the manifest.
 
     Raises UserError if a prompt describes no first frame, or if the model itself needs a first frame.

@@ -18,7 +18,7 @@ from pdmd.teachers import MIXTURE, UNCONDITIONAL, References, Teacher, compute_i
 from pdmd.teachers.interface import aspect_ratio
 from pdmd.teachers.sources.names import ModelSource, Outline, find_students_module
 from pdmd.teachers.sources.published import TI2V_ADVICE
-from pdmd.teachers.sources.sampling import STRENGTHS, check_sides, spacing_options
+from pdmd.teachers.sources.sampling import STRENGTHS, Strength, check_sides, spacing_options
 
 if TYPE_CHECKING:
     from pdmd.sample import Model, Sampler
@@ -41,8 +41,7 @@ def sample(
         ),
     ] = None,
     seed: Annotated[
-        list[int] | None,
-        typer.Option(metavar="N", help="The seed of the noise; repeat it for a contact sheet.  [0]"),
+        list[int] | None, typer.Option(metavar="N", help="The seed of the noise; repeat it for a contact sheet.  [0]")
     ] = None,
     out: Annotated[
         Path | None, typer.Option(metavar="FILE", help="An .mp4 for a clip, or a .png for an image or a contact sheet.")
@@ -54,7 +53,9 @@ def sample(
     guidance: shared.Guidance = None,
     negative_prompt: shared.NegativePrompt = None,
     lora: shared.Lora = None,
-    lora_strength: Annotated[list[float] | None, typer.Option(metavar="X", help="The LoRA scale.  [1]")] = None,
+    lora_strength: Annotated[
+        list[float] | None, typer.Option(metavar="X", help="The scale of all LoRAs; or repeat it for each --lora.  [1]")
+    ] = None,
     scheduler: shared.Scheduler = None,
     shift: shared.Shift = None,
     timesteps: shared.Timesteps = None,
@@ -73,11 +74,7 @@ def sample(
     """
     from pdmd.train.trained import find_trained
 
-    strength = lora_strength[-1] if lora_strength else None
-    check_number("--lora-strength", strength, STRENGTHS.low, STRENGTHS.high)
-    if lora_strength and len(set(lora_strength)) > 1:
-        advice = f'list the files as "lora" in a pdmd.json, with "lora_strength": {lora_strength} (docs/models.md)'
-        warn(f"every LoRA gets the last --lora-strength, {strength:g}; to give each its own, {advice}")
+    strength = _strength(lora_strength, files=len(lora or ())) if lora_strength else None
     check_number("--frames", frames)
     check_sides(height, width)
     check_number("--steps", steps, 1, 1000)
@@ -207,6 +204,17 @@ def _write_sheet(model: Model, seeds: list[int], frames: int | None, path: Path)
         progress(len(seeds), len(seeds))
     with keeping_earlier(path, SAMPLE) as file:
         write_png(file, image_grid(images, min(SHEET_COLUMNS, len(seeds)), scale=max(1, 96 // len(images[0]))))
+
+
+def _strength(strengths: list[float], files: int) -> Strength:
+    """One strength for each LoRA file if there are that many; otherwise the last one for all."""
+    differ = len(set(strengths)) > 1
+    used = strengths if differ and len(strengths) == files else strengths[-1:]
+    for strength in used:
+        check_number("--lora-strength", strength, STRENGTHS.low, STRENGTHS.high)
+    if differ and len(used) == 1:
+        warn(f"every LoRA gets the last --lora-strength, {used[0]:g}; to give each its own, state one for each --lora")
+    return used if len(used) > 1 else used[0]
 
 
 def _output_path(

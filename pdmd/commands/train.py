@@ -100,8 +100,7 @@ def train(
         ),
     ] = None,
     trainer: Annotated[
-        str | None,
-        typer.Option(metavar="FILE.py:CLASS", help="Train with your subclass of Trainer (docs/extend.md)."),
+        str | None, typer.Option(metavar="FILE.py:CLASS", help="Train with your subclass of Trainer (docs/extend.md).")
     ] = None,
 ) -> None:
     """Distil a teacher into a few-step student.

@@ -219,9 +219,14 @@ def _with_header(source: ModelSource, headers: Sequence[Header], trained: Layer)
     takes_its_levels = values.get("scheduler") == EULER and not values.get("shift")
     covered_steps = sorted(step for header in headers for step in header.steps_of_this_expert)
     transformers = {header.base_transformer for header in headers}
-    is_whole = covered_steps == list(range(steps)) and len(transformers) == len(headers)
+    has_all_steps = covered_steps == list(range(steps))
+    is_whole = has_all_steps and len(transformers) == len(headers)
+    if has_all_steps and values["scheduler"] == EULER and not is_whole and _can_copy_denoiser(source, headers):
+        warn(f"{source.name}: each expert gets its own copy of the transformer; to save that memory, {AS_STUDENT}")
+        options |= {"copies_denoiser": True, "boundaries": headers[0].boundaries}
+        is_whole = True
     if not is_whole:
-        problem = "these LoRA files are not one student with an expert for each transformer"
+        problem = "these LoRA files are not one student's experts with its Euler steps"
         warn(f"{source.name}: {problem}, so a transformer gets the sum of its files at every step; {AS_STUDENT}")
     elif not takes_its_levels or values.get("steps") != steps or guides(values.get("guidance", 1.0)):
         warn(f"{source.name}: its LoRA is a student of {steps} Euler steps without guidance, but is sampled otherwise")
@@ -230,6 +235,15 @@ def _with_header(source: ModelSource, headers: Sequence[Header], trained: Layer)
     elif is_whole:
         options["boundaries"] = headers[0].boundaries
     return options
+
+
+def _can_copy_denoiser(source: ModelSource, headers: Sequence[Header]) -> bool:
+    """Whether the LoRAs are only a student's experts, and change only the model's single denoiser."""
+    from pdmd.teachers.fine_tune import changes_encoders  # loads diffusers
+
+    has_one_denoiser = not (source.alias_of or source).student and "transformer_2" not in source.pipeline.files.parts
+    are_only_experts = len(source.loras) == len(headers) == len(headers[0].boundaries) + 1
+    return has_one_denoiser and are_only_experts and not any(changes_encoders(lora_file(name)) for name in source.loras)
 
 
 def _public_student(source: ModelSource, options: Values) -> PublicStudent | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
+from copy import deepcopy
 from pathlib import Path
 from typing import Any
 
@@ -22,9 +23,12 @@ from pdmd.teachers.runtime.lora import FineTune, change_encoder, changed
 from pdmd.teachers.sources.headers import stated_training
 from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
 from pdmd.teachers.sources.sampling import Strength
+from pdmd.teachers.sources.student_header import by_steps
 
 #: The noise levels of two experts, in the order of their files.
 EXPERTS = ("high", "low")
+#: Marks the identity of files that `merge_experts` has merged, and which are not added up.
+OWN_COPIES = {"own_copies": True}
 
 
 def merge(
@@ -59,6 +63,17 @@ def merge(
         for of_denoiser in merged:  # all denoisers share the encoders
             of_denoiser.add(FineTune({}, {}, changes))
     return merged
+
+
+def merge_experts(teacher: Any, files: Sequence[str], strength: Strength, boundaries: Sequence[float]) -> None:
+    """Merge each of a student's files into its own copy of a pipeline teacher's only denoiser."""
+    teacher.fine_tune = identity_of(files, strength) | OWN_COPIES
+    strength_of = dict(_with_strengths(files, strength))
+    files = by_steps(files)
+    strengths = [strength_of[Path(file)] for file in files]
+    with teacher.copies_on_cpu():
+        teacher.set_experts([*teacher.experts, *(deepcopy(teacher.experts[0]) for _ in boundaries)], boundaries)
+    teacher.merged = merge(teacher.pipeline, teacher.experts, files, strengths, teacher.name, teacher.settings, teacher)
 
 
 def identity_of(files: Sequence[str], strength: Strength) -> dict[str, Any]:

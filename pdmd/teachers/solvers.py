@@ -34,12 +34,7 @@ def counted(steps: Iterable[T], progress: Update | None) -> Iterator[T]:
 
 @torch.no_grad()
 def guided_flow(
-    teacher: Teacher,
-    x: Tensor,
-    cond: Cond,
-    grid: Sequence[float],
-    settle: bool = False,
-    progress: Update | None = None,
+    teacher: Teacher, x: Tensor, cond: Cond, grid: Sequence[float], settle: bool = False, progress: Update | None = None
 ) -> Tensor:
     """The guided teacher's Euler steps from x at grid[0] to x at grid[-1]. With `settle` a network stays on the device
     until the next network is needed."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 from pathlib import Path
 
@@ -140,29 +141,49 @@ def test_one_file_of_a_student_with_two_experts_is_named(wan, tmp_path, capfd) -
     assert "give the student's folder in place of the model" in capfd.readouterr().err
 
 
-def test_both_experts_in_one_transformer_are_said_to_add_up(wan, tmp_path, cli, refused, capfd) -> None:
-    """The warning and the error for the folder sent the user from one to the other."""
+@pytest.mark.parametrize("order", [(1, 2), (3, 1, 4, 2)])
+def test_the_experts_of_one_transformer_take_their_own_steps(wan, tmp_path, capfd, order) -> None:
+    """They were added up at every step."""
+    student = write_student(wan, len(order), tmp_path / "student")
+    files = [str(student / f"expert_{k}.safetensors") for k in order]
+    assert gap(load_model(str(wan), lora=files), load_model(str(student))) <= 1
+    assert "to save that memory, give the student's folder in place of the model" in capfd.readouterr().err
+    base = load_teacher(str(wan)).experts[0]
+    experts = load_model(str(wan), lora=files, lora_strength=[float(k == 1) for k in order]).teacher.experts
+    is_unchanged = [all(map(torch.equal, net.parameters(), base.parameters())) for net in experts]
+    assert is_unchanged == [k != 1 for k in sorted(order)]
+
+
+@pytest.mark.integration
+def test_a_dry_run_knows_the_samples_of_experts_with_a_stated_shift(wan, tmp_path, cli, capfd) -> None:
     student = write_student(wan, 2, tmp_path / "student")
-    rest = ("--prompt", PROMPT, "--frames=1")
+    files = [f"--lora={student}/expert_{k}.safetensors" for k in (2, 1)]
+    bench = ("bench", "--model", wan, *files, "--shift=5", "--limit=1", "--out=out")
+    assert cli(*bench) == 0
+    (record,) = tmp_path.glob("out/*/generation.json")
+    assert json.loads(record.read_text())["model"]["fine_tune"]["own_copies"]
+    assert cli(*bench, "--dry-run") == 0
+    assert re.search(r"wan-student +4 +1 +1 ", capfd.readouterr().out)  # NFE, samples, and those that exist
+
+
+def test_experts_under_another_scheduler_are_said_to_add_up(wan, tmp_path, cli, refused, capfd) -> None:
+    student = write_student(wan, 2, tmp_path / "student")
+    rest = ("--prompt", PROMPT, "--frames=1", "--scheduler=UniPCMultistepScheduler")
     assert cli("sample", wan, *(f"--lora={student}/expert_{k}.safetensors" for k in (1, 2)), *rest) == 0
     assert "the sum of its files at every step; give the student's folder in place of" in capfd.readouterr().err
-    assert "in place of the model" in refused("sample", wan, "--lora", student, *rest)
-    assert cli("sample", student, *rest, "--out=student.png") == 0
-    assert "warning" not in capfd.readouterr().err
+    assert "name each file, or give" in refused("sample", wan, "--lora", student, *rest)
 
 
-def test_a_second_strength_is_not_dropped_in_silence(wan, tmp_path, cli, capfd) -> None:
-    """People write a strength after each file. The last one counts for all, as it always has."""
+@pytest.mark.parametrize(("stated", "used"), [([1.5, 0.5], [1.5, 0.5]), ([2, 1.5, 0.5], 0.5)])
+def test_no_strength_is_dropped_in_silence(wan, tmp_path, cli, capfd, stated, used) -> None:
+    """People write a strength after each file."""
     net = load_teacher(str(wan)).experts[0]
-    loras = [f"--lora={write_lora(tmp_path / f'{name}.safetensors', net, 'transformer')}" for name in "ab"]
-    sample = ("sample", wan, *loras, "--prompt", PROMPT, "--frames=1")
-    assert cli(*sample, "--lora-strength=0.5", "--out=last.png") == 0
-    assert "--lora-strength" not in capfd.readouterr().err
-    assert cli(*sample, "--lora-strength=1.5", "--lora-strength=0.5", "--out=both.png") == 0
-    warning = capfd.readouterr().err
-    assert "every LoRA gets the last --lora-strength, 0.5" in warning
-    assert '"lora_strength": [1.5, 0.5]' in warning
-    assert np.array_equal(read_video(tmp_path / "both.png").frames, read_video(tmp_path / "last.png").frames)
+    files = [str(write_lora(tmp_path / f"{name}.safetensors", net, "transformer")) for name in "ab"]
+    options = [f"--lora={file}" for file in files] + [f"--lora-strength={strength}" for strength in stated]
+    assert cli("sample", wan, *options, "--prompt", PROMPT, "--frames=1", "--out=image.png") == 0
+    assert ("every LoRA gets the last --lora-strength, 0.5" in capfd.readouterr().err) == (used != stated)
+    (expected,) = load_model(str(wan), lora=files, lora_strength=used).generate([PROMPT], [0], 1)
+    assert np.array_equal(read_video(tmp_path / "image.png").frames, expected)
 
 
 def test_a_damaged_header_is_refused(wan, run, tmp_path) -> None:

@@ -35,7 +35,7 @@ USUAL_LORA_FILES = ("pytorch_lora_weights.safetensors", "adapter_model.safetenso
 #: File names that do not tell one LoRA from another.
 GENERAL_NAME = re.compile(r"pytorch_lora_weights|adapter_model|(high|low)_noise_model|expert_\d+")
 #: How to sample a student whose experts cannot be merged into its base.
-AS_STUDENT = "give the student's folder in place of the model (another strength or base needs a run with phases=1)"
+AS_STUDENT = "give the student's folder in place of the model"
 STRENGTHS = Range(-100, 100)
 #: The factor of the changes that LoRA files make: one for all, or one for each file.
 Strength = float | Sequence[float]
@@ -184,7 +184,7 @@ def _only_lora(name: str, files: Sequence[str]) -> str:
     if not candidates:
         raise UserError(f"{name} has no .safetensors file, so it holds no LoRA")
     if {"expert_1.safetensors", "expert_2.safetensors"} <= set(candidates):
-        raise UserError(f"{name} holds several experts of a student, not one LoRA; {AS_STUDENT}")
+        raise UserError(f"{name} holds several experts of a student, not one LoRA; name each file, or {AS_STUDENT}")
     if len(candidates) > 1:
         raise UserError(f"{name} has {len(candidates)} .safetensors files; name one, such as {name}/{candidates[0]}")
     return candidates[0]

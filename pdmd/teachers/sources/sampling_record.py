@@ -40,6 +40,7 @@ class SamplingRecord:
     sigmas: Sequence[float] | None = None
     grid: Sequence[float] | None = None  # a student's noise levels, down to 0
     boundaries: Sequence[float] = ()  # the noise levels between that student's experts
+    copies_denoiser: bool = False  # whether these experts share one denoiser, so that each needs a copy of it
     guidance: Guidance | None = None
     negative_prompt: str | None = None
     prompt_suffix: str | None = None
