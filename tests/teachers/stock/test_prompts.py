@@ -186,5 +186,5 @@ def test_a_size_that_is_set_stays_and_other_shapes_are_named(stock, tmp_path) ->
     file = edits_file(tmp_path, {"a.png": picture(0, 128, 64)}, image="a.png")
     config, warnings = config_of(stock("kontext"), tmp_path, f"prompts={file}"), list[str]()
     assert prepare(config, warnings.append).teacher.size == (32, 48)
-    assert any(warning.startswith(f"1 of 1 images, such as {file}, line 1, have another") for warning in warnings)
+    assert any(warning.startswith(f"{file}, line 1 has another shape") for warning in warnings)
     assert prepare(replace(config, aspect_ratio=0.67)).teacher.size == (48, 32)
