@@ -91,7 +91,8 @@ def _before_more_samples(comparison: Comparison) -> str:
     if comparison.has_prompts and _is_accelerated_base(comparison):
         base, student = comparison.results.rows
         differ_in_length = any(base[key]["frames"] != student[key]["frames"] for key in base.keys() & student.keys())
-        options = "--same-seed --tolerance 2" + (" --allow length" if differ_in_length else "")
+        only_lost_a_frame = differ_in_length and not comparison.results.other_length
+        options = "--same-seed --tolerance 2" + (" --allow length" if only_lost_a_frame else "")
         return f"{SAME_SCENES}, so add {options}, which judges each pair by the limits for a cache"
     return ""
 
