@@ -71,6 +71,8 @@ def merge_experts(teacher: Any, files: Sequence[str], strength: Strength, bounda
     strength_of = dict(_with_strengths(files, strength))
     files = by_steps(files)
     strengths = [strength_of[Path(file)] for file in files]
+    if isinstance(teacher.guidance, Sequence):
+        (teacher.guidance,) = teacher.guidance  # the only denoiser's CFG scale applies to all its copies
     with teacher.copies_on_cpu():
         teacher.set_experts([*teacher.experts, *(deepcopy(teacher.experts[0]) for _ in boundaries)], boundaries)
     teacher.merged = merge(teacher.pipeline, teacher.experts, files, strengths, teacher.name, teacher.settings, teacher)

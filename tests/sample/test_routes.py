@@ -166,6 +166,32 @@ def test_a_dry_run_knows_the_samples_of_experts_with_a_stated_shift(wan, tmp_pat
     assert re.search(r"wan-student +4 +1 +1 ", capfd.readouterr().out)  # 4 NFE, 1 sample planned, 1 already made
 
 
+@pytest.mark.integration
+def test_samples_of_added_up_experts_are_not_reused(wan, tmp_path, cli, monkeypatch) -> None:
+    """Version 0.12.0 made them from the same files and options."""
+    student = write_student(wan, 2, tmp_path / "student")
+    files = [f"--lora={student}/expert_{k}.safetensors" for k in (1, 2)]
+
+    def clip_in(out: str) -> np.ndarray:
+        assert cli("bench", "--model", wan, *files, "--limit=1", f"--out={out}") == 0
+        (file,) = tmp_path.glob(f"{out}/*/media/*.mp4")
+        return read_video(file).frames
+
+    with monkeypatch.context() as earlier:
+        earlier.setattr("pdmd.sample.resolve._can_copy_denoiser", lambda *_: False)
+        added_up = clip_in("out")
+    corrected = clip_in("fresh")
+    assert not np.array_equal(added_up, corrected)
+    assert np.array_equal(clip_in("out"), corrected)
+
+
+def test_the_copies_of_a_transformer_share_its_cfg_scale(wan, tmp_path) -> None:
+    student = write_student(wan, 2, tmp_path / "student")
+    files = [str(student / f"expert_{k}.safetensors") for k in (1, 2)]
+    as_list = load_model(str(wan), lora=files, guidance=[3.0])
+    assert gap(as_list, load_model(str(wan), lora=files, guidance=3.0)) == 0
+
+
 def test_experts_under_another_scheduler_are_said_to_add_up(wan, tmp_path, cli, refused, capfd) -> None:
     student = write_student(wan, 2, tmp_path / "student")
     rest = ("--prompt", PROMPT, "--frames=1", "--scheduler=UniPCMultistepScheduler")

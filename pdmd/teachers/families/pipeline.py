@@ -432,7 +432,8 @@ class PipelineTeacher(Runner):
         files = self.source.files
         configuration = self._configuration(files.earlier_configuration_sha256)
         yield configuration
-        if self.fine_tune:  # of LoRA files with one name, only the last was recorded, and no configuration of PEFT
+        if self.fine_tune and "own_copies" not in self.fine_tune:  # earlier versions added up such experts
+            # Of LoRA files with one name, only the last was recorded, and no configuration of PEFT.
             by_name = {Path(name).name: checksum for name, checksum in self.fine_tune["files"].items()}
             configuration = configuration | {"fine_tune": {"strength": self.fine_tune["strength"], "files": by_name}}
             yield configuration
