@@ -96,7 +96,8 @@ def _missing_frames(results: AlignedResults) -> Iterator[Caveat]:
     lengths, expected = student.own("frames"), student.partner("frames")
     is_short = lengths < expected
     if is_short.any():
-        example = f"{lengths[is_short][0]:.0f} instead of {expected[is_short][0]:.0f}"
+        shortest, in_base = min(zip(lengths[is_short], expected[is_short], strict=True))
+        example = f"{shortest:.0f} instead of {in_base:.0f}"
         share = float((expected - lengths)[is_short].sum() / expected.sum())
         yield Caveat(f"{is_short.sum()} of {len(lengths)} clips lack frames", example, share)
 

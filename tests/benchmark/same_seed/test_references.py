@@ -80,7 +80,9 @@ def test_one_ruined_image_of_six_is_named_on_the_screen(cli, capsys) -> None:
 
 
 def test_missing_frames_reach_the_summary_and_junit() -> None:
-    comparison = compared(folder("base"), folder("student", lambda x: x[:-4]))
+    """The example is the shortest clip, and not the first."""
+    folder("student", lambda x: x[:-4])
+    comparison = compared(folder("base"), folder("student", lambda x: x[:-1], count=1))
     for text in str(comparison), ComparisonReporter(comparison).junit():
         assert "4 of 4 clips lack frames (13 instead of 17)" in text
 
