@@ -13,6 +13,7 @@ from torch import Tensor, nn
 
 from pdmd.errors import UserError
 from pdmd.io.files import without_path
+from pdmd.plan import expert_at
 from pdmd.sample import Guided, Sampler, Student
 from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.runtime.lora import plain
@@ -69,9 +70,9 @@ def write_experts(model: Sampler, folder: Path) -> None:
         raise UserError(f"{model.name}: only a text-to-video Wan can become ONNX graphs")
     if isinstance(model, Student):
         nets, grid, expert_of_step, guidance = model.experts, model.grid, model.expert_of_step, 1.0
-    elif isinstance(model, Guided) and len(teacher.experts) == 1:
-        nets, grid, guidance = teacher.experts, teacher.grid(model.steps), teacher.weights[0]
-        expert_of_step = [0] * model.steps
+    elif isinstance(model, Guided) and (len(teacher.experts) == 1 or model.resolved.copies_denoiser):
+        nets, grid, guidance = teacher.experts, [*model.noise_levels, 0.0], teacher.weights[0]
+        expert_of_step = [expert_at(t, teacher.bounds) for t in model.noise_levels]
     else:
         raise UserError(f"{model.name} has several networks with separate guidance weights: export a student of it")
     x = torch.zeros(1, *teacher.shape(teacher.frames))

@@ -192,6 +192,21 @@ def test_the_copies_of_a_transformer_share_its_cfg_scale(wan, tmp_path) -> None:
     assert gap(as_list, load_model(str(wan), lora=files, guidance=3.0)) == 0
 
 
+@pytest.mark.parametrize("experts", [1, 2])
+def test_a_student_s_lora_files_keep_their_steps_in_onnx(wan, tmp_path, monkeypatch, experts: int) -> None:
+    """The student has another shift than its base. Tracing is slow, so a graph is replaced by its output."""
+    monkeypatch.setattr("pdmd.export.onnx_graphs.save", lambda net, inputs, file: torch.save(net(**inputs), file))
+    student = write_student(wan, experts, tmp_path / "student")
+    names = [f"expert_{k + 1}" for k in range(experts)]
+    files = write_settings(tmp_path / "files", base=str(wan), lora=[f"{student}/{name}.safetensors" for name in names])
+    folders = [export(str(model), tmp_path / f"{model.name}-onnx", "onnx") for model in (files, student)]
+    exported, expected = (json.loads((folder / "model.json").read_text()) for folder in folders)
+    for key in "grid", "experts", "guidance":
+        assert exported[key] == expected[key]
+    for name in names:
+        torch.testing.assert_close(*(torch.load(folder / f"{name}.onnx") for folder in folders))
+
+
 def test_experts_under_another_scheduler_are_said_to_add_up(wan, tmp_path, cli, refused, capfd) -> None:
     student = write_student(wan, 2, tmp_path / "student")
     rest = ("--prompt", PROMPT, "--frames=1", "--scheduler=UniPCMultistepScheduler")
