@@ -10,6 +10,9 @@ from pdmd.pans.world import FRAMES, SCENE_SIZES, spot
 
 #: A softmax with these factors turns a row of latents into weights of positions, and a code into weights of scenes.
 FOCUS, SCENE_FOCUS = 2.0, 20.0
+#: A scene with less weight than this is left out of the mix. It could not change a pixel, and its products would be
+#: denormal numbers, with which a CPU calculates several times more slowly.
+MIN_SCENE_WEIGHT = 1e-20
 
 
 def _position_spectrum(rows: Tensor) -> Tensor:
@@ -29,6 +32,7 @@ def decode(latents: Tensor) -> Tensor:
     scene_weights = latents.new_ones(len(latents), 1)
     for code in latents[:, FRAMES].split(SCENE_SIZES, dim=1):
         scene_weights = (scene_weights[:, :, None] * torch.softmax(SCENE_FOCUS * code, dim=1)[:, None]).flatten(1)
+    scene_weights[scene_weights < MIN_SCENE_WEIGHT] = 0
     scenes = torch.tensordot(scene_weights, torch.from_numpy(panoramas()), dims=1)
     perfect = _position_spectrum(spot(torch.tensor(0.0))).abs()
     shifts = _position_spectrum(latents[:, :FRAMES]) / perfect.clamp(min=0.02)
