@@ -9,6 +9,7 @@ import torch
 from pdmd.reproduce.pans_protocol import MotionAndBlur
 from pdmd.reproduce.students import ReproduceOptions
 from pdmd.sample import load_model
+from tests.scripts import saved_students
 from tests.scripts.time_shift import page, students
 from tests.support.scaled_pans import SCALE, scaled_pans
 
@@ -17,7 +18,7 @@ PAPER = Path(__file__).parents[2] / "reports/paper"
 
 @pytest.mark.integration
 def test_every_table_of_the_page_comes_from_the_saved_results(tmp_path, monkeypatch):
-    monkeypatch.setattr(students, "_measure_and_save", lambda _, student: pytest.fail(f"{student.name} is not saved"))
+    monkeypatch.setattr(saved_students, "measure_and_save", lambda _, student: pytest.fail(f"{student.name} is absent"))
     study = students.Study(ReproduceOptions(runs=tmp_path, out=PAPER))
     rows = [line for line in (PAPER / "shift.md").read_text(encoding="utf-8").splitlines() if line.startswith("|")]
     assert rows == "\n".join(page.tables(study)).splitlines()

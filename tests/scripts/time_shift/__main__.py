@@ -2,9 +2,10 @@ import argparse
 from pathlib import Path
 
 from pdmd.reproduce.students import ReproduceOptions
+from tests.scripts.saved_students import complete
 
 from .page import plot, tables
-from .students import Study, complete
+from .students import Study
 
 parser = argparse.ArgumentParser()
 parser.add_argument("--runs", type=Path, default=ReproduceOptions.runs)

@@ -43,6 +43,7 @@ def _teachers_samples(runs: Path, digit: str) -> Tensor:
 class DigitsStudent:
     t_shift: int
     seed: int
+    study = RESULTS
 
     @property
     def name(self) -> str:

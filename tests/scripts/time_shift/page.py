@@ -16,6 +16,7 @@ from pdmd.reproduce.fast_motion import EQUAL_BLUR, TEACHER, with_interval
 from pdmd.reproduce.pans_pictures import COLOURS, GREY
 from pdmd.reproduce.pans_protocol import PHASED, SGTS, SGTS_FINISHED, MotionAndBlur
 from pdmd.reproduce.pans_trials import PansMethod, column
+from tests.scripts.saved_students import complete
 
 from . import students
 from .digits import SHIFT, DigitsStudent
@@ -71,7 +72,7 @@ def _changes_table(study: Study) -> str:
 def _digits_table(study: Study) -> str:
     rows = []
     for t_shift in 1, SHIFT:
-        values = students.complete(study.options, [DigitsStudent(t_shift, seed) for seed in SEEDS])
+        values = complete(study.options, [DigitsStudent(t_shift, seed) for seed in SEEDS])
         rows.append([f"`t_shift={t_shift}`", with_interval(column(values, "distance"), ".2f")])
     return grid([f"digits at shift {SHIFT}", "Fréchet distance to the teacher"], rows)
 

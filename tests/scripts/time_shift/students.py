@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import product
@@ -10,16 +9,12 @@ from types import SimpleNamespace
 from typing import Any
 
 from pdmd.api import distill
-from pdmd.benchmark.results import provenance
-from pdmd.errors import UserError
-from pdmd.io.files import lock_folder
-from pdmd.reproduce.model_results import read_line, write_line
 from pdmd.reproduce.pans_protocol import PHASED, RATES, SGTS, SGTS_FINISHED, TRAJECTORY, TUNING_SEEDS, MotionAndBlur
 from pdmd.reproduce.pans_trials import PansMethod, Teacher, Trial, column, measured, true_motion
 from pdmd.reproduce.replicates import Values
 from pdmd.reproduce.students import ReproduceOptions
 from pdmd.sample import Sampler
-from pdmd.teachers.sources.names import CHECKPOINTS
+from tests.scripts.saved_students import complete
 from tests.support.scaled_pans import SCALE, scaled_pans
 
 RESULTS = "shift"
@@ -59,6 +54,7 @@ class Student:
     method: PansMethod
     lr: float
     seed: int
+    study = RESULTS
 
     @property
     def name(self) -> str:
@@ -81,37 +77,6 @@ class Student:
         model, scale = self.load(options), SCALE if self.setting.world == "scaled" else 1.0
         unscaled = SimpleNamespace(latents=lambda prompts, seeds: model.latents(prompts, seeds) / scale)
         return true_motion(unscaled, scaled_pans().prompts)
-
-
-def saved_line(options: ReproduceOptions, student: Student) -> dict[str, Any] | None:
-    line = read_line(options, RESULTS, student.name)
-    return line if line and line["settings"] == student.settings(options) else None
-
-
-def complete(options: ReproduceOptions, students: Sequence[Student]) -> list[Values]:
-    """The values of these students. Those that are not saved are trained and measured first. Students that another
-    process is working on are waited for at the end."""
-    for wait, student in product((None, print), students):
-        if saved_line(options, student):
-            continue
-        try:
-            lock = lock_folder(options.runs / "locks" / student.name, wait)
-        except UserError:
-            if wait:
-                raise
-            continue
-        with lock:
-            if not saved_line(options, student):
-                _measure_and_save(options, student)
-    return [saved_line(options, student)["values"] for student in students]
-
-
-def _measure_and_save(options: ReproduceOptions, student: Student) -> None:
-    values = student.measure(options)
-    print(f"{student.name}: {values}", flush=True)
-    line = {"settings": student.settings(options), "values": values, "commit": provenance.commit_text()}
-    write_line(options, RESULTS, student.name, line)
-    shutil.rmtree(options.runs / RESULTS / student.name / CHECKPOINTS, ignore_errors=True)
 
 
 def outcome(options: ReproduceOptions, students: Sequence[Student]) -> MotionAndBlur:
