@@ -41,6 +41,7 @@ def base_of(source: ModelSource, whole: bool = True) -> PipelineTeacher:
     teacher = without_weights(source.base, whole, recorded_overrides(student))
     if whole:
         check_base(teacher, source.folder, student)
+    teacher.card_folders.append(source.folder)  # this copy of the base may lack the card that it had in training
     teacher.fine_tune = student.teacher.get("fine_tune")
     teacher.restore_from_student(student, source.folder)
     return teacher

@@ -27,6 +27,7 @@ from pdmd.teachers.interface import CONFIGURATION, Compute, Images, Prompts, Tok
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows, Text, on_cpu
 from pdmd.teachers.runtime.lora import FineTune, change_encoder, changes_sha256
 from pdmd.teachers.runtime.runner import Runner, offloaded, place
+from pdmd.teachers.sources.licence import Licence, licence_in
 from pdmd.teachers.sources.model_files import Settings, StudentFile
 from pdmd.teachers.sources.names import SHIPPED, ModelSource, find_planned
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
@@ -86,7 +87,7 @@ class PipelineTeacher(Runner):
     prompts_at_once: ClassVar[int] = 256
     #: The negative prompt that is left out of identities: the default of the versions that did not record one.
     unstated_prompt: ClassVar[str] = ""
-    #: The licence of the family's published weights, which students inherit.
+    #: The licence of the family's published weights. Students inherit it unless a model card states another licence.
     licence: ClassVar[str] = "apache-2.0"
     #: The dtype argument in the model card's code. The autoencoder runs in float32, as it does in pdmd.
     stock_dtype: ClassVar[str] = '{"vae": torch.float32, "default": torch.bfloat16}'
@@ -122,6 +123,8 @@ class PipelineTeacher(Runner):
         self.tuned_encoders: list[tuple[str, FineTune]] = []
         #: The hash of these changes, for the cache of embeddings; empty if there are none.
         self.tuned_encoders_sha256 = ""
+        #: The folders whose model cards may state the licence of its students, the most reliable first.
+        self.card_folders = [folder]
         self.domain, self.frames, self.fps = settings.domain, settings.frames, settings.fps
         self.size = (settings.height, settings.width)
         self.guidance, self.steps = settings.guidance, settings.steps
@@ -142,6 +145,16 @@ class PipelineTeacher(Runner):
     def pipeline_files(self) -> PipelineFolder:
         """The folder that its pipeline was loaded from. For a LoRA student, that is its base's."""
         return self.source.pipeline.unpacked().files
+
+    @property
+    def students_licence(self) -> Licence:
+        """The licence that its students inherit. A fine-tune may allow less than the family's published weights, so a
+        model card that states another licence counts first."""
+        for licence in map(licence_in, self.card_folders):
+            if licence.is_stated and licence.identifier != self.licence:
+                return licence
+        own_card = licence_in(self.folder)
+        return own_card if own_card.is_stated else Licence(self.licence)
 
     @property
     def tokenizer(self) -> Any:

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from pdmd.errors import UserError, warn
+import os
+from pathlib import Path
+
+from pdmd.errors import UserError, warn, warn_once
 from pdmd.io import hub
 from pdmd.io.checksums import SUMS
+from pdmd.io.files import parse_json
 from pdmd.teachers.sources.headers import NEEDS_SPARSE_ATTENTION, SPARSE_GATE
-from pdmd.teachers.sources.model_files import CARD, SETTINGS_FILE, STUDENT_FILE
+from pdmd.teachers.sources.model_files import CARD, SETTINGS_FILE, STUDENT_FILE, STUDENT_MARK
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 
 #: Published models with sparse attention. Only a list of shards would show that before the weights are downloaded.
@@ -37,6 +41,31 @@ def small_files(name: str, pin: str = "") -> tuple[hub.Snapshot, PipelineFolder]
             raise
     warn(f"the hub no longer has {wanted}; trying {name} as it is now")
     return small_files(name)
+
+
+def warn_of_missing_own_files(name: str, files: PipelineFolder) -> None:
+    """Warn if a model came without its student.json or pdmd.json, as it does from diffusers' `from_pretrained`. pdmd
+    then takes it for an ordinary pipeline, with the family's steps and CFG."""
+    expected = set(_listed_in_cache(files.path))
+    if files.index.get(STUDENT_MARK):
+        expected.add(STUDENT_FILE)
+    missing = [file for file in (STUDENT_FILE, SETTINGS_FILE) if file in expected and file not in files.names]
+    if not missing:
+        return
+    if os.path.exists(name):
+        advice = "copy that file from the original model"
+    else:
+        advice = f"get all its files where there is a network: hf download {hub.split(name)[0]}"
+    warn_once(f"{name} lacks its {missing[0]}, so it gets the steps and CFG of an ordinary pipeline; {advice}")
+
+
+def _listed_in_cache(folder: Path) -> list[str]:
+    """Return all files of the commit in a folder snapshots/COMMIT of the hub's cache, also those that were not
+    downloaded. Newer versions of huggingface_hub keep that list. Without it, the result is empty."""
+    try:
+        return list(parse_json((folder.parent.parent / "trees" / f"{folder.name}.json").read_bytes())["files"])
+    except (OSError, ValueError, KeyError, TypeError):
+        return []
 
 
 def _download(snapshot: hub.Snapshot) -> PipelineFolder:

@@ -23,6 +23,8 @@ CARD = "README.md"
 PIN = "hub"
 #: The key in a student's `teacher` which says that its weights are that teacher's with adapters merged into them.
 MERGED = "merged_lora"
+#: A key in a whole student's model_index.json. It shows when student.json was not downloaded with the rest.
+STUDENT_MARK = "_pdmd_student"
 #: The format of student.json. Increase it when older versions would misread the file.
 FORMAT = 1
 #: Defaults for the keys that version 0.1.0 did not write.

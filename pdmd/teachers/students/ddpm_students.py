@@ -24,6 +24,7 @@ from pdmd.teachers.families.ddpm import Ddpm, check_compute, load, read_schedule
 from pdmd.teachers.families.ddpm_schedule import Schedule
 from pdmd.teachers.family import Family, TeacherOptions, copy_weights, student_identity
 from pdmd.teachers.interface import Compute, Teacher
+from pdmd.teachers.sources.licence import licence_in
 from pdmd.teachers.sources.model_files import CARD, StudentFile, pin_record
 from pdmd.teachers.sources.names import ModelSource
 from pdmd.teachers.students.model_card import public_name, remove_private_path, unconditional_card
@@ -66,7 +67,7 @@ def save(teacher: Ddpm, experts: Sequence[nn.Module], grid: Sequence[float], ste
     identity = without_path(teacher.identity()) | {"name": public_name(teacher.source.spec)} | pin_record(teacher.pin)
     student = StudentFile([*levels.tolist(), 0.0], list(steps), identity)
     student.write(to)
-    card = unconditional_card(student, teacher.shape(1), expert_names(len(experts)))
+    card = unconditional_card(student, teacher.shape(1), expert_names(len(experts)), licence_in(teacher.source.folder))
     (to / CARD).write_text(card, encoding="utf-8")
 
 

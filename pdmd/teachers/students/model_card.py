@@ -15,9 +15,8 @@ from pdmd.flow import shift_of, time_grid
 from pdmd.io.files import parse_json
 from pdmd.io.hub import HUB_ID
 from pdmd.teachers.families.pipeline import PipelineTeacher
-from pdmd.teachers.families.stock.teacher import StockTeacher
 from pdmd.teachers.runtime.embeddings import lacks_text_model
-from pdmd.teachers.sources.licence import LICENCE_NAME, UNKNOWN, stated_licence
+from pdmd.teachers.sources.licence import UNKNOWN, Licence
 from pdmd.teachers.sources.model_files import StudentFile
 from pdmd.teachers.sources.names import SHIPPED, STUDENT
 
@@ -27,8 +26,7 @@ DIFFUSERS = "0.40"
 PATHS = {"_name_or_path", "name_or_path"}
 
 HEAD = """---
-license: {licence}
-{licence_name}{base}library_name: diffusers
+{licence}{base}library_name: diffusers
 pipeline_tag: {tag}
 tags: [few-step, distribution-matching, pdmd{lora}]
 ---
@@ -85,7 +83,7 @@ A folder `expert_K_peft` is for PEFT.{diffsynth} The files' metadata has the ste
 DIFFSYNTH = """ DiffSynth-Studio reads `expert_K_comfyui.safetensors`, or if it is there,
 `expert_K_diffsynth.safetensors`."""
 UNCONDITIONAL = """---
-{base}library_name: diffusers
+{licence}{base}library_name: diffusers
 pipeline_tag: unconditional-image-generation
 tags: [few-step, pdmd]
 ---
@@ -124,8 +122,8 @@ SHIPPED_BASE = (
     "These LoRA files fit `{}`, which ships with pdmd, and no other model. BASE is the folder `pdmd/sprites/{}`."
 )
 ELSEWHERE = """**These LoRA files need the model that they were trained on**, called `{}`, here BASE.
-Publish it too, or say where it is. To use them with pdmd, write that folder, or its hub id, into `student.json` as
-`base`, and delete `SHA256SUMS`."""
+Publish it too, or say where it is. If it has moved since the training, name its folder with `--teacher` in pdmd's
+commands, or with `pdmd.load_student(FOLDER, teacher=BASE)` in Python."""
 
 
 def public_name(spec: str) -> str:
@@ -185,16 +183,14 @@ def as_arguments(arguments: Mapping[str, Any]) -> str:
 
 def _licence(teacher: PipelineTeacher) -> dict[str, str]:
     """The licence that a student inherits: for the front matter, and in words."""
-    licence, name = teacher.licence, UNKNOWN
-    if not isinstance(teacher, StockTeacher):
-        words = f"{licence}, that of the family's published weights"
-    elif licence == UNKNOWN:
+    licence = teacher.students_licence
+    if licence.is_stated:
+        words = f"{licence.identifier if licence.name == UNKNOWN else licence.name}, as the base's model card states"
+    elif licence.identifier == UNKNOWN:
         words = "unknown: the base model has no model card that states one. Find out before you publish this student"
     else:
-        name = stated_licence(teacher.folder, LICENCE_NAME)
-        words = f"{licence if name == UNKNOWN else name}, as the base's model card states"
-    name_line = "" if name == UNKNOWN else f"{LICENCE_NAME}: {name}\n"
-    return {"licence": licence, "licence_name": name_line, "licence_in_words": words}
+        words = f"{licence.identifier}, that of the family's published weights"
+    return {"licence": licence.front_matter, "licence_in_words": words}
 
 
 def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: str = "") -> str:
@@ -243,12 +239,13 @@ def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: st
     return (HEAD + {"pipeline": PIPELINE, "beside": BESIDE, "lora": LORA}[kind]).format(**values)
 
 
-def unconditional_card(student: StudentFile, shape: Sequence[int], folders: Sequence[str]) -> str:
-    """The model card for the student of an unconditional U-Net. `shape` is (channels, height, width), and `folders`
-    hold its experts."""
+def unconditional_card(student: StudentFile, shape: Sequence[int], folders: Sequence[str], licence: Licence) -> str:
+    """The model card for the student of an unconditional U-Net. `shape` is (channels, height, width), `folders` hold
+    its experts, and `licence` is its teacher's."""
     name, steps = stated_name(student.teacher), len(student.experts)
     usage = ONE_UNET if student.expert_count == 1 else SEVERAL_UNETS
     return UNCONDITIONAL.format(
+        licence=licence.front_matter if licence.is_stated else "",
         base=f'base_model: "{name}"\n' if HUB_ID.fullmatch(name) else "",
         name=name,
         steps=steps,

@@ -28,7 +28,7 @@ from pdmd.teachers.interface import Lora
 from pdmd.teachers.runtime.embeddings import load_encoder
 from pdmd.teachers.runtime.lora import Adapted, FineTune, adapt, change_encoder, padded, product
 from pdmd.teachers.sources.headers import has_scales
-from pdmd.teachers.sources.model_files import CARD, SETTINGS_FILE, LoraFiles, StudentFile, pin_record
+from pdmd.teachers.sources.model_files import CARD, SETTINGS_FILE, STUDENT_MARK, LoraFiles, StudentFile, pin_record
 from pdmd.teachers.sources.pipeline_folder import SMALL_SUFFIXES, PipelineFolder, variant_of
 from pdmd.teachers.students.model_card import card, public_name, remove_private_path, stated_name
 from pdmd.teachers.students.other_programs import SCALED, other_programs
@@ -123,6 +123,7 @@ def _write_index(source: PipelineFolder, replaced: Mapping[str, Any], to: Path) 
     index = dict(source.index)
     index.pop("_name_or_path", None)
     index["_diffusers_version"] = diffusers.__version__
+    index[STUDENT_MARK] = True
     for name, value in replaced.items():
         if hasattr(value, "save_pretrained"):
             index[name] = ["diffusers", type(value).__name__]
@@ -177,7 +178,7 @@ def save_lora(
             "steps_of_this_expert": [i for i, expert in enumerate(student.experts) if expert == k],
             "base_model": stated_name(student.teacher),
             "base_transformer": teacher.expert_names(len(teacher.experts))[base],
-            "licence": teacher.licence,
+            "licence": teacher.students_licence.identifier,
             "guidance_scale": teacher.stock_arguments.get("guidance_scale", 1.0),
         }
         metadata = {"pdmd": json.dumps(description)}  # one entry: safetensors writes several in no fixed order
@@ -240,7 +241,10 @@ def _renamed(name: str, names: Mapping[str, str]) -> str:
 def check_base(base: PipelineTeacher, folder: Path, student: StudentFile) -> None:
     """Raises UserError if the base of the LoRA student in `folder` is not the one that it was trained on."""
     if not base.source.files.has_sha256(student.teacher.get("sha256")):
-        raise UserError(f"{folder} is a LoRA for a different base: the weights of {base.spec} have changed since")
+        raise UserError(
+            f"{folder} is a LoRA for a different base: the weights of {base.spec} are not those of its training; name "
+            "the right model with --teacher FOLDER"
+        )
 
 
 def attach(base: PipelineTeacher, folder: Path, student: StudentFile) -> list[nn.Module]:
