@@ -59,6 +59,13 @@ def list_checkpoints(folder: Path) -> list[Path]:
     return sorted(filter(_is_complete, paths), key=step_of)
 
 
+def incomplete_after(folder: Path, step: int) -> list[Path]:
+    """Return the checkpoints after a step that lack their checksums. pdmd writes a checkpoint whole or not at all, so
+    these were damaged later, for example by a copy that broke off."""
+    paths = [path for path in sorted(folder.glob("step-*")) if CHECKPOINT_NAME.fullmatch(path.name)]
+    return [path for path in paths if step_of(path) > step and not _is_complete(path)]
+
+
 def _is_complete(checkpoint: Path) -> bool:
     """Whether a checkpoint has its checksums, which are written last and removed first."""
     return (compat.checksum_file(checkpoint) if checkpoint.suffix else checkpoint / SUMS).exists()

@@ -13,6 +13,7 @@ from pdmd.io.modes import Modes
 from pdmd.io.progress import Bars
 from pdmd.plan import WARM_START
 from pdmd.train import advice, checkpoints, compat
+from pdmd.train.lost_checkpoints import keep_earlier_work
 from pdmd.train.reporter import Reporter
 from pdmd.train.rounding import keep_small_updates
 from pdmd.train.run import Run
@@ -53,6 +54,8 @@ def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
             teacher, prompts = task.teacher, task.batches.sha256
             differences = run.note_or_compare(teacher.identity(), prompts, teacher.pin, teacher.earlier_identities())
             for warning in differences + corrections:
+                report.warn(warning)
+            if resume and (warning := keep_earlier_work(run)):
                 report.warn(warning)
         saver = Saver(run, task.config.keep)
         run.adopt(task.config, saver.step)
@@ -165,6 +168,8 @@ class _Loop:
 
     def _log(self, stage: int, row: dict[str, float]) -> None:
         self.run.log(self.trainer.done, stage=stage, **row)
+        if self.validation_set and "probe/distance" in row:  # a live plot needs the values to compare these with
+            row = row | self.validation_set.reference.flat("teacher")
         self.report.on_step(self.trainer.done, self.config.generator_steps, stage, row)
 
     def _diverged(self, error: NotFinite, step: int, stage: int) -> Diverged:

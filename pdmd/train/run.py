@@ -11,6 +11,7 @@ previews/        contact sheets of the validation samples
 best-STEP/       the best student so far by validation; kept at the end only if it is better than the last student
 student/         the finished student, with checksums; written last
 student-STEP/    the student that a run had finished before it was given more updates
+NAME.earlier     a log, an incomplete checkpoint or a best student from before the run lost its checkpoints
 samples.png      points of a student of the teacher `mixture`
 .lock            held while a process works in the folder
 """
@@ -221,11 +222,24 @@ class Run:
     def _write_content(self) -> None:
         write_bytes(self.folder / "config.json", (json.dumps(self.content, indent=1) + "\n").encode())
 
+    @property
+    def logs(self) -> list[Path]:
+        return self._entries(LOG_NAME)
+
+    @property
+    def has_logged_updates(self) -> bool:
+        """Whether the log has more than the teacher's metrics, which are logged as step 0."""
+        for path in self.logs:
+            with path.open("rb") as file:
+                if any(not line.startswith(b'{"step": 0,') for line in file):
+                    return True
+        return False
+
     def rewind(self, step: int) -> None:
         """Remove what was logged after a step, so that a resumed run has the log of an uninterrupted one."""
         if self._lock is None:
             return
-        for path in self._entries(LOG_NAME):
+        for path in self.logs:
             lines = path.read_bytes().splitlines(keepends=True)
             try:
                 earlier_lines = [line for line in lines if line.endswith(b"\n") and json.loads(line)["step"] <= step]
@@ -304,17 +318,18 @@ class Run:
 
     def best(self) -> tuple[Path, float] | None:
         """The folder of the best student so far, and its gap; None if there is none."""
-        gaps = {path: float(parse_json((path / PROBE_FILE).read_bytes())["gap"]) for path in self._best_students()}
+        gaps = {path: float(parse_json((path / PROBE_FILE).read_bytes())["gap"]) for path in self.best_students()}
         return min(gaps.items(), key=lambda item: item[1], default=None)
 
     def forget_best(self, later_than: int = -1) -> None:
         """Remove the best students of later steps. A resumed run makes them again."""
-        for path in self._best_students() if self._lock else ():
-            if int(path.name.removeprefix("best-")) > later_than:
-                shutil.rmtree(path)
+        for path in self.best_students(later_than) if self._lock else ():
+            shutil.rmtree(path)
 
-    def _best_students(self) -> list[Path]:
-        return [path for path in self._entries(BEST_NAME) if (path / PROBE_FILE).is_file()]
+    def best_students(self, later_than: int = -1) -> list[Path]:
+        """Return the folders best-STEP that validation has written after this step."""
+        folders = [path for path in self._entries(BEST_NAME) if (path / PROBE_FILE).is_file()]
+        return [path for path in folders if int(path.name.removeprefix("best-")) > later_than]
 
     def _entries(self, name: re.Pattern[str]) -> list[Path]:
         """The files and folders with such a name. Similar names, such as best-final, are the user's."""

@@ -240,3 +240,12 @@ def test_an_exception_in_on_step_saves_the_run_first(last_step, tmp_path):
     assert (tmp_path / f"checkpoints/step-{last_step:06d}").is_dir()
     pdmd.distill(images(), **arguments)
     assert steps == [1, 2, 3, 4, 5, 6]
+
+
+def test_on_step_gets_the_teachers_values_with_each_validation(tmp_path):
+    """Without them, a live plot has nothing to compare the student's values with."""
+    rows = []
+    settings = {"generator_steps": 4, "probe_every": 2, "batch": 8, "pool": 16}
+    pdmd.distill("mixture", "dmd", out=tmp_path, on_step=lambda row, _: rows.append(row), quiet=True, **settings)
+    first_line = json.loads((tmp_path / "metrics.jsonl").read_text().splitlines()[0])
+    assert [row.get("teacher/distance") for row in rows] == [None, first_line["teacher/distance"]] * 2

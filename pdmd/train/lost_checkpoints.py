@@ -1,0 +1,44 @@
+"""Keeps what a resumed run would otherwise overwrite because its checkpoints are missing or incomplete.
+
+That happens if a backup left out the checkpoints, if copying them was interrupted, or if a scratch disk was cleared.
+The run still starts, since job scripts pass --resume every time.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from pdmd.io.files import write_bytes
+from pdmd.io.outputs import EARLIER, free_place, move_aside
+from pdmd.train import checkpoints
+from pdmd.train.run import Run
+
+
+def keep_earlier_work(run: Run) -> str:
+    """Give the files that resuming would destroy the ending .earlier. Returns a warning that says so, or an empty
+    string if the run resumes as usual. Only rank 0 may call this."""
+    step = checkpoints.last_step(run.checkpoints)
+    unusable = checkpoints.incomplete_after(run.checkpoints, step)
+    if run.checkpoints.is_symlink() and not run.checkpoints.exists():
+        unusable.append(run.checkpoints)
+    has_lost_all = step == 0 and run.has_logged_updates
+    if not unusable and not has_lost_all:
+        return ""
+
+    places = {path: _earlier(path) for path in [*unusable, *run.best_students(later_than=step)]}
+    move_aside(places)
+    kept = list(places.values())
+    for log in run.logs:  # a log is copied, since the run reuses its row with the teacher's metrics
+        kept.append(_earlier(log))
+        write_bytes(kept[-1], log.read_bytes())
+
+    if step == 0:
+        problem = f"{run.folder} has no usable checkpoint, so it starts again at update 1"
+    else:
+        problem = f"the newest checkpoints of {run.folder} are incomplete, so it goes back to step {step}"
+    names = ", ".join(path.relative_to(run.folder).as_posix() for path in kept)
+    return f"{problem}; its earlier files are kept as {names}"
+
+
+def _earlier(path: Path) -> Path:
+    return free_place(path, f".{EARLIER}")
