@@ -5,6 +5,7 @@ All ranks call these functions, and must reach `broadcast`, `any_rank` and `all_
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -102,6 +103,7 @@ def after_loading(job: Job, task: Task, source: ModelSource, checked: Checked, i
         _check_same_weights(task, source.name)
     if is_new:
         _advise_longer_prompts(task)
+        _advise_trigger_words(task)
     if is_new and config.steps > max(task.teacher.steps, type(config).steps):
         warn_on_rank_0(
             f"steps={config.steps} gives the student more sampling steps than its teacher's {task.teacher.steps}; the "
@@ -176,3 +178,19 @@ def _advise_longer_prompts(task: Task) -> None:
     warning = short_warning(task.batches.main_prompts.prompts.texts)
     if reads_long_captions and warning:
         warn_on_rank_0(warning)
+
+
+def _advise_trigger_words(task: Task) -> None:
+    """Warn if the header of a teacher's LoRA states trigger words, and no training prompt has any of them."""
+    from pdmd.teachers.sources.headers import trigger_phrase
+    from pdmd.teachers.sources.sampling import lora_file
+
+    for name in task.config.lora_files:
+        phrase = trigger_phrase(lora_file(name))
+        triggers = [trigger.strip().casefold() for trigger in re.split("[,;]", phrase) if trigger.strip()]
+        prompts = "\n".join(task.batches.main_prompts.prompts.texts).casefold()
+        if triggers and not any(trigger in prompts for trigger in triggers):
+            warn_on_rank_0(
+                f"no training prompt has {phrase[:80]!r}, the trigger of {name}; to train on that LoRA's subject or "
+                "style, give prompts that have it with --set prompts=FILE"
+            )

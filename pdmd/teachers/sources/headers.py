@@ -31,6 +31,13 @@ def open_tensors(file: Path) -> Any:
     return safe_open(file, "numpy")
 
 
+def trigger_phrase(file: Path) -> str:
+    """Return the words that a prompt needs for a LoRA to take effect, if the file's header states them in the key of
+    Stability AI's model specification. Returns an empty string otherwise."""
+    with open_tensors(file) as opened:
+        return str((opened.metadata() or {}).get("modelspec.trigger_phrase", "")).strip()
+
+
 def tensor_files(files: Iterable[Path]) -> dict[str, Path]:
     """The file that holds each tensor. Files of other formats, such as a list of shards, are skipped."""
     file_of_tensor: dict[str, Path] = {}

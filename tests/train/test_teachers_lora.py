@@ -1,0 +1,34 @@
+"""A run warns if its `teacher_lora` will probably not do what the user expects."""
+
+import pytest
+from safetensors.torch import load_file, save_file
+
+from tests.support.random_students import write_fine_tune, write_student
+from tests.support.short_settings import TINY_OPTIONS
+
+pytestmark = pytest.mark.integration
+
+
+@pytest.fixture
+def warnings_of(cli, capfd, wan_folder):
+    def train(*settings: str) -> str:
+        assert cli("train", "--teacher", wan_folder, *TINY_OPTIONS, *(f"--set={text}" for text in settings)) == 0
+        return capfd.readouterr().err
+
+    return train
+
+
+def test_the_experts_of_a_student_are_added_up_with_a_warning(warnings_of, wan_folder, tmp_path):
+    student = write_student(wan_folder, 2, tmp_path / "student")
+    first, second = (student / f"expert_{k}.safetensors" for k in (1, 2))
+    assert "adds up the experts" in warnings_of(f"teacher_lora={first},{second}")
+    assert "adds up the experts" not in warnings_of(f"teacher_lora={first}")
+
+
+def test_a_trigger_word_that_no_prompt_has_is_named(warnings_of, wan_folder, tmp_path):
+    (file,) = write_fine_tune(wan_folder, tmp_path / "lora")
+    save_file(load_file(file), tmp_path / "mine.safetensors", {"modelspec.trigger_phrase": "ohwx, Purple"})
+    (tmp_path / "with.txt").write_text("a red circle\na purple square\n")
+    (tmp_path / "without.txt").write_text("a red circle\n")
+    assert "ohwx" in warnings_of("teacher_lora=mine.safetensors", "prompts=without.txt")
+    assert "ohwx" not in warnings_of("teacher_lora=mine.safetensors", "prompts=with.txt")
