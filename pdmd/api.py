@@ -91,24 +91,25 @@ def load_student(
     """The student of a run, of a checkpoint, or in a student's folder. `student.generate(prompts, seeds)` returns its
     pixels, `student.latents(prompts, seeds)` its samples before decoding, and `student.experts` are its networks.
 
-    The student of your own module needs that `teacher`, since no code is stored with it. `device` is by default the
-    module's, or else the CPU. Raises UserError if there is no such student, or if it has another teacher.
+    The student of your own module needs that `teacher`, since no code is stored with it. Any other student needs
+    `teacher` only if its teacher has moved, and takes the new folder. `device` is by default the module's, or else the
+    CPU. Raises UserError if there is no such student, or if it has another teacher.
     """
     from pdmd.sample import Student, load_source
     from pdmd.teachers import compute_in
-    from pdmd.teachers.sources.names import find_model, find_module
+    from pdmd.teachers.sources.names import find_model
+    from pdmd.train.teacher_option import check_is_used, read_teacher_option
     from pdmd.train.trained import find_trained
 
     name, device = as_name("run", run), optional(as_device, "device", device)
     with restoring_bars():
-        own = None if teacher is None else find_module(_checked(teacher))
-        if teacher is not None and own is None:
-            raise UserError(f"only the student of a FlowModel needs its teacher; leave out {teacher!r}")
+        own, moved = read_teacher_option(None if teacher is None else _checked(teacher))
         module = own.module if own else None
         compute = compute_in(device or module.device, module.dtype) if module else compute_in(device or "cpu")
-        source = find_trained(name, compute.device, find_model, module)
+        source = find_trained(name, compute.device, find_model, module, moved)
         if not source.student:
             raise UserError(f"{run} is not a student; load any model with pdmd.sample.load_model")
+        check_is_used(moved, [source])
         student = load_source(source, compute)
     assert isinstance(student, Student)
     return student

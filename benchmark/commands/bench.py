@@ -17,7 +17,7 @@ from pdmd.io.checksums import json_sha256
 from pdmd.io.files import as_json, named_files, parse_json, write_text
 from pdmd.io.outputs import json_output
 from pdmd.teachers import Compute, compute_in
-from pdmd.teachers.sources.names import FUNCTION, FUNCTION_NAME, ModelSource, find_students_module
+from pdmd.teachers.sources.names import FUNCTION, FUNCTION_NAME, ModelSource, MovedTeacher
 from pdmd.teachers.sources.sampling import spacing_options
 
 from ..suites import (
@@ -117,6 +117,7 @@ def _result_folders(options: Options, suites: Sequence[Suite]) -> list[tuple[Pat
 
 def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Measured:
     from pdmd.io.terminal import show
+    from pdmd.train.teacher_option import read_teacher_option
     from pdmd.train.trained import with_each_checkpoint
 
     from ..results import provenance
@@ -124,17 +125,17 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     is_program, call = call is not None, call or Call()
     check_models_exist(options, list(call.in_memory))
     _compute(options)  # refuses an unknown device or dtype
-    if options.dry_run and (options.teacher or call.teacher):
+    module_name = options.teacher if FUNCTION_NAME.fullmatch(options.teacher or "") else None
+    if options.dry_run and (module_name or call.teacher):
         raise UserError("--dry-run cannot estimate your own module; time a short run with --limit 2")
     command = provenance.command()
     if not options.model and not options.media:
-        name = _newest_model(options.teacher)
+        name = _newest_model(module_name)
         options, command = replace(options, model=[name]), provenance.command("--model", name)
     names = [name for name in options.model or [] if name not in call.in_memory]
     options = replace(options, model=with_each_checkpoint(options.model)) if options.model else options
-    module, advice = call.teacher or options.teacher, "; to measure a teacher, use --with-teacher or --model"
-    teacher = None if module is None else find_students_module(module, advice)
-    sources = _find_models(options, call, teacher)
+    teacher, moved = read_teacher_option(call.teacher or options.teacher)
+    sources = _find_models(options, call, teacher, moved)
     forces_suite = is_program and options.prompts  # with its own prompts, a program may put any model through a suite
     for kind, bench_of_kind in WITHOUT_PROMPTS.items():
         of_kind = [source for source in sources if source.kind == kind]
@@ -182,15 +183,20 @@ def _compute(options: Options) -> Compute:
     return compute_in(options.device, options.dtype)
 
 
-def _find_models(options: Options, call: Call, teacher: ModelSource | None) -> list[ModelSource]:
+def _find_models(
+    options: Options, call: Call, teacher: ModelSource | None, moved: MovedTeacher | None
+) -> list[ModelSource]:
     """The source of each model. Raises UserError if there is no such model, if its samples are no pictures, or if an
     option for teachers fits no model."""
+    from pdmd.train.teacher_option import check_is_used
+
     from ..results.stale import working_on
 
     sources = []
     for name in options.model or []:
-        with working_on(name, has_options=teacher is not None):
-            sources.append(call.in_memory.get(name) or _find_model(name, options, teacher))
+        with working_on(name, has_options=teacher is not None or moved is not None):
+            sources.append(call.in_memory.get(name) or _find_model(name, options, teacher, moved))
+    check_is_used(moved, sources)
     if teacher and not any(source.module is teacher.module for source in sources):
         raise UserError(f"--teacher {teacher.name}: no model is named that is its student; name one with --model")
     for source in sources:
@@ -208,18 +214,18 @@ def _find_models(options: Options, call: Call, teacher: ModelSource | None) -> l
     return sources
 
 
-def _find_model(name: str, options: Options, teacher: ModelSource | None) -> ModelSource:
+def _find_model(name: str, options: Options, teacher: ModelSource | None, moved: MovedTeacher | None) -> ModelSource:
     """A model by name. Beside the students of the user's own `teacher`, there may be that teacher and any rival."""
     from pdmd.train.trained import find_trained
 
     if options.dry_run:
         from .dry_run.sources import find_without_weights  # loads torch
 
-        return find_without_weights(name)
+        return find_without_weights(name, moved)
     if teacher and name == teacher.name and FUNCTION_NAME.fullmatch(name):
         return teacher
     try:
-        return find_trained(name, options.device)
+        return find_trained(name, options.device, moved=moved)
     except UserError:
         if teacher is None:
             raise

@@ -35,8 +35,8 @@ class Options:
     teacher: Annotated[
         str | None,
         typer.Option(
-            metavar="FILE.py:FUNCTION",
-            help="For students of your own module: its FlowModel, whose prompts replace the suite's.",
+            metavar="FOLDER",
+            help=f"{shared.MOVED_TEACHER} {shared.OWN_TEACHER} Its prompts then replace the suite's.",
         ),
     ] = None
     lora: shared.Lora = None

@@ -28,6 +28,7 @@ MIXTURE_OPTIONS = ("model", "steps", "out", "quiet", "json", "with_teacher")
 #: The options that unconditional models use.
 UNCONDITIONAL_OPTIONS = (
     *MIXTURE_OPTIONS,
+    "teacher",
     "with_untrained",
     "limit",
     "batch_size",

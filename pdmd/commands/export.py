@@ -7,6 +7,7 @@ from typing import Annotated
 
 import typer
 
+from pdmd.commands import shared_options as shared
 from pdmd.errors import UserError, visible
 
 
@@ -22,6 +23,7 @@ def export(
     ] = None,
     device: Annotated[str, typer.Option(help="The torch device that merges the adapters: cpu, cuda.")] = "cpu",
     dtype: Annotated[str, typer.Option(help="Precision of merged weights: float32 or bfloat16.")] = "float32",
+    teacher: Annotated[str | None, typer.Option(metavar="FOLDER", help=shared.MOVED_TEACHER)] = None,
 ) -> None:
     """Write a student for other programs.
 
@@ -32,6 +34,7 @@ def export(
     from pdmd.io.progress import announce
     from pdmd.teachers import compute_in
     from pdmd.teachers.sources.names import find_model
+    from pdmd.train.teacher_option import check_is_used, read_teacher_option
     from pdmd.train.trained import find_trained
 
     check(model, to, format)
@@ -44,7 +47,11 @@ def export(
     from pdmd.benchmark.results.result import load_all
     from pdmd.benchmark.results.saved import locate
 
-    source, tables = find_trained(model, device, find_model), []
+    own_teacher, moved = read_teacher_option(teacher)
+    if own_teacher:
+        raise UserError(f"--teacher {teacher}: the student of your own module cannot be exported; use its run folder")
+    source, tables = find_trained(model, device, find_model, moved=moved), []
+    check_is_used(moved, [source])
     for path in dict.fromkeys(result or []):
         results = load_all(locate(path) if path.is_dir() or path.suffix == ".json" else path)
         index = find_measured(source, path, [measured.generation.get("model", {}) for measured in results])

@@ -13,7 +13,12 @@ from typing import TYPE_CHECKING
 from pdmd.commands.training import preflight
 from pdmd.commands.training.progress import run_with_progress
 from pdmd.commands.training.request import Job, warn_on_rank_0
-from pdmd.commands.training.same_teacher import check_same_teacher, record_fingerprint, teacher_of_run
+from pdmd.commands.training.same_teacher import (
+    check_same_teacher,
+    record_fingerprint,
+    record_moved_teacher,
+    teacher_of_run,
+)
 from pdmd.io.files import check_new, check_place
 from pdmd.teachers import MODULE
 from pdmd.teachers.sources.model_files import has_student
@@ -80,9 +85,11 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
         is_finished = has_student(run.student) and config.generator_steps == run.config.generator_steps
         preflight.check_changes_are_used(folder, config, changes, is_finished)
         if is_finished:
-            if job.module or "teacher" in changes:  # the caller would take the student for that of another teacher
+            if job.module:  # the caller would take the student for that of another teacher
                 task = _load(job, config, teacher_of_run(job, run, config), run, checkpointed=step > 0)
                 check_same_teacher(run, task)
+            elif changes.keys() & {"teacher", "teacher_lora"}:
+                record_moved_teacher(job, run, config)
             job.log(f"{folder} is finished: its student is {run.student}")
             return run, None
 

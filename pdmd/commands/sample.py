@@ -16,7 +16,7 @@ from pdmd.io.markers import SAMPLE
 from pdmd.io.outputs import keeping_earlier
 from pdmd.teachers import MIXTURE, UNCONDITIONAL, References, Teacher, compute_in
 from pdmd.teachers.interface import aspect_ratio
-from pdmd.teachers.sources.names import ModelSource, Outline, find_students_module
+from pdmd.teachers.sources.names import ModelSource, Outline
 from pdmd.teachers.sources.published import TI2V_ADVICE
 from pdmd.teachers.sources.sampling import STRENGTHS, Strength, check_sides, spacing_options
 
@@ -64,7 +64,7 @@ def sample(
         str | None, typer.Option(help="The precision: float32 or bfloat16.  [bfloat16; on a CPU float32]")
     ] = None,
     teacher: Annotated[
-        str | None, typer.Option(metavar="FILE.py:FUNCTION", help="For a student of your own module: its FlowModel.")
+        str | None, typer.Option(metavar="FOLDER", help=f"{shared.MOVED_TEACHER} {shared.OWN_TEACHER}")
     ] = None,
 ) -> None:
     """Make clips or images from a prompt.
@@ -72,6 +72,7 @@ def sample(
     Unconditional models, such as google/ddpm-cifar10-32, take no prompt and make a sheet of 64 samples. For the teacher
     mixture and its students, a picture shows 3,000 samples.
     """
+    from pdmd.train.teacher_option import check_is_used, read_teacher_option
     from pdmd.train.trained import find_trained
 
     strength = _strength(lora_strength, files=len(lora or ())) if lora_strength else None
@@ -83,8 +84,10 @@ def sample(
     for file in image or ():
         if not file.exists():
             raise UserError(f"--image {file} does not exist")
-    module = None if teacher is None else find_students_module(teacher).module
-    source = find_trained(model, device, module=module).with_options(**spacing)
+    own_teacher, moved = read_teacher_option(teacher)
+    module = own_teacher.module if own_teacher else None
+    source = find_trained(model, device, module=module, moved=moved).with_options(**spacing)
+    check_is_used(moved, [source])
     source = source.with_options(steps=steps, guidance=guidance, negative_prompt=negative_prompt, scheduler=scheduler)
     source = source.with_options(height=height, width=width, lora=lora, lora_strength=strength)
     unconditional = source.kind == UNCONDITIONAL

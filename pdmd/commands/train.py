@@ -81,7 +81,8 @@ def train(
         typer.Option(
             "--resume",
             help="Resume the run in --out, or start it if there is none yet. To train a finished run longer, add --set "
-            "generator_steps=N. Learning rates and critic updates may change too.",
+            "generator_steps=N. Learning rates and critic updates may change too. If the teacher has moved, add "
+            "--teacher FOLDER, and the run records the new place.",
         ),
     ] = False,
     dry_run: Annotated[

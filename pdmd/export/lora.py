@@ -18,12 +18,12 @@ COPIES = 4
 
 
 def as_lora(source: ModelSource) -> Export:
-    """Prepare the export of a student's LoRA files. Only the base's small files are needed. Raises UserError if the
-    base is gone."""
+    """Prepare the export of a student's LoRA files. Only the base's small files are needed, unless the user has
+    named the base, whose weights are then verified. Raises UserError if the base is gone."""
     student = source.student
     assert student
     assert student.lora
-    teacher, on = base_of(source, whole=False), student.lora.on
+    teacher, on = base_of(source, whole=source.moved_teacher is not None), student.lora.on
     files = [source.folder / file for file in student.lora.files]
     changes = [read_change(file, teacher.experts[0].state_dict()) for file in files]
     teacher.merged = [FineTune({}, {}) for _ in teacher.experts]

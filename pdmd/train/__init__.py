@@ -34,8 +34,10 @@ Saving and resuming:
     saving.py              saves the finished updates, wherever a run stops
     signals.py             Ctrl-C, SIGTERM, a scheduler's warning and a closed terminal
     resume.py              the settings that a resumed run may change
+    lost_checkpoints.py    keeps the log and what else is left, if a run resumes without its checkpoints
     checkpoint_student.py  the student in a checkpoint
     trained.py, origin.py  finds the student that a name means, and the teacher that it was trained from
+    teacher_option.py      --teacher beside a student: the user's own module, or a teacher that has moved
     compat.py              checkpoints and run folders of earlier versions
 
 A user's subclass of Trainer:

@@ -24,37 +24,57 @@ from pdmd.plan import WARM_START
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.recipes.compat import teacher_as_begun
 from pdmd.regression import warm_start_plan
-from pdmd.teachers import Compute, Teacher
+from pdmd.teachers import Teacher
 from pdmd.teachers.load import save_student
-from pdmd.teachers.sources.names import STUDENT, ModelSource, find_model, find_module, needs_module, run_of_checkpoint
+from pdmd.teachers.sources.names import (
+    STUDENT,
+    ModelSource,
+    MovedTeacher,
+    find_model,
+    find_module,
+    find_teacher,
+    needs_module,
+    run_of_checkpoint,
+)
 from pdmd.train import checkpoints
 from pdmd.train.networks import first_experts
 from pdmd.train.run import is_same_teacher
-from pdmd.train.run_config import read_config, recorded_changes, teacher_pin, trains_module
+from pdmd.train.run_config import (
+    check_fine_tune_is_there,
+    read_config,
+    recorded_changes,
+    recorded_teacher,
+    trains_module,
+)
 from pdmd.train.schedule import stage_of, stage_steps
-from pdmd.train.task import teacher_of
+from pdmd.train.task import teacher_for_inference
 
 
-def student_of(path: Path, device: str, warn: Log, module: FlowModel | None = None) -> ModelSource:
+def student_of(
+    path: Path, device: str, warn: Log, module: FlowModel | None = None, moved: MovedTeacher | None = None
+) -> ModelSource:
     """The student in the checkpoint at `path`, or in the newest checkpoint of the run there. Warns of experts that have
-    not begun to train. `module` is the run's teacher, if that is the user's own.
+    not begun to train. `module` is the run's teacher, if that is the user's own, and `moved` is its new place.
 
     Raises UserError if the checkpoint is damaged or is removed meanwhile, or if the run's teacher has changed.
     """
     checkpoint = checkpoints.named(path, warn)
     folder = Path(tempfile.mkdtemp(prefix="pdmd-"), STUDENT)
     atexit.register(shutil.rmtree, folder.parent, ignore_errors=True)
-    _write(checkpoint, folder, device, warn, module)
+    _write(checkpoint, folder, device, warn, module, moved)
     gc.collect()  # pipelines have reference cycles, and the teacher is about to be loaded again
-    return replace(find_model(str(folder), module=module), name=str(checkpoint), checkpoint=checkpoint)
+    student = find_model(str(folder), module=module)
+    return replace(student, name=str(checkpoint), checkpoint=checkpoint, moved_teacher=moved)
 
 
-def _write(checkpoint: Path, folder: Path, device: str, warn: Log, module: FlowModel | None) -> None:
+def _write(
+    checkpoint: Path, folder: Path, device: str, warn: Log, module: FlowModel | None, moved: MovedTeacher | None
+) -> None:
     run, step = run_of_checkpoint(checkpoint), checkpoints.step_of(checkpoint)
     config, content = read_config(run)
     if trains_module(content) and module is None:
         raise needs_module(checkpoint)
-    plan, teacher = config.plan(), _load_teacher(run, config, content, device, module)
+    plan, teacher = config.plan(), _load_teacher(run, config, content, device, module, moved)
     ended_here = (
         step in (config.generator_steps, content.get("finished_at")) or (run / f"{STUDENT}-{step:06d}").is_dir()
     )
@@ -79,21 +99,25 @@ def _write(checkpoint: Path, folder: Path, device: str, warn: Log, module: FlowM
 
 
 def _load_teacher(
-    run: Path, config: Config, content: Mapping[str, Any], device: str, module: FlowModel | None
+    run: Path,
+    config: Config,
+    content: Mapping[str, Any],
+    device: str,
+    module: FlowModel | None,
+    moved: MovedTeacher | None,
 ) -> Teacher:
     """The run's teacher as it was in training. Raises UserError if it is gone or has changed."""
     begun_with = content.get("made_of") or {}
+    own_module = find_module(module) if trains_module(content) else None
+    source = own_module or find_teacher(config.teacher, recorded_teacher(content), run, moved)
+    check_fine_tune_is_there(run, config)
     try:
-        own_module = find_module(module) if trains_module(content) else None
-        source = own_module or find_model(config.teacher, teacher_pin(content))
-        source = teacher_as_begun(source, begun_with.get("teacher"))
-        teacher = teacher_of(config, Compute(config.compute.dtype, device=device), source=source)
+        teacher = teacher_for_inference(config, teacher_as_begun(source, begun_with.get("teacher")), device)
     except UserError as error:
         raise UserError(f"the checkpoints of {run} need its teacher: {error}") from error
-    if config.aspect_ratio:
-        teacher.set_aspect_ratio(config.aspect_ratio)
     if not is_same_teacher(begun_with, teacher.identity(), teacher.earlier_identities()):
-        raise UserError(f"the checkpoints of {run} need its teacher, but {config.teacher} has changed; restore it")
+        name = config.teacher if own_module else source.name
+        raise UserError(f"the checkpoints of {run} need its teacher, but {name} has changed; restore it")
     return teacher
 
 

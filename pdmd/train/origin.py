@@ -1,7 +1,8 @@
 """The model that a fast model was made from: a student's teacher as it was in training, or the base of a LoRA.
 
 A run's config.json says where the teacher and its fine-tune are. A student that has left its run has only names and
-checksums, so its teacher is looked for on the hub, in the working folder, and beside the student.
+checksums, so its teacher is looked for on the hub, in the working folder, and beside the student. In both cases
+the user can name the teacher's new place with --teacher.
 """
 
 from __future__ import annotations
@@ -17,10 +18,11 @@ from pdmd.io.hub import HUB_ID
 from pdmd.teachers import EMBEDDED, PIPELINE, Guidance, Teacher
 from pdmd.teachers.sources.kinds import LENGTH_ARGUMENTS
 from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile, recorded_overrides
-from pdmd.teachers.sources.names import SIZE_KEYS, ModelSource, find_model, of_module, relocated, run_of_checkpoint
+from pdmd.teachers.sources.moved_files import relocated
+from pdmd.teachers.sources.names import SIZE_KEYS, ModelSource, find_teacher, of_module, run_of_checkpoint
 from pdmd.teachers.sources.public_students import recognised
 from pdmd.teachers.sources.sampling import EULER, Layer, Origin
-from pdmd.train.run_config import read_config
+from pdmd.train.run_config import check_fine_tune_is_there, read_config
 
 #: The settings that a base shares with a model that is built on it, so that their samples can be compared.
 SHARED_WITH_BASE = (*SIZE_KEYS, "domain", "image")
@@ -56,18 +58,17 @@ def _teacher_of(source: ModelSource, student: StudentFile) -> ModelSource:
     recorded = student.teacher
     if run := run_of(source):
         config, _ = read_config(run)
+        check_fine_tune_is_there(run, config)
         name, loras, strength = config.teacher, list(config.lora_files), config.teacher_lora_strength
         guidance, negative_prompt = _guidance(recorded.get("guidance"), config.guidance_weights), config.negative_prompt
     else:
         fine_tune = recorded.get("fine_tune") or {}
         loras = [_find_lora(file, checksum, source) for file, checksum in fine_tune.get("files", {}).items()]
-        name, strength = _find_teacher(source, student), float(fine_tune.get("strength", 1.0))
+        name, strength = _name_of_teacher(source, student), float(fine_tune.get("strength", 1.0))
         guidance, negative_prompt = _guidance(recorded.get("guidance")), recorded.get("negative_prompt")
-    try:
-        teacher = find_model(name, student.teacher_pin)
-    except UserError as error:
-        raise type(error)(f"cannot load the teacher of {source.name}: {error}") from error
-    overrides = teacher.overrides if run else {**teacher.overrides, **recorded_overrides(student)}
+    teacher = find_teacher(name, recorded, source.name, source.moved_teacher)
+    is_named_by_run = run is not None and teacher.name == name
+    overrides = teacher.overrides if is_named_by_run else {**teacher.overrides, **recorded_overrides(student)}
     merged_loras = Layer(Origin.TRAINING, {"lora": loras, "lora_strength": strength} if loras else {})
     teacher = replace(teacher, overrides=overrides, layers=(merged_loras,), teacher_of=source)
     negative_prompt = None if negative_prompt is None else str(negative_prompt)
@@ -96,15 +97,13 @@ def check_unchanged(teacher: Teacher, origin: ModelSource) -> None:
     recorded, identity = source.student.teacher, teacher.identity()
     checksum = recorded.get("sha256")
     if all(keys.get("sha256") != checksum for keys in chain([identity], teacher.earlier_identities())):
-        changed = origin.name
+        changed, advice = origin.name, "restore it, or name the right model with --teacher FOLDER"
     elif not _same_adapters(recorded.get("fine_tune") or {}, identity.get("fine_tune") or {}):
         changed = ", ".join(origin.loras) or "the fine-tune"
+        advice = "restore it, or name a teacher with --model in place of --with-teacher"
     else:
         return
-    raise UserError(
-        f"{changed} is not what {source.name} was distilled from (its checksum differs); restore it, or name a "
-        "teacher with --model in place of --with-teacher"
-    )
+    raise UserError(f"{changed} is not what {source.name} was distilled from (its checksum differs); {advice}")
 
 
 def _same_adapters(then: dict[str, Any], now: dict[str, Any]) -> bool:
@@ -125,7 +124,8 @@ def _places(name: str, source: ModelSource) -> list[Path]:
     return [folder / Path(name).name for folder in (Path(), source.folder.parent)]
 
 
-def _find_teacher(source: ModelSource, student: StudentFile) -> str:
+def _name_of_teacher(source: ModelSource, student: StudentFile) -> str:
+    """Return where to look for the teacher of a student that has left its run."""
     from pdmd.teachers.students.model_card import stated_name  # loads diffusers
 
     if student.lora:
@@ -136,10 +136,10 @@ def _find_teacher(source: ModelSource, student: StudentFile) -> str:
     for folder in _places(name, source):
         if folder.exists() and folder.resolve() != source.folder.resolve():
             return str(folder)
-    raise UserError(
-        f"cannot find the folder {name}, the teacher of {source.name}: give the student's run, or add --model with "
-        "that folder and leave out --with-teacher"
-    )
+    moved = source.moved_teacher
+    if moved and moved.has_weights(student.teacher.get("sha256")):
+        return moved.source.name
+    raise UserError(f"cannot find the folder {name}, the teacher of {source.name}; name it with --teacher FOLDER")
 
 
 def _find_lora(name: str, checksum: str, source: ModelSource) -> str:

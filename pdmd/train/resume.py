@@ -32,8 +32,10 @@ def amended(folder: Path, config: Config, changes: Mapping[str, Any]) -> Config:
         warn_once(f"{folder} continues without flash3, which is code from the hub; to keep it, add --set tune=false")
         config = replace(config, attention="torch")
     config = resolved(replace(config, **changes))
-    if changes.keys() & {"prompts", "teacher_lora"}:
+    if "prompts" in changes:
         check_files(config)
+    elif "teacher_lora" in changes:  # a finished run no longer needs its prompts
+        check_files(replace(config, prompts=""))
     config.plan()
     return config
 

@@ -5,20 +5,23 @@ from __future__ import annotations
 import dataclasses
 import os
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from shlex import quote
 from typing import Any
 
 from pdmd.config import ON_RESUME, RECORDED_CHANGES, Config, Stated, from_dict
 from pdmd.errors import UserError, warn
-from pdmd.io.files import parse_json
-from pdmd.io.hub import HUB_ID
+from pdmd.io.checksums import cached_sha256
+from pdmd.io.files import parse_json, with_home
 from pdmd.io.strict import check, read
 from pdmd.recipes.compat import with_missing_settings
-from pdmd.teachers import EMBEDDED, MODULE
+from pdmd.teachers import MODULE
 from pdmd.teachers.compat import earlier_settings
-from pdmd.teachers.sources.model_files import PIN, SettingChange, StudentFile, has_student
-from pdmd.teachers.sources.names import FUNCTION_NAME, STUDENT, names_checkpoint, relocated
+from pdmd.teachers.sources.model_files import PIN, SettingChange, StudentFile, has_student, pin_record
+from pdmd.teachers.sources.moved_files import path_from_here
+from pdmd.teachers.sources.names import FUNCTION_NAME, STUDENT, names_checkpoint
+from pdmd.teachers.sources.sampling import is_on_disk
 from pdmd.version import is_newer
 
 #: The version of run folders; it rises when their layout or meaning changes.
@@ -39,7 +42,7 @@ def read_config(folder: Path, check_plan: bool = True, teacher: str = "") -> tup
         raise UserError(f"{path} is damaged; start the run again with another --out") from error
     try:
         config = from_dict(with_missing_settings(values), str(path))
-        config = _with_resolved_paths(Path(str(content.get("started_in", ""))), folder, config)
+        config = _with_resolved_paths(folder, config, content)
         earlier = earlier_settings(teacher or config.teacher, made_by)
         unset = {key: value for key, value in earlier.items() if getattr(config, key) is None}
         config = dataclasses.replace(config, **unset)
@@ -54,21 +57,44 @@ def read_config(folder: Path, check_plan: bool = True, teacher: str = "") -> tup
     return config, content
 
 
-def _with_resolved_paths(started_in: Path, folder: Path, config: Config) -> Config:
-    """The configuration of the run in `folder`, with paths that work from the current directory. A path that does not
-    exist may be relative to where the run was started, or may have moved with the run."""
-
-    def resolve(typed: str) -> str:
-        if not typed or typed in EMBEDDED or os.path.exists(typed):
-            return typed  # a path that exists from here wins, also in a copy of the run's folder
-        candidate = str(started_in / typed)
-        if os.path.isabs(typed) or not HUB_ID.fullmatch(typed):
-            candidate = relocated(candidate, folder)
-        return candidate if os.path.exists(candidate) else typed
-
-    loras = ",".join(map(resolve, config.lora_files))
+def _with_resolved_paths(folder: Path, config: Config, content: Mapping[str, Any]) -> Config:
+    """Return the configuration of the run in `folder`, with paths that work from the current directory."""
+    resolve = partial(path_from_here, started_in=Path(str(content.get("started_in", ""))), run=folder)
+    loras = []
+    for file in map(resolve, config.lora_files):
+        loras.append(file if os.path.exists(file) else _copy_of_lora(file, folder, content))
     teacher, prompts, start_from = resolve(config.teacher), resolve(config.prompts), resolve(config.start_from)
-    return dataclasses.replace(config, teacher=teacher, prompts=prompts, start_from=start_from, teacher_lora=loras)
+    return dataclasses.replace(
+        config, teacher=teacher, prompts=prompts, start_from=start_from, teacher_lora=",".join(loras)
+    )
+
+
+def _copy_of_lora(file: str, folder: Path, content: Mapping[str, Any]) -> str:
+    """Return a copy of a missing `teacher_lora` file that lies in the run's folder or in the working folder, and has
+    the recorded checksum. Returns `file` itself if there is no such copy."""
+    fine_tune = recorded_teacher(content).get("fine_tune") or {}
+    for copy in folder / Path(file).name, Path(Path(file).name):
+        if copy.is_file() and cached_sha256(copy) in fine_tune.get("files", {}).values():
+            return str(copy)
+    return file
+
+
+def check_fine_tune_is_there(folder: Path, config: Config) -> None:
+    """Raises UserError if a `teacher_lora` file of the run in `folder` is gone."""
+    for file in config.lora_files:
+        if is_on_disk(file) and not os.path.exists(with_home(file)):
+            raise UserError(
+                f"cannot find {file}, the teacher_lora that {folder} was trained with; copy that file into {folder}"
+            )
+
+
+def recorded_teacher(content: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the teacher's identity and commit in the content of a run's config.json, as a student records them. It is
+    empty if the run has not begun."""
+    begun_with = content.get("made_of")
+    if not isinstance(begun_with, dict) or not isinstance(begun_with.get("teacher"), dict):
+        return {}
+    return begun_with["teacher"] | pin_record(teacher_pin(content))
 
 
 def teacher_pin(content: Mapping[str, Any]) -> str:
@@ -80,9 +106,8 @@ def teacher_pin(content: Mapping[str, Any]) -> str:
 def trains_module(content: Mapping[str, Any]) -> bool:
     """Whether the content of a run's config.json says that its teacher is the user's own module. A built-in
     module has a domain."""
-    begun_with = content.get("made_of")
-    teacher = begun_with.get("teacher") if isinstance(begun_with, dict) else None
-    return isinstance(teacher, dict) and teacher.get("family") == MODULE and "domain" not in teacher
+    teacher = recorded_teacher(content)
+    return teacher.get("family") == MODULE and "domain" not in teacher
 
 
 @dataclasses.dataclass(frozen=True)

@@ -64,6 +64,14 @@ def teacher_of(
     )
 
 
+def teacher_for_inference(config: Config, source: ModelSource, device: str) -> Teacher:
+    """Load a run's teacher on a device, with the identity that it had in training, but without the run's prompts."""
+    teacher = teacher_of(config, Compute(config.compute.dtype, device=device), source=source)
+    if config.aspect_ratio:
+        teacher.set_aspect_ratio(config.aspect_ratio)
+    return teacher
+
+
 def write_student(task: Task, trainer: Trainer, to: Path, gap: float | None = None) -> None:
     """Write the student and its checksums atomically into the new folder `to`, with its validation `gap` if given."""
     config, teacher, experts = task.config, task.teacher, trainer.experts

@@ -3,28 +3,41 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from pathlib import Path
 
 from pdmd.errors import warn
 from pdmd.flow_model import FlowModel
 from pdmd.io.modes import ordinary_modes
-from pdmd.teachers.sources.names import CHECKPOINTS, ModelSource, find_model, find_sampled, names_checkpoint
+from pdmd.teachers.sources.names import (
+    CHECKPOINTS,
+    ModelSource,
+    MovedTeacher,
+    find_model,
+    find_sampled,
+    names_checkpoint,
+)
 
 
 @ordinary_modes()
 def find_trained(
-    name: str, device: str = "cpu", find: Callable[[str], ModelSource] = find_sampled, module: FlowModel | None = None
+    name: str,
+    device: str = "cpu",
+    find: Callable[[str], ModelSource] = find_sampled,
+    module: FlowModel | None = None,
+    moved: MovedTeacher | None = None,
 ) -> ModelSource:
     """The student in a checkpoint, or in the newest checkpoint of an unfinished run. `find` resolves any other name.
     The run's teacher is loaded on `device` for a moment. If that teacher is the user's own, it must be given as
-    `module`. Raises UserError if there is no such model."""
+    `module`. `moved` is the teacher's new place. Raises UserError if there is no such model."""
     if not names_checkpoint(name):
-        return find_model(name, module=module) if module else find(name)
+        source = find_model(name, module=module) if module else find(name)
+        return replace(source, moved_teacher=moved) if moved else source
     from pdmd.io.progress import announce
     from pdmd.train.checkpoint_student import student_of
 
     announce(f"reading {name}")
-    return student_of(Path(name), device, warn, module)
+    return student_of(Path(name), device, warn, module, moved)
 
 
 def with_each_checkpoint(names: Iterable[str]) -> list[str]:

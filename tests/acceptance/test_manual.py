@@ -76,6 +76,7 @@ class Reader:
             "my-style.safetensors": lambda file: stand_ins.write_lora(file, self.stand_in(SD15), "unet"),
             "my-fine-tune.safetensors": lambda file: stand_ins.write_checkpoint(file, self.stand_in(SD15)),
             "tiny-sprites": lambda model: tiny_pipelines.wan(model, height=64, width=64),
+            "models/my-wan": lambda model: shutil.copytree(self.stand_in(WAN), model),
             "mine.py": stand_ins.write_function,
             "my_metrics.py": lambda file: file.write_text(documented_code("docs/extend.md", "def redness")),
             "my_teacher.py": lambda file: file.write_text(f"{OWN_MODULES.read_text()}\nmake = images\n"),

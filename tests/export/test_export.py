@@ -362,7 +362,7 @@ def test_what_cannot_be_exported_is_one_line(wan_folder, student, tmp_path, refu
         export(str(lora), full)
     described = json.loads((lora / "student.json").read_text())
     other = tiny_pipelines.wan(tmp_path / "other", heads=3)
-    for base, message in ((str(other), "a LoRA for a different base"), (str(tmp_path / "gone"), "needs its base")):
+    for base, message in ((str(other), "a LoRA for a different base"), (str(tmp_path / "gone"), "--teacher FOLDER")):
         described["lora"]["base"] = base
         (lora / "student.json").write_text(json.dumps(described))
         for words in (("train", "--teacher"), ("bench", "--model"), ("sample", "--prompt", "a cross")):

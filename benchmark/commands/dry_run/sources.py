@@ -7,42 +7,43 @@ from pathlib import Path
 
 from pdmd.errors import warn
 from pdmd.io import hub
-from pdmd.teachers.sources.model_files import LoraFiles, StudentFile, pin_record
+from pdmd.teachers.sources.model_files import LoraFiles, StudentFile
 from pdmd.teachers.sources.names import (
     FUNCTION_NAME,
     ModelSource,
+    MovedTeacher,
     find_model,
     find_planned,
     find_sampled,
+    find_teacher,
     names_checkpoint,
     needs_module,
     run_of_checkpoint,
 )
 from pdmd.train import checkpoints
-from pdmd.train.run_config import read_config, teacher_pin, trains_module
+from pdmd.train.run_config import read_config, recorded_teacher, trains_module
 
 
-def find_without_weights(name: str) -> ModelSource:
+def find_without_weights(name: str, moved: MovedTeacher | None = None) -> ModelSource:
     """As `find_trained`, but the result cannot be loaded. Raises UserError if there is no such model."""
     if names_checkpoint(name):
-        return _of_checkpoint(checkpoints.named(Path(name), warn))
+        return _of_checkpoint(checkpoints.named(Path(name), warn), moved)
     if FUNCTION_NAME.fullmatch(name):
         return find_sampled(name)
     source = find_planned(name)
     model = source.alias_of or source
     has_files = model.planned and (Path(model.name).exists() or hub.in_cache(model.name))
-    return find_model(name) if has_files else source
+    return replace(find_model(name) if has_files else source, moved_teacher=moved)
 
 
-def _of_checkpoint(checkpoint: Path) -> ModelSource:
+def _of_checkpoint(checkpoint: Path, moved: MovedTeacher | None) -> ModelSource:
     """A checkpoint's student, described as adapters without files on its run's teacher. They take the same work."""
     config, content = read_config(run_of_checkpoint(checkpoint))
     if trains_module(content):
         raise needs_module(checkpoint)
-    plan, pin = config.plan(), teacher_pin(content)
-    teacher = (content.get("made_of") or {}).get("teacher") or {}
+    plan, teacher = config.plan(), recorded_teacher(content)
     adapters = LoraFiles(config.teacher, files=[], on=[])
-    student = StudentFile(list(plan.grid), list(plan.experts), {**teacher, **pin_record(pin)}, adapters)
-    source = find_model(config.teacher, pin)
-    source = replace(source.alias_of or source, layers=(), snapshot=None)
+    student = StudentFile(list(plan.grid), list(plan.experts), teacher, adapters)
+    source = find_teacher(config.teacher, teacher, checkpoint, moved)
+    source = replace(source.alias_of or source, layers=(), snapshot=None, moved_teacher=moved)
     return replace(source, name=str(checkpoint), spec=str(checkpoint), student=student, checkpoint=checkpoint)

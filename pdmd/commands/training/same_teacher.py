@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import TYPE_CHECKING
 
 from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.errors import UserError
-from pdmd.teachers.sources.names import ModelSource, find_model
+from pdmd.teachers import check_device
+from pdmd.teachers.sources.names import ModelSource, find_model, find_teacher
 
 if TYPE_CHECKING:
     from pdmd.config import Config
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
 def teacher_of_run(job: Job, run: Run, config: Config) -> ModelSource:
     """The teacher with which a run goes on. Raises UserError if that is a module, and the user has not named it."""
     from pdmd.recipes.compat import teacher_as_begun
-    from pdmd.train.run_config import teacher_pin, trains_module
+    from pdmd.train.run_config import check_fine_tune_is_there, recorded_teacher, teacher_pin, trains_module
 
     if job.module and run.begun_with and not trains_module(run.content):
         raise UserError(f"{run.folder} is a run of {run.config.teacher}, not of your own module; choose another --out")
@@ -29,7 +30,31 @@ def teacher_of_run(job: Job, run: Run, config: Config) -> ModelSource:
             f"{run.folder} trains your own module, and a run's folder alone never runs code; name the teacher "
             f"again: {run.resume_command}"
         )
-    return teacher_as_begun(find_model(config.teacher, teacher_pin(run.content)), run.begun_with.get("teacher"))
+    if config.teacher == run.config.teacher:
+        source = find_teacher(config.teacher, recorded_teacher(run.content), run.folder, moved=None)
+    else:  # the user has named a new place, so an error is about that name
+        source = find_model(config.teacher, teacher_pin(run.content))
+    check_fine_tune_is_there(run.folder, config)
+    return teacher_as_begun(source, run.begun_with.get("teacher"))
+
+
+def record_moved_teacher(job: Job, run: Run, config: Config) -> None:
+    """Record where the teacher of a finished run and its LoRA files are now. This needs neither the run's prompts nor
+    its GPU, which may have stayed on another machine. Raises UserError if it is not the teacher of the training."""
+    from pdmd.train.task import teacher_for_inference
+
+    source = teacher_of_run(job, run, config)
+    try:
+        check_device(config.device)
+        device = config.device
+    except UserError:
+        device = "cpu"
+    teacher = teacher_for_inference(config, source, device)
+    if run.begun_with:
+        run.check_same(teacher.identity(), run.begun_with.get("prompts", ""), teacher.earlier_identities())
+    moved = replace(run.config, teacher=config.teacher, teacher_lora=config.teacher_lora)
+    run.adopt(moved, last_checkpoint=run.config.generator_steps)
+    job.log(f"recorded that the teacher of {run.folder} is {', with '.join([config.teacher, *config.lora_files])}")
 
 
 def check_same_teacher(run: Run, task: Task) -> None:

@@ -1,6 +1,7 @@
 """Where a model comes from, before any weights are loaded.
 
 names.py            resolves a name, once, into the record that everything else takes; start here
+moved_files.py      finds the files that a run or a student has recorded, after they have moved
 download.py         the small files of a model on the hub
 pipeline_folder.py  diffusers' files in a model's folder: which are loaded, and their checksums
 model_files.py      pdmd's own files in that folder: student.json and pdmd.json

@@ -5,7 +5,8 @@ from __future__ import annotations
 import difflib
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
@@ -19,12 +20,13 @@ from pdmd.io.checksums import SUMS, check_student, listed_in
 from pdmd.io.files import refuse_pointers, with_home
 from pdmd.io.hub import HUB_ID, INDEX, MODULAR_INDEX
 from pdmd.io.python_file import function_in
-from pdmd.libraries.requirements import FEATURES, require
+from pdmd.libraries.requirements import FEATURES, LibraryError, require
 from pdmd.teachers.interface import EMBEDDED, MIXTURE, MODULE, PIPELINE, UNCONDITIONAL
 from pdmd.teachers.sources import single_file
-from pdmd.teachers.sources.download import small_files
+from pdmd.teachers.sources.download import small_files, warn_of_missing_own_files
 from pdmd.teachers.sources.kinds import TAKES_IMAGE, is_variance_preserving, length_argument, pipeline_class
 from pdmd.teachers.sources.model_files import (
+    PIN,
     SETTINGS_FILE,
     STUDENT_FILE,
     StudentFile,
@@ -33,6 +35,7 @@ from pdmd.teachers.sources.model_files import (
     read_student,
     recorded_overrides,
 )
+from pdmd.teachers.sources.moved_files import relocated, teacher_in_run
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder, read_table
 from pdmd.teachers.sources.public_students import lora_by_hub_id, needs_few_steps
 from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED, Blueprint
@@ -77,6 +80,15 @@ class Outline:
 
 
 @dataclass(frozen=True)
+class MovedTeacher:
+    """A student's teacher in the new place that the user has named. `has_weights` tells whether it has the checksum
+    that a student or a run has recorded."""
+
+    source: ModelSource
+    has_weights: Callable[[object], bool]
+
+
+@dataclass(frozen=True)
 class ModelSource:
     """What a model's name stands for, and the settings that are stated for it, from which `resolve` decides how it is
     sampled. Everything here comes from small files; `downloaded` gets the weights.
@@ -96,6 +108,7 @@ class ModelSource:
     teacher_of  the student whose teacher it is, and with whose records it must agree
     checkpoint  the checkpoint whose student it is; its `files` are then temporary
     module      the module that it is, or whose student it is. That of a test world has its domain in `settings`
+    moved_teacher  for a student: the teacher that the user has named, which replaces the recorded one if it fits
     """
 
     name: str
@@ -113,6 +126,7 @@ class ModelSource:
     teacher_of: ModelSource | None = None
     checkpoint: Path | None = None
     module: FlowModel | None = None
+    moved_teacher: MovedTeacher | None = None
 
     @property
     def short_name(self) -> str:
@@ -141,11 +155,30 @@ class ModelSource:
         assert self.student.lora
         if self.spec in self.needed_by:
             raise UserError(f"{self.folder / STUDENT_FILE} is damaged: the student is its own base")
-        try:
-            base = find_model(relocated(self.student.lora.base, self.folder), self.student.teacher_pin)
-        except UserError as error:
-            raise type(error)(f"{self.folder} needs its base, named in {STUDENT_FILE}: {error}") from error
+        name = self._base_in_run() or relocated(self.student.lora.base, self.folder)
+        base = find_teacher(name, self.student.teacher, self.name, self.moved_teacher)
         return replace(base, needed_by=(*self.needed_by, self.spec))
+
+    def _base_in_run(self) -> str:
+        """Return where a LoRA student's base is now, if `pdmd train --resume --teacher` has told the student's run.
+        Returns an empty string otherwise, and if that place does not have the right weights."""
+        assert self.student
+        assert self.student.lora
+        name, recorded = teacher_in_run(self.folder.parent), self.student.lora.base
+        is_elsewhere = name and recorded not in (hub.split(name)[0], os.path.realpath(name))
+        if not is_elsewhere or not (os.path.exists(name) or (HUB_ID.fullmatch(name) and hub.in_cache(name))):
+            return ""
+        with suppress(UserError):  # the place in student.json may still work
+            teacher = find_model(name)
+            if not teacher.needs_download and teacher.may_have_weights(self.student.teacher.get("sha256")):
+                return (teacher.alias_of or teacher).name  # the student has recorded the settings
+        return ""
+
+    def may_have_weights(self, sha256: object) -> bool:
+        """Return whether a pipeline's weights have this checksum. Weights that are not downloaded yet pass, because
+        they are checked when they are loaded."""
+        model = self.alias_of or self
+        return model.needs_download or model.downloaded().files.has_sha256(sha256)
 
     @cached_property
     def pipeline(self) -> ModelSource:
@@ -311,6 +344,28 @@ def find_model(name: str, pin: str = "", module: FlowModel | None = None) -> Mod
     return replace(source, module=module) if module else source
 
 
+def find_teacher(name: str, recorded: Mapping[str, Any], student: object, moved: MovedTeacher | None) -> ModelSource:
+    """Resolve the teacher of a student or a run. That is the `moved` teacher if it has the `recorded` checksum, and
+    otherwise the model `name` at the recorded commit.
+
+    Raises UserError if the teacher is not found. The message names the `student`, and says how to name a new place.
+    """
+    if moved and moved.has_weights(recorded.get("sha256")):
+        return replace(moved.source, moved_teacher=moved)
+    try:
+        return replace(find_model(name, str(recorded.get(PIN, ""))), moved_teacher=moved)
+    except LibraryError:
+        raise
+    except UserError as error:
+        is_gone = not (name in BUILT_IN or os.path.exists(name) or isinstance(error, hub.HubError))
+        problem = f"there is no {name}" if is_gone else str(error)
+        if moved:
+            advice = f"--teacher {moved.source.name} is another model, since the checksum of its weights differs"
+        else:
+            advice = "if the teacher is somewhere else now, add --teacher FOLDER"
+        raise type(error)(f"cannot load the teacher of {student}: {problem}; {advice}") from error
+
+
 def _require_libraries(source: ModelSource) -> None:
     """Raises LibraryError if a library is missing or too old for a model."""
     require("diffusers" if source.kind in (PIPELINE, UNCONDITIONAL) else "models", source.name)
@@ -346,13 +401,6 @@ def find_module(teacher: FlowModel | str | None) -> ModelSource | None:
     if not isinstance(module, FlowModel):
         raise UserError(f"{teacher} returned a {type(module).__name__}; return a pdmd.FlowModel (docs/python.md)")
     return replace(of_module(module), name=match[0])
-
-
-def find_students_module(teacher: FlowModel | str, advice: str = "") -> ModelSource:
-    """The module that --teacher names beside its student. Raises UserError for any other kind of teacher."""
-    if source := find_module(teacher):
-        return source
-    raise UserError(f"--teacher {teacher}: only a student of your own module needs it, as FILE.py:FUNCTION{advice}")
 
 
 def of_module(module: FlowModel) -> ModelSource:
@@ -497,6 +545,7 @@ def _model_folder(path: Path) -> Path:
 
 def _described(name: str, spec: str, files: PipelineFolder) -> ModelSource:
     """The model in a folder whose small files are on the disk."""
+    warn_of_missing_own_files(name, files)
     student = read_student(files.path) if STUDENT_FILE in files.names else None
     kind = _kind_of(files, student)
     settings, sampling = split_keys(read_overrides(files.path) if kind == PIPELINE and (files.index or student) else {})
@@ -599,23 +648,6 @@ def _read_base(name: str) -> tuple[str, dict[str, Any]] | None:
 def lora_paths(text: str) -> list[str]:
     """Split a comma-separated list of files. Only commas after ".safetensors" count, so names may contain commas."""
     return re.split(r"(?<=\.safetensors)\s*,\s*", text.strip()) if text else []
-
-
-def relocated(path: str, near: Path) -> str:
-    """The current location of a path that may have moved together with the folder `near`.
-
-    This happens when a project is moved or copied to another machine. If the absolute `path` is gone, its longest
-    suffix is searched for under each parent of `near`. The caller must verify the checksum of the result.
-    """
-    old = Path(path)
-    if not old.is_absolute() or old.exists():
-        return path
-    for first in range(1, len(old.parts)):
-        for parent in near.resolve().parents:
-            candidate = parent.joinpath(*old.parts[first:])
-            if candidate.exists() and not near.resolve().is_relative_to(candidate):
-                return str(candidate)
-    return path
 
 
 def _folders(parent: Path) -> list[str]:

@@ -1,0 +1,50 @@
+"""Finds the files that a run or a student has recorded, after they were moved or copied to another machine."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from pdmd.io.files import parse_json
+from pdmd.io.hub import HUB_ID
+from pdmd.teachers.interface import EMBEDDED
+
+
+def relocated(path: str, near: Path) -> str:
+    """Return the current location of a path that may have moved together with the folder `near`.
+
+    This happens when a project is moved or copied to another machine. If the absolute `path` is gone, its longest
+    suffix is searched for under each parent of `near`. The caller must verify the checksum of the result.
+    """
+    old = Path(path)
+    if not old.is_absolute() or old.exists():
+        return path
+    for first in range(1, len(old.parts)):
+        for parent in near.resolve().parents:
+            candidate = parent.joinpath(*old.parts[first:])
+            if candidate.exists() and not near.resolve().is_relative_to(candidate):
+                return str(candidate)
+    return path
+
+
+def path_from_here(typed: str, started_in: Path, run: Path) -> str:
+    """Return a path from a run's settings in a form that works from the current directory.
+
+    A path that does not exist may be relative to the folder that the run was `started_in`, or may have moved together
+    with the run. A path that is not found, and any name that is not a path, is returned as it was `typed`.
+    """
+    if not typed or typed in EMBEDDED or os.path.exists(typed):
+        return typed  # a path that exists from here wins, also in a copy of the run's folder
+    candidate = str(started_in / typed)
+    if os.path.isabs(typed) or not HUB_ID.fullmatch(typed):
+        candidate = relocated(candidate, run)
+    return candidate if os.path.exists(candidate) else typed
+
+
+def teacher_in_run(run: Path) -> str:
+    """Return the teacher that a run's config.json names now, or an empty string if the folder is not a readable run."""
+    try:
+        content = parse_json((run / "config.json").read_bytes())
+        return path_from_here(content["config"]["teacher"], Path(content.get("started_in", "")), run)
+    except (OSError, ValueError, KeyError, TypeError, AttributeError):
+        return ""
