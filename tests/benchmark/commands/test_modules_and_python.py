@@ -48,7 +48,7 @@ def test_the_student_of_a_module_is_gated_from_the_command_line(run, cli, capfd,
 
 def test_a_modules_student_and_its_teacher_must_be_named_together(run, refused, wan_folder) -> None:
     assert "student of your own module" in refused("bench", "--model", run, "--with-teacher")
-    assert "FILE.py:FUNCTION" in refused("bench", "--model", run, "--teacher=sprites")
+    assert "--teacher FILE.py:" in refused("bench", "--model", run, "--teacher=sprites")
     assert "no model is named that is its student" in refused("bench", "--model", wan_folder, "--teacher", TEACHER)
 
 
