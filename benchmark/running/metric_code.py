@@ -26,6 +26,7 @@ from pdmd.io.python_imports import (
     folders_with,
     imports_in,
     package_root,
+    source_of,
     syntax_tree,
     users_imports,
     without_main_block,
@@ -166,7 +167,7 @@ def _statements(tree: ast.Module, metric: str = "", fields: Set[str] = DESCRIPTI
 
 def _function_called(node: ast.expr) -> str:
     """The name of the function if the node is a call; empty otherwise. PLAIN_CALLS are named without their modules."""
-    name = ast.unparse(node.func) if isinstance(node, ast.Call) else ""
+    name = source_of(node.func) if isinstance(node, ast.Call) else ""
     if name.endswith(".MetricSpec"):
         return "MetricSpec"
     return name.removeprefix("dataclasses.").removeprefix("functools.")
@@ -182,7 +183,7 @@ def _copies_of_specs(tree: ast.Module, metric: str) -> list[ast.expr]:
             continue
         call = statement.value
         names = _names_in(_targets(statement))
-        copies_a_spec = bool(call.args) and ast.unparse(call.args[0]) in specs
+        copies_a_spec = bool(call.args) and source_of(call.args[0]) in specs
         if _function_called(call) == "replace" and (metric in names or copies_a_spec):
             copies.append(call)
         if _function_called(call) == "MetricSpec" or call in copies:
@@ -193,7 +194,7 @@ def _copies_of_specs(tree: ast.Module, metric: str) -> list[ast.expr]:
 def _names_defined_by(statement: ast.stmt) -> set[str]:
     """The names of an import, a function, a class, a constant or a MetricSpec; empty for any other statement."""
     if isinstance(statement, Definition):
-        decorators = {ast.unparse(node).partition("(")[0].rpartition(".")[2] for node in statement.decorator_list}
+        decorators = {source_of(node).partition("(")[0].rpartition(".")[2] for node in statement.decorator_list}
         return {statement.name} if decorators <= PLAIN_DECORATORS else set()
     if isinstance(statement, ImportStatement):
         return {alias.asname or alias.name.partition(".")[0] for alias in statement.names}

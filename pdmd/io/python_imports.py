@@ -11,6 +11,7 @@ import sysconfig
 import warnings
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from copy import deepcopy
 from functools import cache, lru_cache
 from importlib.util import find_spec
 from pathlib import Path
@@ -97,11 +98,32 @@ def syntax_tree(file: Path) -> ast.Module:
         return ast.Module([], [])
 
 
+def source_of(node: ast.AST) -> str:
+    """Return a syntax tree as text, in which its names and strings can be searched.
+
+    Python 3.11 cannot write an f-string whose braces hold an unprintable character, such as a no-break space. The
+    f-strings of such a tree are written as tuples of their parts. Any other tree must keep Python's own text, because
+    its words decide the checksums that baselines hold.
+    """
+    try:
+        return ast.unparse(node)
+    except ValueError:
+        return ast.unparse(_FStringsAsTuples().visit(deepcopy(node)))
+
+
+class _FStringsAsTuples(ast.NodeTransformer):
+    def visit_JoinedStr(self, node: ast.JoinedStr) -> ast.Tuple:
+        return ast.Tuple([self.visit(part) for part in node.values])
+
+    def visit_FormattedValue(self, node: ast.FormattedValue) -> ast.Tuple:
+        return ast.Tuple([self.visit(part) for part in (node.value, node.format_spec) if part])
+
+
 def without_main_block(tree: ast.Module) -> list[ast.stmt]:
     """A module's statements without those under `if __name__ == "__main__"`, which an import does not run."""
     statements = []
     for node in tree.body:
-        if isinstance(node, ast.If) and ast.unparse(node.test) == "__name__ == '__main__'":
+        if isinstance(node, ast.If) and source_of(node.test) == "__name__ == '__main__'":
             statements += node.orelse
         else:
             statements.append(node)
@@ -125,7 +147,7 @@ def without_unused(
 
 
 def words_in(statements: list[ast.stmt]) -> set[str]:
-    return set(re.findall(r"\w+", ast.unparse(ast.Module(statements, []))))
+    return set(re.findall(r"\w+", source_of(ast.Module(statements, []))))
 
 
 def imports_of(file: Path) -> list[Import]:

@@ -9,6 +9,7 @@ from typing import Any
 
 from pdmd.errors import OptionError, UserError, explained
 from pdmd.io import hub
+from pdmd.io.python_imports import source_of
 from pdmd.memory.sampling import network_calls
 from pdmd.memory.sizes import Size, size_of
 from pdmd.sample.foreign.fastwan import FastWanPipeline, FastWanScheduler
@@ -117,7 +118,7 @@ def _text_assigned(statement: ast.stmt, target: str) -> str:
     """The constant that a statement assigns to `target`; empty for any other statement."""
     if not (isinstance(statement, ast.Assign) and isinstance(statement.value, ast.Constant)):
         return ""
-    return str(statement.value.value) if target in map(ast.unparse, statement.targets) else ""
+    return str(statement.value.value) if target in map(source_of, statement.targets) else ""
 
 
 def _of_module(model: PlannedModel) -> PlannedModel:

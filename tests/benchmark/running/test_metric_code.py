@@ -162,3 +162,22 @@ def test_a_counter_is_no_code_but_a_constant_is() -> None:
     assert before.difference(code_in_memory(level, "")) == ""
     factor = 2
     assert before.difference(code_in_memory(level, "")) == "other code"
+
+
+@pytest.mark.parametrize("space", ["\N{IDEOGRAPHIC SPACE}", "\N{NO-BREAK SPACE}"])
+@pytest.mark.parametrize(
+    "line",
+    ["label = TEXT", "label = TEXT.strip()", "label = str(TEXT)", "if TEXT: pass", "@named(TEXT)\ndef other(): pass"],
+)
+def test_a_name_is_followed_out_of_an_f_string_with_an_unprintable_space(line: str, space: str, tmp_path: Path) -> None:
+    """Python 3.11 can read such an f-string, but cannot write it."""
+
+    def code(width: int, steps: int):
+        (tmp_path / "tools.py").write_text(f"WIDTH = {width}\nSTEPS = {steps}")
+        return code_in_file(tmp_path / "mine.py", "level", "")
+
+    line = line.replace("TEXT", "f\"{'" + space + "'.join('ab'):{tools.WIDTH}}\"")
+    (tmp_path / "mine.py").write_text(f"import tools\n{line}\ndef level(sample): return len(label)", "utf-8")
+    before = code(width=8, steps=4)
+    assert before.difference(code(width=9, steps=4))
+    assert not before.difference(code(width=8, steps=2))
