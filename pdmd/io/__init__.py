@@ -9,7 +9,8 @@ modes.py        torch's modes and the global random generators
 checksums.py    hashes of files and folders
 hub.py          the Hugging Face hub: commits, downloads, and what its errors mean
 python_file.py  runs a file that the user names as FILE.py:FUNCTION; python_imports.py follows its imports, and
-                module_clash.py refuses two such files with different modules of one name
+                module_clash.py refuses two such files with different modules of one name, if reached_imports.py
+                finds that their import runs
 csv_file.py     tables that spreadsheets open safely
 progress.py     progress bars
 terminal.py     log lines and other text for people

@@ -3,7 +3,6 @@
 
 from __future__ import annotations
 
-import ast
 import filecmp
 import sys
 from collections.abc import Mapping, Sequence
@@ -11,30 +10,24 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from pdmd.errors import UserError
+from pdmd.errors import UserError, warn_once
 from pdmd.io.files import relative_path
-from pdmd.io.python_imports import (
-    folders_among,
-    imports_in,
-    imports_of,
-    is_installed,
-    syntax_tree,
-    users_imports,
-    without_main_block,
-    without_unused,
-    words_in,
-)
+from pdmd.io.python_imports import folders_among, imports_in, imports_of, is_installed, users_imports
+from pdmd.io.reached_imports import reached_modules, statements_that_run
 
 
 @dataclass(frozen=True)
 class UserFile:
     """A file that has run. `added` are the folders that it has put on `sys.path`. `modules` has the path of each module
-    or package that it would import in a process of its own, and `deferred` names the modules not imported yet."""
+    or package that it would import in a process of its own, and `deferred` names the modules not imported yet. It
+    looks for modules in its `folders` first, and `called` names what pdmd takes from it, if that is known."""
 
     path: Path
     added: Sequence[Path]
     modules: Mapping[str, Path]
     deferred: Sequence[str]
+    folders: Sequence[Path]
+    called: Sequence[str]
 
 
 def user_file(
@@ -43,10 +36,7 @@ def user_file(
     """Describe a file that has just run, and that looks for its modules in these `folders` first."""
     of_others = {folder for other in earlier for folder in other.added}
     search_path = [*folders, *(folder for folder in _sys_path() if folder not in of_others)]
-    statements = without_main_block(syntax_tree(file))
-    if called:  # of the file's functions, only these run, and those that they name
-        functions = {s: {s.name} for s in statements if isinstance(s, ast.FunctionDef) and not s.decorator_list}
-        statements = without_unused({s: set[str]() for s in statements} | functions, called, words_in)
+    statements = statements_that_run(file, called)
     imports = imports_in(statements)
     for importer in users_imports(file, find=partial(folders_among, folders), imports=list(imports)):
         imports += imports_of(importer)
@@ -62,11 +52,12 @@ def user_file(
     at_top = [statement for statement in statements if not hasattr(statement, "body")]
     imported = {parts[0] for parts, _ in imports_in(at_top)}
     deferred = [name for name in modules if name not in sys.modules and name.partition(".")[0] not in imported]
-    return UserFile(file, added, modules, deferred)
+    return UserFile(file, added, modules, deferred, folders, called)
 
 
 def check_no_clash(new: UserFile, earlier: Sequence[UserFile]) -> None:
-    """Raises UserError if the `new` file gets a module that differs from its own, or if an `earlier` file will."""
+    """Raises UserError if the `new` file gets a module that differs from its own, or if an `earlier` file will.
+    It only warns if the import is in code that the file does not reach."""
     imported_by_others: set[str] = set()
     names_to_check = [(new, list(new.modules))]
     for other in earlier:
@@ -75,16 +66,32 @@ def check_no_clash(new: UserFile, earlier: Sequence[UserFile]) -> None:
             names_to_check.append((other, list(other.deferred)))
 
     for file, names in names_to_check:
+        clashes = {}
         for name in names:
             needed, in_use = file.modules[name], _in_use(name)
             if in_use is None or in_use == needed or (is_installed(needed) and is_installed(in_use)):
                 continue
             if (name in imported_by_others or not is_installed(in_use)) and not _are_equal(needed, in_use):
-                raise UserError(
-                    f"two modules are called {name}: {relative_path(file.path)} needs {relative_path(needed)}, but "
-                    f"would get {relative_path(in_use)}; rename one of them, or for two models, run one pdmd bench "
-                    "for each model, into the same --out"
-                )
+                clashes[name] = in_use
+        if clashes:
+            _refuse_or_warn(file, clashes)
+
+
+def _refuse_or_warn(file: UserFile, clashes: Mapping[str, Path]) -> None:
+    """Raises UserError if a file reaches an import of one of the `clashes`, the wrong modules by their names. Any other
+    import gets a warning, because a library or a computed name may still call its function."""
+    reached = reached_modules(file.path, file.folders, file.called)
+    for name, in_use in clashes.items():
+        path, needed, wrong = map(relative_path, (file.path, file.modules[name], in_use))
+        if name.partition(".")[0] in reached:
+            raise UserError(
+                f"two modules are called {name}: {path} needs {needed}, but would get {wrong}; rename one of them, "
+                "or for two models, run one pdmd bench for each model, into the same --out"
+            )
+        warn_once(
+            f"two modules are called {name}: code that {path} does not seem to run imports {needed}, and would get "
+            f"{wrong}; if that code does run, rename one of them"
+        )
 
 
 def _sys_path() -> list[Path]:

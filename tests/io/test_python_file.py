@@ -161,6 +161,44 @@ def test_an_import_in_a_function_that_never_runs_is_no_clash(tmp_path, monkeypat
         function_in(scorer, "indirect")
 
 
+NETWORKS = {
+    "function": ("def fit():\n    import {name}\nclass Head: pass", False),
+    "method": ("class Head:\n    def fit(self):\n        import {name}", False),
+    "unused_module": ("class Head:\n    def fit(self):\n        import {name}_training", False),
+    "main_block": ("class Head: pass\nif __name__ == '__main__':\n    import {name}", False),
+    "called_method": ("class Head:\n    def predict(self):\n        import {name}", True),
+    "used_module": ("class Head:\n    def predict(self):\n        import {name}_training", True),
+    "indirect": ("def fit():\n    import {name}\nclass Head:\n    def predict(self): fit()", True),
+    "constructor": ("class Head:\n    def __init__(self):\n        import {name}", True),
+    "subclass": ("class Head(dict):\n    def forward(self):\n        import {name}", True),
+    "decorated": ("class Head:\n    @property\n    def size(self):\n        import {name}", True),
+}
+
+
+@pytest.mark.parametrize("scorer_first", [False, True])
+@pytest.mark.parametrize("case", NETWORKS)
+def test_a_clash_in_an_imported_module_is_refused_only_if_it_is_reached(
+    case, scorer_first, tmp_path, monkeypatch, capsys, request
+):
+    """A scorer's repository also holds its training code, which pdmd never calls."""
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    name, (network, is_reached) = f"config_{case}_{scorer_first}", NETWORKS[case]
+    model = repository(tmp_path / "model", IMPORTS["at_the_top"], 3, name)
+    source = "from {name}_network import Head\ndef make(): return Head().predict()"
+    scorer = repository(tmp_path / "scorer", source, 0, name)
+    scorer.with_name(f"{name}_network.py").write_text(network.format(name=name))
+    scorer.with_name(f"{name}_training.py").write_text(f"import {name}")
+    request.addfinalizer(scorer.unlink)  # its clash would meet every later file of this process
+    first, second = (scorer, model) if scorer_first else (model, scorer)
+    function_in(first, "make")
+    if is_reached:
+        with pytest.raises(UserError, match=f"scorer/{name}"):
+            function_in(second, "make")
+    else:
+        function_in(second, "make")
+        assert f"scorer/{name}" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize(("engine", "level"), [("../engine", 7), ("engine", 3)])
 def test_only_a_model_beside_the_job_runs_in_the_directory_that_it_has_chosen(tmp_path, monkeypatch, engine, level):
     """The first worked with 0.11.0, and the second with 0.12.0."""

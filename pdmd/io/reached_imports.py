@@ -1,0 +1,76 @@
+"""Tells the imports that a user's file reaches from those in functions that none of its running code names."""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Sequence
+from copy import copy
+from functools import partial
+from pathlib import Path
+
+from pdmd.io.python_imports import (
+    folders_among,
+    imports_in,
+    package_root,
+    syntax_tree,
+    users_imports,
+    without_main_block,
+    without_unused,
+    words_in,
+)
+
+
+def statements_that_run(file: Path, called: Sequence[str]) -> list[ast.stmt]:
+    """Return a file's statements without the functions that are neither `called` nor named by a remaining statement.
+    If it is not known what is called, all functions stay."""
+    statements = without_main_block(syntax_tree(file))
+    if not called:
+        return statements
+    return without_unused({statement: _names_to_call(statement) for statement in statements}, called, words_in)
+
+
+def reached_modules(file: Path, folders: Sequence[Path], called: Sequence[str]) -> set[str]:
+    """Return the top-level names of the modules that a file imports when pdmd runs it and calls what is `called`.
+
+    This follows names through the user's modules in these `folders`. A module runs if running code names it, and so
+    does a function or a method. It parses all those modules, which takes seconds for a large repository.
+    """
+    statements = statements_that_run(file, called)
+    defined = _by_name(statements, module_names=set())
+    for module in users_imports(file, find=partial(folders_among, folders), imports=imports_in(statements)):
+        name = module.parent.name if module.stem == "__init__" else module.stem
+        defined |= _by_name(without_main_block(syntax_tree(module)), module_names={name})
+
+    own_packages = file.relative_to(package_root(file)).parts[:-1]  # a relative import runs them without naming them
+    reached = without_unused(defined, [*own_packages, *(called or words_in(statements))], words_in)
+    return {*own_packages, *(parts[0] for parts, level in imports_in(reached) if not level)}
+
+
+def _by_name(statements: Sequence[ast.stmt], module_names: set[str]) -> dict[ast.stmt, set[str]]:
+    """Map each statement of a module to the names that make it run. Without `module_names`, the module always runs.
+
+    The methods of a class are listed separately, unless the class has a base or a decorator. Either may call a method
+    that the user's code never names, as torch calls `forward`.
+    """
+    defined: dict[ast.stmt, set[str]] = {}
+    for statement in statements:
+        if isinstance(statement, ast.ClassDef) and _is_plain_class(statement):
+            without_methods = copy(statement)
+            without_methods.body = []
+            defined[without_methods] = module_names
+            defined |= _by_name(statement.body, module_names)
+        else:
+            defined[statement] = _names_to_call(statement) or module_names
+    return defined
+
+
+def _is_plain_class(statement: ast.ClassDef) -> bool:
+    return not (statement.bases or statement.keywords or statement.decorator_list)
+
+
+def _names_to_call(statement: ast.stmt) -> set[str]:
+    """Return the name of a function that runs only if it is named, and no name for any other statement. A decorator
+    may register a function, and Python itself calls those such as `__init__`."""
+    if not isinstance(statement, ast.FunctionDef) or statement.decorator_list or statement.name.endswith("__"):
+        return set()
+    return {statement.name}
