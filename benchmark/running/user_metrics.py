@@ -10,13 +10,13 @@ from collections.abc import Callable, Sequence
 from dataclasses import fields, replace
 from pathlib import Path
 from types import ModuleType
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 
 from pdmd.errors import UserError, suggest, warn
 from pdmd.io.checksums import json_sha256, sha256
-from pdmd.io.python_file import keeping_directory, run_file
+from pdmd.io.python_file import directory_of_calls, keeping_directory, run_file
 from pdmd.io.python_imports import sha256_with_imports, users_imports
 from pdmd.teachers.sources.names import FUNCTION_NAME
 
@@ -40,16 +40,23 @@ MAX_RISE = 5.0
 PROVENANCE_KEYS = "accepted causes command created flow git judging name packages platform python speed stopped threads"
 
 
+class LoadedFile(NamedTuple):
+    """A file that has run, and the `directory` in which its functions are called if that is not the job's."""
+
+    module: ModuleType
+    directory: Path | None
+
+
 def load_metrics(metrics: Sequence[Any]) -> tuple[UserMetric, ...]:
     """The metrics that texts FILE.py:NAME, functions and MetricSpecs stand for. Each file runs once. Raises UserError
     for a metric that cannot be loaded or measured."""
-    modules: dict[Path, ModuleType] = {}
+    loaded: dict[Path, LoadedFile] = {}
     by_name: dict[str, UserMetric] = {}
     imported_before = list(sys.modules.values())
     called = [str(metric).rpartition(":")[2] for metric in metrics if isinstance(metric, str | Path)]
     for metric in metrics:
         if isinstance(metric, str | Path):
-            metric = _from_file(str(metric), modules, imported_before, called)
+            metric = _from_file(str(metric), loaded, imported_before, called)
         elif not isinstance(metric, UserMetric):
             metric = _from_memory(metric)
         if metric.name in by_name:
@@ -71,18 +78,14 @@ def file_and_name(text: str) -> tuple[Path, str]:
 
 
 def _from_file(
-    text: str, modules: dict[Path, ModuleType], imported_before: Sequence[ModuleType], called: Sequence[str]
+    text: str, loaded: dict[Path, LoadedFile], imported_before: Sequence[ModuleType], called: Sequence[str]
 ) -> UserMetric:
     """Python does not import a module twice. If the file needs one that a program or a notebook has imported already,
     the code that runs may not be the code on disk, so its scores stay out of the cache."""
     file, name = file_and_name(text)
-    if file not in modules:
-        directory = Path.cwd()
-        with keeping_directory(file):
-            modules[file] = run_file(file, called)
-        if Path.cwd() != directory:
-            warn(f"{file} changes the working directory to {Path.cwd()}; give all other paths as absolute paths too")
-    names = vars(modules[file])
+    if file not in loaded:
+        loaded[file] = _load(file, called)
+    names = vars(loaded[file].module)
     if name not in names:
         known = [key for key, value in names.items() if isinstance(value, MetricSpec) or inspect.isfunction(value)]
         raise UserError(f"--metric {text}: {file} has no {name!r}; {suggest(name, known)}")
@@ -92,7 +95,17 @@ def _from_file(
     helpers = users_imports(file)
     inputs = [checksum, code.stated_version, code.weights, *map(sha256, helpers), *_weights_beside([file, *helpers])]
     cache_key = uuid.uuid4().hex if _any_among(helpers, imported_before) else json_sha256(inputs)
-    return UserMetric(name, spec, source, str(file), cache_key, code)
+    return UserMetric(name, spec, source, str(file), cache_key, code, loaded[file].directory)
+
+
+def _load(file: Path, called: Sequence[str]) -> LoadedFile:
+    """Run a file of metrics. Warns if it leaves the job in another working directory."""
+    job_directory = Path.cwd()
+    with keeping_directory(file):
+        module, chosen = run_file(file, called), Path.cwd()
+    if Path.cwd() != job_directory:
+        warn(f"{file} changes the working directory to {Path.cwd()}; give all other paths as absolute paths too")
+    return LoadedFile(module, directory_of_calls(file, chosen))
 
 
 def _as_declared(code: MetricCode, metric: Any) -> MetricCode:

@@ -78,10 +78,12 @@ def one_pass(
     seeds = 1 if scorer.scores_clips else folder.seeds
     by_path = any(metric.user for metric in metrics)
     cache = ScoreCache(scorer.provenance(folder, metrics), versions, seeds, scorer.gathered, by_path)
-    return cache.complete(folder, groups, with_room, progress, _workers(scorer))
+    return cache.complete(folder, groups, with_room, progress, _workers(scorer, metrics))
 
 
-def _workers(scorer: Scorer) -> int:
+def _workers(scorer: Scorer, metrics: Sequence[ActiveMetric]) -> int:
+    if any(metric.user and metric.user.directory for metric in metrics):
+        return 1  # threads share the working directory, so none may open a sample during such a metric's call
     if not scorer.scores_clips:
         return WORKERS_OF_IMAGES
     on_gpu = getattr(scorer.flow, "device", "cpu") != "cpu"

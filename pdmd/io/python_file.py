@@ -96,6 +96,13 @@ def keeping_directory(file: Path) -> AbstractContextManager[None]:
     return nullcontext() if file.is_absolute() else chdir(Path.cwd())
 
 
+def directory_of_calls(file: Path, chosen: Path) -> Path | None:
+    """Return where a file's functions must be called, if the file has `chosen` a working directory and
+    `keeping_directory` has undone that. The choice holds only if the file's name is valid there too, as
+    `../engine/model.py` is. None stands for the job's directory."""
+    return chosen if chosen != Path.cwd() and (chosen / file).is_file() else None
+
+
 def _earlier_files() -> list[UserFile]:
     stand_ins = [vars(module) for module in list(sys.modules.values()) if type(module) is _WeakModule]
     return [names["_pdmd_file"] for names in stand_ins if "_pdmd_file" in names]

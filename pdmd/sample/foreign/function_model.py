@@ -15,7 +15,7 @@ import torch
 from pdmd.errors import UserError, explained, warn
 from pdmd.io.arguments import as_request
 from pdmd.io.checksums import sha256
-from pdmd.io.python_file import checking_imports, function_in, keeping_directory
+from pdmd.io.python_file import checking_imports, directory_of_calls, function_in, keeping_directory
 from pdmd.io.python_imports import sha256_with_imports
 from pdmd.media.pixels import as_pixels
 from pdmd.sample.stopwatch import WHOLE_SAMPLE, Stopwatch
@@ -128,8 +128,7 @@ def of_file(file: Path, function: str, compute: Compute) -> FunctionModel:
     with keeping_directory(file):
         make, directory = function_in(file, function), Path.cwd()
     model = FunctionModel(make, f"{file.stem}-{function}", compute, file)
-    if directory != Path.cwd() and (directory / file).is_file():  # any other name has always had its change undone
-        model.directory = directory
+    model.directory = directory_of_calls(file, directory)
     return model
 
 

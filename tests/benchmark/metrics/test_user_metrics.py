@@ -384,6 +384,28 @@ def test_a_file_may_change_the_directory_and_import_from_its_package() -> None:
         compared("loose.py:WHITE")
 
 
+@pytest.mark.parametrize(("scorer", "weight"), [("../scorer", 7), ("scorer", 3)])
+def test_only_a_scorer_beside_the_job_runs_in_the_directory_that_it_has_chosen(scorer, weight, monkeypatch) -> None:
+    """The job's paths are relative, so no other thread may open a sample during a call."""
+    monkeypatch.setattr("pdmd.benchmark.scoring.passes.cores", lambda: 4)
+    job = Path("job").absolute()
+    shutil.copytree("base", job / "clips")
+    monkeypatch.chdir(job)
+    Path(scorer).mkdir()
+    Path(scorer, "weight.txt").write_text("7")
+    Path("weight.txt").write_text("3")
+    lines = [
+        f"import os, pathlib, time; os.chdir('{scorer}')",
+        "def weighted(sample):",
+        "    time.sleep(0.02)",
+        "    return int(pathlib.Path('weight.txt').read_text()) * sample.path.is_file()",
+    ]
+    Path(scorer, "run.py").write_text("\n".join(lines))
+    values = pdmd.results("clips", metrics=[f"{scorer}/run.py:weighted"], out="out", quiet=True)["weighted"]
+    assert list(values) == [weight] * 6
+    assert Path.cwd() == job
+
+
 def test_new_weights_are_not_hidden_by_the_cache() -> None:
     """The code does not name the file."""
     add("import numpy\ndef head(sample):\n    return numpy.load('head.' + 'npy')")
