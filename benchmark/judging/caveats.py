@@ -25,7 +25,7 @@ from ..metrics.table import (
 from ..results.causes import causes_of, reasons_of
 from ..results.judging import is_custom, recorded_judging
 from ..results.stale import why_stale
-from ..results.user_metrics import STATE_A_VERSION, user_metrics_of
+from ..results.user_metrics import STATE_A_VERSION, is_edited, user_metrics_of
 from ..samples.matching.file_names import listed
 from ..suites import SUITES
 from .align.aligned_results import AlignedResults
@@ -50,6 +50,7 @@ class Caveat:
 
 
 WITHOUT_FIRST_BASELINE = Caveat("the losses since the first baseline were not judged", "it cannot be compared")
+SAME_VERSION = "the checksums of its code or weights differ; raise its version if that changes its values"
 
 
 def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> tuple[Caveat, ...]:
@@ -66,6 +67,7 @@ def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> t
         *_skipped_prompts(results),
         *_prompts_without_values(aligned, judged),
         *_changed_metrics(aligned, judged),
+        *_edited_metrics(aligned),
         *_one_sided_user_metrics(results, gates),
     )
 
@@ -236,6 +238,13 @@ def _changed_metrics(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat
                 yield Caveat(
                     f"{name} was judged by its difference", "neither result records its scale; measure both again"
                 )
+
+
+def _edited_metrics(aligned: Aligned) -> Iterator[Caveat]:
+    """Name the metrics that are compared only because both results state the same version."""
+    for values in aligned.values:
+        if is_edited(aligned.results.base, aligned.results.student, values.metric):
+            yield Caveat(f"{title(values.metric)} has changed without a new version", SAME_VERSION)
 
 
 def _one_sided_user_metrics(results: AlignedResults, gates: Gates) -> Iterator[Caveat]:

@@ -5,9 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 
 from ..metrics.table import title
+from ..results.user_metrics import is_edited
 from .align.aligned_results import AlignedResults
 from .align.paired_values import why_other_code
-from .caveats import WITHOUT_FIRST_BASELINE, Caveat
+from .caveats import SAME_VERSION, WITHOUT_FIRST_BASELINE, Caveat
 from .checks import FAILED, UNDECIDED, Check
 from .comparison import Comparison
 from .gate_files import NOT_WORSE, Gates
@@ -31,6 +32,9 @@ def with_first(comparison: Comparison, since_first: Comparison, is_early: bool) 
         if outcome.rows and why_other_code(since_first.results, outcome.metric):
             claim = f"{title(outcome.metric)} was not judged against the first baseline"
             caveats.append(Caveat(claim, "that was measured with other code"))
+        elif outcome.rows and is_edited(since_first.results.base, since_first.results.student, outcome.metric):
+            claim = f"{title(outcome.metric)} has changed since the first baseline without a new version"
+            caveats.append(Caveat(claim, SAME_VERSION))
     first = replace(since_first, changes=without_prompts)
     return replace(comparison, checks=checks, first=first).with_caveats(*caveats)
 

@@ -79,10 +79,20 @@ class MetricCode:
             return "other code (pdmd 0.11.0 counts any edit)"
         if self.had_middle_frames != other.had_middle_frames:
             return "other frames (pdmd 0.11.0 passed only the middle frame of a clip)"
-        changed = {name for name, sha256 in self.weights.items() if other.weights.get(name, sha256) != sha256}
+        changed = self._changed_weights(other)
         if not unreached:
             changed -= {*self.unreached_weights, *other.unreached_weights}
         return f"other weights in {min(changed)}" if changed else ""
+
+    def is_edit_of(self, other: MetricCode) -> bool:
+        """Return whether the two state the same version, although the checksums of their code or weights differ."""
+        if not (self.stated_version and self.stated_version == other.stated_version):
+            return False
+        has_other_code = bool(self.checksum and other.checksum) and self.checksum != other.checksum
+        return has_other_code or bool(self._changed_weights(other))
+
+    def _changed_weights(self, other: MetricCode) -> set[str]:
+        return {name for name, sha256 in self.weights.items() if other.weights.get(name, sha256) != sha256}
 
 
 def code_in(saved: SavedResult, metric: str) -> MetricCode | None:
@@ -105,6 +115,12 @@ def other_code(saved: SavedResult, metric: str, code: MetricCode | None, unreach
     """How the code behind a result's metric differs from this `code`; empty if it does not, or if either is unknown."""
     recorded = code_in(saved, metric)
     return recorded.difference(code, unreached) if recorded and code else ""
+
+
+def is_edited(base: SavedResult, student: SavedResult, metric: str) -> bool:
+    """Return whether a metric's code or weights differ between two results that state the same version of it."""
+    before, after = code_in(base, metric), code_in(student, metric)
+    return bool(before and after and after.is_edit_of(before))
 
 
 def measure_again(base: SavedResult, code: MetricCode | None = None) -> str:

@@ -19,6 +19,7 @@ from typer.testing import CliRunner
 import pdmd
 from pdmd.benchmark import score
 from pdmd.benchmark.features.dis import Dis
+from pdmd.benchmark.judging.caveats import SAME_VERSION
 from pdmd.benchmark.metrics.common.spec import MetricSpec
 from pdmd.benchmark.metrics.table import BUILT_IN, METRICS
 from pdmd.benchmark.render.remedies import remedy
@@ -301,6 +302,41 @@ def test_stated_versions_alone_say_whether_the_code_is_the_same() -> None:
     assert pdmd.compare("first/base", "raised/base").failed == ["exposure"]
     assert pdmd.compare("unstated/base", "raised/base").failed == ["exposure"]
     assert pdmd.compare("unstated/base", "first/base").statuses["exposure"] == "passed"
+
+
+def measure_version_1(folder: str, out: str, old: str = "", new: str = "") -> str:
+    """Measure a folder with the manual's `exposure` under version=1, after an edit. Returns the result's folder."""
+    source = documented_code("docs/extend.md", "def redness").replace("margin=0.1", "margin=0.1, version=1")
+    FILE.write_text(source.replace(old, new))
+    pdmd.results(folder, metrics=[EXPOSURE], out=out, quiet=True)
+    return f"{out}/{folder}"
+
+
+def test_a_new_scale_under_the_same_version_gets_a_caveat_in_every_format() -> None:
+    """The new scale hides that the student is half as bright."""
+    base = measure_version_1("base", "first")
+    commented = pdmd.compare(base, measure_version_1("base", "commented", "255", "255  # white"))
+    assert not [caveat for caveat in commented.caveats if "exposure" in caveat]
+    rescaled = pdmd.compare(base, measure_version_1("student", "rescaled", "255", "127"))
+    assert rescaled.statuses["exposure"] == "passed"
+    assert len([caveat for caveat in rescaled.caveats if "exposure" in caveat]) == 1
+
+    edited = measure_version_1("base", "edited", "255", "254")
+    assert pdmd.compare(base, edited).verdict == commented.verdict
+    files = ["--json", "a.json", "--junit", "a.xml", "--markdown", "a.md", "--html", "a.html"]
+    ran = CliRunner().invoke(app, ["compare", base, edited, *files])
+    assert ran.exit_code == 0
+    for text in ran.output, *(Path(file).read_text("utf-8") for file in files[1::2]):
+        assert SAME_VERSION in " ".join(text.split())
+
+
+def test_accepting_an_edit_under_the_same_version_leaves_a_caveat_on_the_first_baseline() -> None:
+    first, edited = measure_version_1("base", "first"), measure_version_1("base", "edited", "255", "254")
+    for result in first, edited:
+        assert CliRunner().invoke(app, ["compare", "baseline", result, "--accept", "--reason", "new"]).exit_code == 0
+    comparison = pdmd.compare("baseline", edited)
+    assert comparison.statuses["exposure"] == "passed"
+    assert sum(SAME_VERSION in caveat for caveat in comparison.caveats) == 1
 
 
 def test_a_gate_on_a_plain_function_needs_a_direction_only_for_a_rise(capsys) -> None:

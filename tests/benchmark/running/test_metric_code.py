@@ -1,10 +1,12 @@
 """Which edits of a metric's file make it other code. Too few would judge values of two scales against each other, and
 too many would have people measure their base again for a comment."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from pdmd.benchmark.results.user_metrics import MetricCode
 from pdmd.benchmark.running.metric_code import code_in_file, code_in_memory
 
 SOURCE = """
@@ -181,3 +183,12 @@ def test_a_name_is_followed_out_of_an_f_string_with_an_unprintable_space(line: s
     before = code(width=8, steps=4)
     assert before.difference(code(width=9, steps=4))
     assert not before.difference(code(width=8, steps=2))
+
+
+def test_only_known_checksums_under_one_stated_version_show_an_edit() -> None:
+    code = MetricCode("bytes", "code", {"head.npy": "weights"}, stated_version="1")
+    assert replace(code, checksum="edited").is_edit_of(code)
+    assert replace(code, weights={"head.npy": "tuned"}).is_edit_of(code)
+    assert not replace(code, version="with a comment").is_edit_of(code)
+    assert not replace(code, checksum="edited", stated_version="2").is_edit_of(code)
+    assert not MetricCode("1", stated_version="1").is_edit_of(code)
