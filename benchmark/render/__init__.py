@@ -9,7 +9,7 @@ markdown.py             report.md; pictures.py draws its picture
 results_page.py         report.html; opening.py chooses the samples on its first screen
 visible_artefacts.py    the table of each model's artefacts
 paper.py                the paper's numbers, and what stands in for its metrics
-history.py              results over time
+history.py              results over time; checkpoint_order.py finds the checkpoints among them
 
 A comparison:
 

@@ -6,10 +6,10 @@ the baselines that it replaced, so these appear too.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from importlib.util import find_spec
+from itertools import groupby
 from pathlib import Path
 from typing import Any
 
@@ -24,11 +24,11 @@ from ..results.saved import SavedResult, read_saved, saved_in
 from ..samples.preview import evenly
 from . import markup
 from .charts import Axis, axis
+from .checkpoint_order import Checkpoint, checkpoints_among, names_finished_student
 from .results_page import PromptGroup, gallery, shown_values
 
-STEP = re.compile(r"\d+(?=\D*$)")  # the last number of a name
-CHECKPOINT = re.compile(r"(?P<run>.+)-step-0*(?P<updates>[1-9]\d*)")  # as pdmd bench names a run's checkpoints
-MAX_TICKS = 6  # labels under a plot
+MAX_DATES, MAX_NAMES = 6, 16  # labels under a plot; names are slanted, so more of them fit
+MAX_LABEL_LENGTH = 22
 CURVE_DETAILS = "size", "frames", "fps"  # details on which two values of a metric have to agree
 MIN_PROMPT_SHARE = 0.9  # of the larger result's prompts, for one curve; another tool's files may lack some
 MAX_SHOWN_RESULTS = 8  # results whose samples a page shows
@@ -40,7 +40,7 @@ ACCEPTED_COLOUR, LINE_COLOUR = "#1a7f37", "#2f6feb"
 class Point:
     """One result in time. `path` is None for a baseline that was replaced. `reason` says why it was `accepted`.
 
-    Among the checkpoints of a run, `updates` is the checkpoint's step, and 0 for any other model, such as the teacher.
+    A history with checkpoints is not ordered `by_date`. Its other models, such as the teacher, have no `checkpoint`.
     """
 
     model: str
@@ -50,7 +50,13 @@ class Point:
     path: Path | None = None
     accepted: bool = False
     reason: str = ""
-    updates: int | None = None
+    is_teacher: bool = False
+    by_date: bool = True
+    checkpoint: Checkpoint | None = None
+
+    @property
+    def run(self) -> str | None:
+        return self.checkpoint.run if self.checkpoint else None
 
     @property
     def day(self) -> str:
@@ -59,14 +65,15 @@ class Point:
     @property
     def label(self) -> str:
         """The point's label on the time axis."""
-        if self.updates is None:
-            return self.day
-        return f"update {self.updates}" if self.updates else self.model
+        if self.checkpoint:
+            return self.checkpoint.label
+        return self.day if self.by_date else self.model
 
     def continues(self, before: Point, metric: str) -> bool:
         """Whether two values of a metric lie on one curve. Another estimator, frame size or set of prompts begins a new
         one, and a model beside a run's checkpoints stands alone."""
-        if before.updates == 0:
+        is_same_run = self.run is not None and self.run == before.run
+        if not (self.by_date or is_same_run):
             return False
         old, new = before.metrics[metric], self.metrics[metric]
         same = (old.details.get(key) == new.details.get(key) for key in CURVE_DETAILS)
@@ -132,40 +139,41 @@ def _points(loaded: Result, file: Path) -> Iterator[Point]:
             before = point(replaced.get("model"), replaced, [read(Metric, row, str(file)) for row in rows])
             yield replace(before, accepted=True, reason=reason)
     now = point(loaded.model, loaded.provenance, loaded.metrics)
-    yield replace(now, path=file, accepted=bool(entries), reason=reasons[-1])
+    yield replace(now, path=file, accepted=bool(entries), reason=reasons[-1], is_teacher=result.is_teacher(loaded))
 
 
 def in_order(points: Sequence[Point]) -> list[Point]:
-    """The checkpoints of a run by their updates, after any other models. Otherwise by the number in the models' names
-    if that alone tells them apart; else by date."""
-    if by_updates := _with_updates(points):
-        return sorted(by_updates, key=lambda point: (point.updates, point.created))
-    numbers = [STEP.search(point.model) for point in points]
-    texts = {STEP.sub("", point.model) for point in points}
-    steps = [int(number[0]) for number in numbers if number]
-    if len(points) == len({*steps}) and len(texts) == 1:
-        return [point for _, point in sorted(zip(steps, points, strict=True), key=lambda pair: pair[0])]
-    return sorted(points, key=lambda point: point.created)
-
-
-def _with_updates(points: Sequence[Point]) -> list[Point]:
-    """The points with `updates` filled in. Empty unless they include several checkpoints of one run, each once."""
-    matches = [CHECKPOINT.fullmatch(point.model) for point in points]
-    checkpoints = [match for match in matches if match]
-    runs, steps = {match["run"] for match in checkpoints}, {int(match["updates"]) for match in checkpoints}
-    if len(runs) != 1 or len(steps) < max(2, len(checkpoints)):
-        return []
-    updates = [int(match["updates"]) if match else 0 for match in matches]
-    return [replace(point, updates=count) for point, count in zip(points, updates, strict=True)]
+    """Order the points by date, unless they include checkpoints. Then other models come first, each run's checkpoints
+    follow by their steps, and finished students come last."""
+    by_date = sorted(points, key=lambda point: point.created)
+    checkpoints = checkpoints_among([point.model for point in by_date])
+    if not checkpoints:
+        return by_date
+    others, of_runs, finished = [], [], []
+    for point in by_date:
+        point = replace(point, by_date=False, checkpoint=checkpoints.get(point.model))
+        if point.checkpoint:
+            of_runs.append(point)
+        elif names_finished_student(point.model, [*checkpoints.values()]) and not point.is_teacher:
+            finished.append(point)
+        else:
+            others.append(point)
+    of_runs.sort(key=lambda point: (checkpoints[point.model].run, checkpoints[point.model].step))
+    return [*others, *of_runs, *finished]
 
 
 def places(points: Sequence[Point]) -> list[float]:
-    """The axis position of each ordered point, from 0 to len(points) - 1. Checkpoints are spaced by their updates, and
-    other points evenly."""
-    steps = [point.updates for point in points if point.updates]
-    others = len(points) - len(steps)
-    of_checkpoints = [others + (len(steps) - 1) * (step - steps[0]) / (steps[-1] - steps[0]) for step in steps]
-    return [*range(others), *of_checkpoints]
+    """Return the axis position of each ordered point, from 0 to len(points) - 1. The checkpoints of a run are spaced by
+    their steps, and other points evenly."""
+    positions: list[float] = []
+    for run, group in groupby(points, key=lambda point: point.run):
+        start, members = len(positions), list(group)
+        if run is None:
+            positions += range(start, start + len(members))
+        else:
+            steps = [point.checkpoint.step for point in members if point.checkpoint]
+            positions += [start + (len(steps) - 1) * (step - steps[0]) / (steps[-1] - steps[0]) for step in steps]
+    return positions
 
 
 @dataclass(frozen=True)
@@ -277,10 +285,16 @@ def _range(by_label: Mapping[str, Mapping[str, Mapping[str, float]]], names: Seq
 def _ticks(points: Sequence[Point]) -> dict[float, str]:
     """The axis labels by position. The last point always has a label, and earlier points where there is room."""
     ticks: dict[float, str] = {}
+    gap = len(points) / (MAX_DATES if points[0].by_date else MAX_NAMES)
     for place, point in reversed(list(zip(places(points), points, strict=True))):
-        if not ticks or min(ticks) - place >= len(points) / MAX_TICKS:
+        if not ticks or min(ticks) - place >= gap:
             ticks[place] = point.label
     return ticks
+
+
+def _shortened(label: str) -> str:
+    """Keep the end of a long label, where a checkpoint's number is, so that the plot keeps its room."""
+    return label if len(label) <= MAX_LABEL_LENGTH else f"…{label[1 - MAX_LABEL_LENGTH :]}"
 
 
 def plot(points: Mapping[str, Sequence[Point]], path: Path) -> None:
@@ -309,7 +323,8 @@ def plot(points: Mapping[str, Sequence[Point]], path: Path) -> None:
             )
             ax.plot(dot.number, dot.metric.value, ls="", ms=5, zorder=3, **marker)
         ticks = _ticks(points[suite])
-        ax.set_xticks([*ticks], [visible(label) for label in ticks.values()], fontsize=8)
+        slant = {} if points[suite][0].by_date else {"rotation": 30, "ha": "right", "rotation_mode": "anchor"}
+        ax.set_xticks([*ticks], [_shortened(visible(label)) for label in ticks.values()], fontsize=8, **slant)
         ax.set_xlim(-0.5, len(points[suite]) - 0.5)
         ax.set_title(f"{suite}: {title(curve.name)}" if len(points) > 1 else title(curve.name), fontsize=10, loc="left")
         ax.tick_params(axis="y", labelsize=8)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from pathlib import Path
 
@@ -9,7 +10,7 @@ import numpy as np
 import pytest
 
 from pdmd.benchmark.compare.accept import accept
-from pdmd.benchmark.render.history import curves, histories
+from pdmd.benchmark.render.history import Point, curves, histories
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.media import write_video
 from tests.support.result_folders import N, flow, put, write
@@ -40,7 +41,7 @@ def test_checkpoints_come_by_their_steps_and_others_by_date(tmp_path) -> None:
         dated(tmp_path / "run" / f"step-{step}", day)
     assert [point.model for point in histories([tmp_path])["motion"]] == ["step-50", "step-200", "step-1000"]
     dated(tmp_path / "run" / "teacher", "2026-10-01")
-    assert [point.day[-2:] for point in histories([tmp_path])["motion"]] == ["01", "01", "02", "03"]
+    assert [point.day[-2:] for point in histories([tmp_path])["motion"]] == ["01", "02", "03", "01"]
 
 
 def test_the_checkpoints_of_a_run_are_drawn_over_their_updates_after_the_teacher(cli, tmp_path) -> None:
@@ -56,6 +57,56 @@ def test_the_checkpoints_of_a_run_are_drawn_over_their_updates_after_the_teacher
     ]
     assert cli("history", "bench") == 0
     assert "update 250" in (tmp_path / "history/history.html").read_text()
+
+
+def history_of(folder: Path, names: list[str], teacher: str = "") -> list[Point]:
+    """Return the history of models that were measured in this order, one on each day."""
+    for day, name in enumerate(names, start=1):
+        file = dated(folder / str(day) / name, f"2026-11-{day:02}") / "result.json"
+        if name == teacher:
+            content = json.loads(file.read_text())
+            content["generation"]["model"]["kind"] = "teacher"
+            file.write_text(json.dumps(content))
+    return histories([folder])["motion"]
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        [["wan2.1"], ["checkpoint-500", "checkpoint-1000", "checkpoint-1500"], ["checkpoint-final"]],
+        [["base"], ["epoch1-900-fp16", "epoch1-1000-fp16", "epoch2-1100-fp16"]],
+        [["wan-teacher"], ["wan-step-000050", "wan-step-000100"], ["wan"]],
+        [["wan"], ["a-step-000050", "a-step-000100"], ["b-step-000050", "b-step-000100"], ["student"]],
+    ],
+)
+def test_checkpoints_stand_between_other_models_and_the_finished_student(lines: list[list[str]], tmp_path) -> None:
+    """A line through checkpoints in the order of their measuring shows a steady loss as a recovery."""
+    expected = [name for line in lines for name in line]
+    points = history_of(tmp_path, expected[::-1])
+    assert [point.model for point in points] == expected
+    assert len({point.label for point in points} - {point.day for point in points}) == len(points)
+    dots, starts = curves(points)[0].dots, [line[0] for line in lines]
+    assert [dot.point.model for dot in dots if not dot.joined] == starts
+    assert [dot.number for dot in dots] == sorted({dot.number for dot in dots})
+
+
+def test_a_teacher_with_the_name_of_the_run_is_not_its_finished_student(tmp_path) -> None:
+    points = history_of(tmp_path, ["wan-step-000050", "wan-step-000100", "wan"], teacher="wan")
+    assert points[0].model == "wan"
+
+
+@pytest.mark.parametrize(
+    "names",
+    [
+        ["nightly-11-29", "nightly-11-30", "nightly-12-01"],
+        ["9f3e2aa", "7654321", "c01dbee", "1234567", "e4d909c"],
+        ["v2", "v1", "v2"],
+    ],
+)
+def test_numbers_that_are_no_steps_leave_a_history_in_the_order_of_its_dates(names: list[str], tmp_path) -> None:
+    points = history_of(tmp_path, names)
+    assert [point.model for point in points] == names
+    assert all(point.label == point.day for point in points)
 
 
 def test_a_curve_ends_where_the_prompts_change(tmp_path) -> None:

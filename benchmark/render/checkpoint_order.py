@@ -1,0 +1,82 @@
+"""Finds the checkpoints of training runs among the names of models, so that a history can show them in order."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+CHECKPOINT = re.compile(r"(?P<run>.+)-step-0*(?P<updates>[1-9]\d*)")  # as pdmd bench names a run's checkpoints
+NUMBER = re.compile(r"\d+")
+#: How the name of a finished student ends, if it is not the name of its run: runs/wan/student, or checkpoint-final.
+FINISHED = re.compile(r"(^|[-_])(student|final|last)$")
+
+
+@dataclass(frozen=True)
+class Checkpoint:
+    """The place of a model in a training run. `step` is the number in its name, and `label` is its text on an axis."""
+
+    run: str
+    step: int
+    label: str
+
+
+def checkpoints_among(names: Sequence[str]) -> dict[str, Checkpoint]:
+    """Return the checkpoints among these models, by name. Each run has at least two, and each was measured once.
+
+    pdmd's own checkpoints are known by their names. If there are none, names that differ only in their numbers are
+    taken for another trainer's checkpoints, such as checkpoint-500 and checkpoint-1000. They must make up half of all
+    names, because a few commit hashes in a long history may look alike too.
+    """
+    if checkpoints := _of_pdmd(names):
+        return checkpoints
+    checkpoints = _of_other_trainers(names)
+    return checkpoints if 2 * len(checkpoints) >= len(names) else {}
+
+
+def names_finished_student(name: str, checkpoints: Sequence[Checkpoint]) -> bool:
+    """Return whether a model is named like the student that the run of one of these checkpoints ended with."""
+    return bool(FINISHED.search(name)) or any(name == checkpoint.run for checkpoint in checkpoints)
+
+
+def _of_pdmd(names: Sequence[str]) -> dict[str, Checkpoint]:
+    by_run: dict[str, dict[str, int]] = {}
+    for name in names:
+        if match := CHECKPOINT.fullmatch(name):
+            by_run.setdefault(match["run"], {})[name] = int(match["updates"])
+    checkpoints = {}
+    for run, steps in by_run.items():
+        results = sum(name in steps for name in names)
+        if results > 1 and results == len(set(steps.values())):
+            for name, step in steps.items():
+                checkpoints[name] = Checkpoint(run, step, f"update {step}" if len(by_run) == 1 else name)
+    return checkpoints
+
+
+def _of_other_trainers(names: Sequence[str]) -> dict[str, Checkpoint]:
+    by_run: dict[str, list[str]] = {}
+    for name in names:
+        by_run.setdefault(NUMBER.sub("#", name), []).append(name)
+    checkpoints = {}
+    for run, members in by_run.items():
+        for name, step in _steps_in(members).items():
+            checkpoints[name] = Checkpoint(run, step, name)
+    return checkpoints
+
+
+def _steps_in(names: Sequence[str]) -> dict[str, int]:
+    """Return the step in each of these names, which differ only in their numbers. It is the last number that varies.
+
+    The result is empty if a step repeats, or if another number falls while the step rises. So epoch1-500 and
+    epoch2-1000 are checkpoints, but the dates 11-30 and 12-01 are not.
+    """
+    numbers = [tuple(map(int, NUMBER.findall(name))) for name in names]
+    varying = [column for column in zip(*numbers, strict=False) if len(set(column)) > 1]
+    if not varying or len(set(varying[-1])) < len(names):
+        return {}
+    steps = varying[-1]
+    for column in varying:
+        by_step = [number for _, number in sorted(zip(steps, column, strict=True))]
+        if by_step != sorted(by_step):
+            return {}
+    return dict(zip(names, steps, strict=True))
