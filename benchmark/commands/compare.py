@@ -104,7 +104,9 @@ def compare(
     html: Annotated[
         Path | None,
         typer.Option(
-            metavar="FILE", help="Write a page that can be sent to others.  [compare-BASE-STUDENT.html in --out]"
+            metavar="FILE",
+            help="Write a page that contains its samples, so you can send it. The default page only links to large "
+            "samples.  [compare-BASE-STUDENT.html in --out]",
         ),
     ] = None,
     blind: Annotated[Path | None, typer.Option(metavar="FILE", help="Write a page for a blind vote.")] = None,

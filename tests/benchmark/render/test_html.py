@@ -142,6 +142,23 @@ def test_images_are_sorted_from_least_to_most_diverse(images) -> None:
     assert content == (images / "one" / "media" / f"{order[0]}-{pictures[0]['alt'].split()[1]}.png").read_bytes()
 
 
+def test_a_page_with_links_names_the_option_that_gives_a_page_to_send(cli, tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(exhibits, "EMBED_LIMIT", 0)
+    for seed in range(3):
+        picture = np.random.default_rng(seed).integers(0, 256, (4, 4, 3), np.uint8).repeat(8, 0).repeat(8, 1)
+        for folder, speed in ("base", 2), ("student", 1):
+            clip = np.stack([np.roll(picture, speed * frame, axis=1) for frame in range(3)])
+            write_video(tmp_path / folder / f"{seed}.mp4", clip, 8)
+    cli("compare", "base", "student", "--out", "out")
+    cli("report", "out/base", "out/student", "--out", "out")
+    cli("history", "out", "--out", "out")
+    cli("compare", "out/base", "out/student", "--html", "out/to-send.html")
+    for name in "compare", "report", "history", "to-send":
+        text = (tmp_path / "out" / f"{name}.html").read_text("utf-8")
+        assert "<video" in text
+        assert ("../base/" in text) == ("--html" in text) == (name != "to-send"), name
+
+
 def test_large_images_that_are_linked_have_thumbnails(tmp_path) -> None:
     write_png(tmp_path / "a.png", np.zeros((600, 900, 3), np.uint8))
     shown = exhibits.PageMedia(tmp_path / "pages").show(tmp_path, {"seed": "0", "file": "a.png"})
