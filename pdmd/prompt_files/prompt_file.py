@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -55,8 +56,9 @@ def parse_rows(content: bytes, name: str, log: Log | None = None) -> list[Row]:
     """The prompts in a file's content. The ending of its `name`, in any letter case, gives the format.
 
     JSON Lines may have any ending but a table's. A file that is named like a table or JSON but holds prose has one
-    prompt per line. Blank lines are skipped. Comments (#) in text files and what other programs write around a prompt
-    are left out too, with a message to `log`.
+    prompt per line. So has a .txt of JSON objects without a key for the prompt, since some models are prompted with
+    JSON. Blank lines are skipped. Comments (#) in text files and what other programs write around a prompt are left
+    out too, with a message to `log`.
 
     Raises UserError, naming the file and the line, if there is no prompt or a prompt cannot be read.
     """
@@ -126,9 +128,14 @@ def raw_rows(
         if log:
             log(f"{name}: it holds no {'JSON' if ending == '.json' else 'table'}, so each line is a prompt")
         ending = ""
+    is_json = ending in (".json", ".jsonl") or bool(re.match(r'\s*\{\s*"', text))
+    if is_json and ending == ".txt" and _are_structured_prompts(text):
+        if log:
+            log(f"{name}: its JSON has no key such as 'text' or 'prompt', so each whole line is a prompt")
+        is_json = False
     if ending in TABLES:
         rows = table_rows(text, name, TABLES[ending])
-    elif ending in (".json", ".jsonl") or re.match(r'\s*\{\s*"', text):
+    elif is_json:
         rows = [(where, _with_text(row, where)) for where, row in _json_values(text, name, whole=ending == ".json")]
     else:
         rows = filter_lines([(where, {"text": line.strip()}) for where, line in _lines(text, name)], name, log)
@@ -190,6 +197,18 @@ def _is_prose(text: str, ending: str) -> bool:
     return any(" " in cell.strip() for cell in cells) and not re.search(r'[,;\t](?! )|"', first)
 
 
+def _are_structured_prompts(text: str) -> bool:
+    """Return whether the lines of a text are prompts that are written in JSON. The first line must be an object, and no
+    object may have a key under which JSON Lines hold their prompt."""
+    lines, objects = text.strip().split("\n"), {}
+    for number, line in enumerate(lines):
+        with suppress(ValueError):  # such as a comment, or a prompt in plain words
+            value = parse_json(line)
+            if isinstance(value, dict):
+                objects[number] = value
+    return 0 in objects and all(row.keys().isdisjoint(TEXT) for row in objects.values())
+
+
 def _lines(text: str, name: str) -> Iterator[tuple[str, str]]:
     for i, line in enumerate(text.split("\n"), start=1):
         if line.strip():
@@ -249,5 +268,6 @@ def _with_text(row: Any, where: str) -> dict[str, Any]:
     if isinstance(text, list) and len(text) == 1:  # as Open-Sora has it
         text = text[0]
     if not isinstance(text, str):
-        raise UserError(f"{where}: {(names or TEXT)[0]!r} is missing or not a string")
+        advice = 'write {"text": "..."}, with the prompt as a string even if it is JSON itself'
+        raise UserError(f"{where}: {(names or TEXT)[0]!r} is missing or not a string; {advice}")
     return {**row, "text": text}

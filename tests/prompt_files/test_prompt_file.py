@@ -359,3 +359,29 @@ def test_tables_go_to_excel_and_come_back(tmp_path):
     assert read_csv(tmp_path / "german.csv", ["flow"]) == [
         {"prompt": "a cat, asleep", "flow": "1.5", "noise": "2.5e-05"}
     ]
+
+
+STRUCTURED = [json.dumps({"scene": scene, "subjects": [{"text": "OPEN"}]}) for scene in ("a shop", "a bar")]
+
+
+def test_each_line_of_a_txt_is_a_prompt_even_if_it_is_json() -> None:
+    """Some models are prompted with JSON. The message is for a user whose JSON Lines only have an unknown key."""
+    messages: list[str] = []
+    rows = parse_rows("\n".join(STRUCTURED).encode(), "a.txt", messages.append)
+    assert [row["text"] for _, row in rows] == STRUCTURED
+    assert len(messages) == 1
+    rows = parse_rows("\n".join([*STRUCTURED, "# plain words", "a cat"]).encode(), "a.txt")
+    assert [row["text"] for _, row in rows] == [*STRUCTURED, "a cat"]
+
+
+@pytest.mark.parametrize("key", ["text", "prompt", "caption"])
+def test_a_txt_of_json_lines_gives_the_prompts_under_their_key(key: str) -> None:
+    content = "\n".join(json.dumps({key: prompt, "seed": 3}) for prompt in STRUCTURED)
+    rows = parse_rows(content.encode(), "a.txt")
+    assert [(row["text"], row["seed"]) for _, row in rows] == [(prompt, 3) for prompt in STRUCTURED]
+
+
+@pytest.mark.parametrize(("name", "second_line"), [("a.jsonl", STRUCTURED[1]), ("a.txt", '{"text": "a cat"}')])
+def test_json_lines_with_a_row_that_lacks_its_prompt_are_refused(name: str, second_line: str) -> None:
+    with pytest.raises(UserError, match=r'line 1: .*\{"text"'):
+        parse_rows(f"{STRUCTURED[0]}\n{second_line}".encode(), name)
