@@ -20,6 +20,7 @@ from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.sampling import EULER, SAMPLING_KEYS, Origin, short_name
 from pdmd.train.origin import origin_of, run_of
 
+from ..generating.earlier import TEACHER_SUFFIX
 from ..results.result import Result, is_teacher
 from ..results.stale import working_on
 from ..running.request import Request
@@ -338,7 +339,7 @@ def _teacher_first(teacher: Sequence[LazyModel], models: Sequence[LazyModel]) ->
             others.remove(duplicates[0])
             row.name = duplicates[0].name
         elif row.name in [model.name for model in others]:
-            row.name += "-teacher"
+            row.name += TEACHER_SUFFIX
     return [*teacher, *others]
 
 

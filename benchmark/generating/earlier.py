@@ -2,6 +2,9 @@
 
 Samples can take hours, so they are kept in earlier/SAMPLER-HASH/ with their result, and restored when that model is run
 again. Baselines, and user files that are named like result files, also move into earlier/, but are never restored.
+
+A teacher's folder is NAME-teacher if its student is called NAME too, and NAME beside that student's checkpoints. Jobs
+read both names, so the samples are copied from one folder to the other.
 """
 
 from __future__ import annotations
@@ -32,6 +35,8 @@ RESULT_FILES = (
 )
 MANIFESTS = ("manifest*.jsonl", "others.jsonl")
 FILES = (*RESULT_FILES, *MANIFESTS, "media")
+#: Ends the name of a teacher whose own name another model of the benchmark has.
+TEACHER_SUFFIX = "-teacher"
 
 
 def set_aside(out: Path, patterns: Sequence[str], name: str, what: str) -> None:
@@ -54,17 +59,47 @@ def _entries(folder: Path, patterns: Sequence[str]) -> list[Path]:
 
 def make_room(out: Path, record: Mapping[str, Any]) -> None:
     """Prepare `out` for the samples that `record`, the new generation.json, describes: move other samples aside, and
-    restore matching samples from earlier/. Raises UserError if files cannot be moved."""
+    restore matching samples from earlier/ or from the teacher's other folder. Raises UserError if files cannot be
+    moved."""
     try:
         previous = record_in(out)
         if previous is None:
             set_aside(out, (RECORD, *MANIFESTS), "files", "lists of samples that are not pdmd's")
-        elif _name_of(previous) != _name_of(record) and any((out / "media").glob("[!.]*")):
+        elif _name_of(previous) != _name_of(record) and _has_samples(out):
             _set_samples_aside(out, previous)
-        if not any((out / "media").glob("[!.]*")):
+        if not _has_samples(out):
             _bring_back(out, out / EARLIER / _name_of(record))
+        if not _has_samples(out):
+            _copy_from_other_name(out, record)
     except OSError as error:
         raise UserError(f"cannot move the earlier samples in {out}: {error.strerror}; give another --out") from error
+
+
+def _has_samples(folder: Path) -> bool:
+    return any((folder / "media").glob("[!.]*"))
+
+
+def under_other_name(out: Path) -> Path:
+    """Return the other folder that a teacher's samples may be in: NAME for NAME-teacher, and the reverse."""
+    if out.name.endswith(TEACHER_SUFFIX):
+        return out.parent / out.name.removesuffix(TEACHER_SUFFIX)
+    return out.parent / (out.name + TEACHER_SUFFIX)
+
+
+def _copy_from_other_name(out: Path, record: Mapping[str, Any]) -> None:
+    """Copy the samples that `record` describes into `out`, if the same model has made them under its other name. The
+    result stays behind, because it holds that name. The manifests' checksums expose a copy that was interrupted."""
+    other = under_other_name(out)
+    for folder in other, other / EARLIER / _name_of(record):
+        previous = record_in(folder)
+        if previous and _name_of(previous) == _name_of(record) and _has_samples(folder):
+            (out / "media").mkdir(parents=True, exist_ok=True)
+            for file in _entries(folder, (RECORD, *MANIFESTS)):
+                shutil.copyfile(file, out / file.name)
+            for sample in (folder / "media").glob("[!.]*"):
+                shutil.copyfile(sample, out / "media" / sample.name)
+            warn_of_other_libraries(folder)
+            return
 
 
 def warn_of_other_libraries(out: Path) -> None:

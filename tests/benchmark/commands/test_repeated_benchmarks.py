@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import json
 import shutil
+from functools import partial
 from pathlib import Path
 
 import numpy as np
 import pytest
 
 import pdmd
+from pdmd.benchmark.generating import writer
+from pdmd.benchmark.generating.resume import note_finished
+from pdmd.benchmark.results.result import is_teacher, load
 from pdmd.media import read_video
 from pdmd.sample.stopwatch import without_stalls
 
@@ -62,6 +66,31 @@ def test_a_damaged_student_is_stale_whatever_the_options_and_a_refused_option_ma
     weights.write_bytes(weights.read_bytes()[:-8] + bytes(8))
     assert cli(*bench, "--with-teacher", "--steps=2") == 2
     assert Path("out/fast/stale.txt").exists()
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("finished_first", [False, True])
+def test_a_teacher_is_sampled_once_although_its_run_takes_its_name(cli, tmp_path, monkeypatch, finished_first) -> None:
+    """Beside a checkpoint of runs/pans the teacher's folder is pans, and beside the finished student pans-teacher."""
+    pdmd.distill("pans", "sgts", out=tmp_path / "runs/pans", generator_steps=1, batch=2, fits=1, probe_every=0, ema=0)
+    (checkpoint,) = (tmp_path / "runs/pans/checkpoints").glob("step-*")
+    models = {"pans": checkpoint, "pans-teacher": "runs/pans"}  # by the teacher's folder
+    sampled, clips = [], []
+    monkeypatch.setattr(writer, "note_finished", partial(note_folder, sampled))
+    for folder in sorted(models, reverse=finished_first):
+        assert (
+            cli("bench", "--suite=motion", f"--model={models[folder]}", "--with-teacher", "--limit=2", "--out=o") == 0
+        )
+        result = load(Path("o", folder, "result.json"))
+        assert (result.model, is_teacher(result)) == (folder, True)
+        clips.append({file.name: file.read_bytes() for file in Path("o", folder, "media").iterdir()})
+    assert clips[0] == clips[1]
+    assert len(sampled) == 3 * 2  # the teacher, the checkpoint and the student
+
+
+def note_folder(folders: list[Path], out: Path, *arguments) -> None:
+    folders.append(out)
+    note_finished(out, *arguments)
 
 
 @pytest.mark.parametrize(("spread", "verdict"), [(0.5, "failed"), (2.0, "undecided")])
