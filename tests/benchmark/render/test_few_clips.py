@@ -12,8 +12,12 @@ import numpy as np
 import pytest
 
 import pdmd
+from pdmd.benchmark.artefacts.faults import FAULTS
 from pdmd.benchmark.judge import judge_all
 from pdmd.benchmark.judging.comparison import Comparison
+from pdmd.benchmark.judging.gates import AT_EQUAL_CONTRAST
+from pdmd.benchmark.metrics.common.diagnoses import BURNT
+from pdmd.benchmark.metrics.table import title
 from pdmd.benchmark.render import causes, tables
 from pdmd.benchmark.render.comparison_page import opening_evidence
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
@@ -21,11 +25,14 @@ from pdmd.benchmark.render.headline import headline_of
 from pdmd.benchmark.render.next_step import next_step
 from pdmd.benchmark.render.paper import how_to_run
 from pdmd.benchmark.render.reporter import Medium
+from pdmd.benchmark.render.words import STILL_BASE
 from pdmd.benchmark.report import overview_of
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.media import write_png, write_video
+from tests.support import wording
 from tests.support.film_clips import film
 from tests.support.viewer_students import levels
+from tests.support.wording import says
 
 REPORTS = Path(__file__).parents[3] / "reports"
 
@@ -75,20 +82,23 @@ def test_a_counted_artefact_opens_the_page_and_gets_its_diagnosis() -> None:
     comparison = published("turbodiffusion-wan", "fastvideo")
     garish = next(count.prompts for count in comparison.faults if count.name == "garish")
     assert comparison.verdict == "undecided"
-    assert opening_evidence(comparison) == {garish[0]: "Clips that have burnt, garish colours"}
-    look, diagnosis, to_decide = next_step(comparison).split(". ")
-    assert look.startswith(f"look at {garish[0]}")
-    assert "the samples are burnt" in diagnosis
-    assert re.search(r"compare more prompts \(roughly \d0+\)", to_decide)
+    assert list(opening_evidence(comparison)) == [garish[0]]
+    assert FAULTS["garish"].says in opening_evidence(comparison)[garish[0]]
+    advice = next_step(comparison)
+    look, to_decide = says(advice, wording.LOOK_AT, prompt=garish[0]), says(advice, wording.MORE_PROMPTS)
+    assert look.start() < advice.index(BURNT) < to_decide.start()
+    assert re.fullmatch(r"\d0+", to_decide["count"])  # rounded to one digit
 
 
 def test_a_loss_of_mean_flow_opens_with_the_clip_that_lost_most_pixels() -> None:
     comparison = published("sfv-svd", "sfv")
     flow = next(change for change in comparison.changes if change.metric == "optical_flow_dis")
     worst = max(flow.prompts, key=lambda prompt: prompt.base - prompt.student).id
-    assert opening_evidence(comparison) == {worst: "Greatest loss of motion"}
-    assert next_step(comparison).startswith(f"look at {worst} ")
-    assert str(headline_of(comparison)).endswith("9 prompts are too few to be sure")
+    assert opening_evidence(comparison) == {worst: wording.GREATEST_LOSS.format(topic="motion")}
+    assert says(next_step(comparison), wording.LOOK_AT)["prompt"] == worst
+    headline = str(headline_of(comparison))
+    assert says(headline, wording.TOO_FEW_PROMPTS, count=9)
+    assert not says(headline, wording.TRY_SEEDS)
 
 
 def test_the_typical_row_has_no_means_and_the_footer_has_both_tails() -> None:
@@ -98,16 +108,16 @@ def test_the_typical_row_has_no_means_and_the_footer_has_both_tails() -> None:
     assert mean.cells[1] == f"{pdmd.results(comparison.results.base.path).optical_flow_dis.mean():.4g}"
     assert typical.cells[:3] == ["optical flow (DIS), typical", "", ""]
     rows = sum(len(outcome.rows) for outcome in comparison.outcomes)
-    assert f"{95 - 5 / rows:.3g} % confidence intervals" in tables.legend(comparison)
-    assert f"{5 / rows:.2g} % on the good side, 5 % on the bad" in tables.legend(comparison)
+    assert says(tables.legend(comparison), wording.CONFIDENCE, percent=f"{95 - 5 / rows:.3g}")
+    assert says(tables.legend(comparison), wording.TAILS, good=f"{5 / rows:.2g}", bad=5)
 
 
 def test_a_base_without_motion_gets_no_ratio() -> None:
     """The floor would make any moving student ten times as fast."""
     comparison = pdmd.compare(pans("base", [0] * 4), pans("student", [3] * 4, turned=True), quiet=True)
-    assert tables.table_rows(comparison)[0].cells[3] == "the base is still"
+    assert tables.table_rows(comparison)[0].cells[3] == wording.STILL_BASE_CELL
     assert not re.search(r"10 times|1000 %|900 %", str(comparison))
-    assert "no visible motion to lose" in str(comparison)
+    assert STILL_BASE in str(comparison)
 
 
 def test_a_second_probable_loss_is_said_above_the_table() -> None:
@@ -116,8 +126,8 @@ def test_a_second_probable_loss_is_said_above_the_table() -> None:
     findings = ComparisonReporter(comparison).findings(Medium.TERMINAL)
     said = " ".join([findings.headline, *findings.answers])
     assert comparison.verdict == "undecided"
-    assert re.search(r"lost \d+ % of the (typical )?motion", said)
-    assert re.search(r"lost \d+ % of the sharpness", said)
+    assert any(says(said, wording.PROBABLY_LOST, topic=topic) for topic in ("motion", "typical motion"))
+    assert says(said, wording.PROBABLY_LOST, topic="sharpness")
 
 
 def test_a_student_with_more_contrast_shows_both_rows_of_sharpness() -> None:
@@ -125,14 +135,17 @@ def test_a_student_with_more_contrast_shows_both_rows_of_sharpness() -> None:
     comparison = pdmd.compare(base, student, quiet=True)
     plain, at_equal_contrast = (row for row in tables.table_rows(comparison) if row.title.startswith("sharpness"))
     assert plain.change > 0 > at_equal_contrast.change
-    assert re.match(r"undecided: with \d+ % more contrast, it may have lost", str(headline_of(comparison)))
-    assert list(opening_evidence(comparison).values()) == ["Greatest loss of sharpness at equal contrast"]
+    headline, topic = headline_of(comparison), f"sharpness {AT_EQUAL_CONTRAST}"
+    assert headline.verdict == "undecided"
+    assert says(headline.reason, wording.MORE_CONTRAST)
+    assert says(headline.reason, wording.MAY_HAVE_LOST, topic=topic)
+    assert list(opening_evidence(comparison).values()) == [wording.GREATEST_LOSS.format(topic=topic)]
 
 
 def test_a_change_of_contrast_that_is_not_shown_is_not_stated() -> None:
     student = images("student", 0.0, [0.6, 1.1, 0.7, 1.1], turned=True)
     comparison = pdmd.compare(images("base", 0.0, [1.0] * 4), student, quiet=True)
-    assert re.search(r"it may have \d+ % less contrast, which would lower", str(headline_of(comparison)))
+    assert says(str(headline_of(comparison)), wording.LESS_CONTRAST_MAY_EXPLAIN)
 
 
 def test_two_metrics_of_diversity_do_not_contradict_each_other(monkeypatch) -> None:
@@ -141,9 +154,9 @@ def test_two_metrics_of_diversity_do_not_contradict_each_other(monkeypatch) -> N
     second = replace(first, change=replace(first.change, metric="seeds_alike"), words="its diversity looks fine")
     monkeypatch.setattr("pdmd.benchmark.render.headline.ranked_estimates", lambda _: [first, second])
     headline = headline_of(comparison)
-    assert "its diversity is borderline" in headline.reason
-    assert "looks fine" not in headline.remarks[-1].text
-    assert headline.remarks[-1].text.startswith("also undecided: similarity of")
+    assert says(headline.reason, wording.BORDERLINE, topic="diversity")
+    assert second.words not in headline.remarks[-1].text
+    assert says(headline.remarks[-1].text, wording.ALSO_UNDECIDED, metric=title("seeds_alike"))
 
 
 @pytest.mark.parametrize(
@@ -172,4 +185,4 @@ def test_a_world_that_reads_its_prompts_shows_no_count_of_similar_prompts() -> N
     results = {"base": read_saved(base), "student": read_saved(student)}
     verdicts = judge_all(results)
     assert any(count.name == "twin" and count.base for count in verdicts["student"].comparison.faults)
-    assert "look like another prompt's" not in overview_of(results, verdicts).artefacts.artefacts
+    assert FAULTS["twin"].says not in overview_of(results, verdicts).artefacts.artefacts

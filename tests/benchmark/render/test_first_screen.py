@@ -12,26 +12,34 @@ import numpy as np
 import pytest
 from rich.console import Console
 
+from pdmd.benchmark.artefacts.faults import FAULTS
 from pdmd.benchmark.commands.report import report_on
 from pdmd.benchmark.compare import compare
 from pdmd.benchmark.features.dis import Dis
+from pdmd.benchmark.judging.gates import TYPICAL
+from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.exhibits import Shown
-from pdmd.benchmark.render.opening import Opening, opening_scenes
+from pdmd.benchmark.render.opening import ORDINARY, Opening, opening_scenes
 from pdmd.benchmark.render.terminal import show_overview, show_result
+from pdmd.benchmark.render.words import ROW_WORDS, SAME_FILES
 from pdmd.benchmark.results.result import load
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.samples.sample_folder import read_media
 from pdmd.benchmark.scoring.scorer import Scorer
 from pdmd.benchmark.suites import MOTION
 from pdmd.media import write_video
+from tests.support import wording
 from tests.support.film_clips import film
 from tests.support.html_pages import checked
 from tests.support.measured import measure
 from tests.support.overviews import overview_of
 from tests.support.result_folders import flow, write
+from tests.support.wording import count_of, says
 
 CLIPS = 8
+STILL, BLANK = FAULTS["still"].says, FAULTS["blank"].says
+RUINED_CLIP = wording.RUINED_SAMPLES.format(samples="Clips", model="ruined", artefact=BLANK, files="clip7.mp4")
 RED = re.compile(r"\x1b\[(?:1;)?31m")
 
 
@@ -76,9 +84,9 @@ def test_both_pages_open_with_base_and_student_side_by_side(results, tmp_path) -
     for page in reports(tmp_path, *sides)[0], ComparisonReporter(compare(*sides)).page():
         failure, ordinary = opening_of(page).split("<figure>")[1:]
         assert re.findall(r'<video .*aria-label=".*?(\w+)"', failure) == ["teacher", "frozen"]
-        assert "Greatest loss of optical flow" in failure
+        assert says(failure, wording.GREATEST_LOSS, topic="optical flow")
         assert "clip0" not in failure  # the teacher's is frozen too
-        assert "Near the median" in ordinary
+        assert ORDINARY in ordinary
 
 
 @pytest.mark.parametrize(("strip", "expected"), [("frames", ["2"]), ("", ["2", "3", "4"])])
@@ -105,20 +113,20 @@ def test_a_base_without_its_clips_leaves_the_opening_to_the_student(results, tmp
 
 def test_an_artefact_that_the_base_has_as_often_stands_only_in_the_folded_table(results, tmp_path) -> None:
     page, markdown, terminal = reports(tmp_path, results / "teacher", results / "sound")
-    assert "| stand still | 1 of 8 | 1 of 8 |" in markdown
+    assert f"| {STILL} | 1 of 8 | 1 of 8 |" in markdown
     for text in page, markdown:
-        assert "stand still" in text
-        assert "stand still" not in re.sub("<details>.*?</details>", "", text, flags=re.DOTALL)
-    assert "stand still" not in terminal
+        assert STILL in text
+        assert STILL not in re.sub("<details>.*?</details>", "", text, flags=re.DOTALL)
+    assert STILL not in terminal
     assert not re.search(r'class="[^"]*\bbad\b', page)
     assert not RED.search(terminal)
-    assert "was the student's LoRA applied?" in terminal
+    assert SAME_FILES in terminal
 
 
 def test_only_the_count_that_fails_is_red_and_it_agrees_with_the_headline(results, tmp_path) -> None:
     page, markdown, terminal = reports(tmp_path, results / "teacher", results / "sound", results / "frozen")
-    assert "8 of 8 clips stand still (base: 1)" in terminal
-    assert "| stand still | 1 of 8 | 1 of 8 | 8 of 8: FAILED |" in markdown
+    assert says(terminal, wording.COUNT_WITH_BASE, count=count_of("still", 8, 8, "clips"), base=1)
+    assert f"| {STILL} | 1 of 8 | 1 of 8 | 8 of 8: FAILED |" in markdown
     assert re.findall(r'\bbad">([^<]*)', page) == ["FAILED", "8 of 8: FAILED"]
     assert len(RED.findall(terminal)) == 1
 
@@ -126,14 +134,15 @@ def test_only_the_count_that_fails_is_red_and_it_agrees_with_the_headline(result
 @pytest.mark.parametrize("names", [("teacher", "ruined"), ("ruined", "sound")])
 def test_a_ruined_sample_is_named_above_the_folds_in_every_format(results, tmp_path, names) -> None:
     for text in reports(tmp_path, *(results / name for name in names)):
-        assert "Clips of ruined that show nothing: clip7.mp4" in text.partition("<details>")[0]
+        assert RUINED_CLIP in text.partition("<details>")[0]
 
 
 def test_a_ruined_sample_without_a_partner_is_named_too(results, tmp_path) -> None:
     base = measured(tmp_path / "few", black=1, clips=5)
     _, markdown, terminal = reports(tmp_path / "out", base, results / "ruined")
-    assert "| show nothing | 1 of 5 | 1 of 8 (compared: 0 of 5) |" in markdown
-    assert "Clips of ruined that show nothing: clip7.mp4" in terminal
+    in_student = wording.COUNT_WITH_PARTNERS.format(count=1, total=8, paired_count=0, paired_total=5)
+    assert f"| {BLANK} | 1 of 5 | {in_student} |" in markdown
+    assert RUINED_CLIP in terminal
 
 
 def test_partners_with_other_file_names_stand_side_by_side(results, tmp_path, cli) -> None:
@@ -144,15 +153,16 @@ def test_partners_with_other_file_names_stand_side_by_side(results, tmp_path, cl
     assert cli("bench", "--suite", "motion", "--media", "teacher", "--media", "frozen", "--out", "out") == 0
     page = checked(tmp_path / "out" / "report.html").source
     assert re.findall(r'<video .*aria-label="(\w+)"', opening_of(page)) == ["teacher", "frozen"] * 2
-    assert "no sample" not in page
+    assert 'class="absent"' not in page
 
 
 def test_many_students_leave_the_first_screen_to_the_one_that_failed(results, tmp_path) -> None:
     sound = [shutil.copytree(results / "sound", tmp_path / name) for name in "abcde"]
     page = reports(tmp_path / "out", results / "teacher", *sound, results / "frozen")[0]
     (tally,) = re.findall(r'class="answer"><bdi>(.*)</bdi>', page)
-    assert re.fullmatch(r"FAILED: frozen\. Passed: .* and 2 more\.", tally)
-    assert ", in frozen:" in opening_of(page)
+    first_three = ", ".join(f"sound ({folder})" for folder in sound[:3])
+    assert tally == wording.TALLY.format(failed="frozen", passed=first_three, more=2)
+    assert says(opening_of(page), wording.IN_MODEL, model="frozen")
     assert 'aria-label="frozen"' in opening_of(page)
     assert page.index("</table>") < page.index("frozen FAILED: ")
 
@@ -161,8 +171,8 @@ def test_a_single_model_has_its_counts_in_one_line(results, capsys) -> None:
     path = results / "ruined" / "result.json"
     show_result(load(path), path)
     printed = capsys.readouterr().out
-    assert "\nVisible artefacts: 1 of 8 clips show nothing; 1 stand still" in printed
-    assert "\nClips that show nothing: clip7.mp4\n" in printed
+    assert f"\nVisible artefacts: 1 of 8 clips {BLANK}; 1 {STILL}" in printed
+    assert f"\nClips that {BLANK}: clip7.mp4\n" in printed
     assert 'class="bad"' not in path.with_name("report.html").read_text(encoding="utf-8")
 
 
@@ -173,8 +183,10 @@ def test_a_share_is_not_capped_and_no_line_repeats_it(tmp_path) -> None:
     page, markdown, terminal = reports(tmp_path / "out", *sides)
     for text in re.sub("<svg.*?</svg>", "", page, flags=re.DOTALL), markdown, terminal:
         assert text.count("110 %") == 1
-        assert text.count("93 %") == 1 + ("it keeps 93 %" in text)  # its row, and the headline unless caveats fill it
-        assert not re.search(r"% (sharper|less motion)", text)
+        is_in_headline = bool(says(text, wording.KEEPS, percent=93))  # unless caveats fill it
+        assert text.count("93 %") == 1 + is_in_headline
+        assert f"% {spec('sharpness').better}" not in text
+        assert f"% {spec('optical_flow_dis').worse}" not in text
 
 
 def test_an_answer_about_the_typical_prompt_has_its_column(tmp_path) -> None:
@@ -183,6 +195,6 @@ def test_an_answer_about_the_typical_prompt_has_its_column(tmp_path) -> None:
     student = write(tmp_path / "student", {"optical_flow_dis": np.where(flows < 5, 0.3 * flows, flows)})
     overview = overview_of(base, student)
     (answer,) = overview.answers
-    assert "% of the motion in the typical prompt" in answer.headline
-    assert "typical motion kept" in overview.head
-    assert f"only {overview.rows[1].kept['typical motion'].percent} of" in answer.headline
+    stated = says(answer.headline, wording.KEEPS_ONLY, topic=f"motion {ROW_WORDS[TYPICAL]}")
+    assert f"{stated['percent']} %" == overview.rows[1].kept["typical motion"].percent
+    assert wording.SHARE_COLUMN.format(topic="typical motion") in overview.head

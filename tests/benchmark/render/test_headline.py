@@ -20,11 +20,14 @@ from pdmd.benchmark.judging.paired_tests import PairedCounts
 from pdmd.benchmark.render import charts, markup, tables
 from pdmd.benchmark.render.answer import shares_kept
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.figures import Concern, _about_share
 from pdmd.benchmark.render.headline import MAX_WORDS, headline_of
 from pdmd.benchmark.render.reporter import Medium
 from pdmd.benchmark.stats import Interval
 from tests.scripts.real_results import ARCHIVE
+from tests.support import wording
 from tests.support.result_folders import write
+from tests.support.wording import says
 
 FLOW = "optical_flow_dis"
 
@@ -59,18 +62,36 @@ def real(tmp_path_factory) -> dict[str, Comparison]:
 
 def test_the_suite_s_own_question_leads_a_failure(tmp_path) -> None:
     headline = headline_of(compared(tmp_path, 40, 0.5, 0.1, fidelity=(0.95, 0.5)))
-    assert str(headline).startswith("FAILED: it keeps only 50 % of the motion (")
-    assert "it also fails on prompt accuracy" in [remark.text for remark in headline.remarks]
+    assert str(headline).startswith("FAILED: " + wording.KEEPS_ONLY.format(percent=50, topic="motion") + " (")
+    assert wording.ALSO_FAILS.format(topics="prompt accuracy") in [remark.text for remark in headline.remarks]
 
 
 def test_undecided_tells_a_good_model_from_a_probable_loss(tmp_path) -> None:
     good, bad = compared(tmp_path / "good", 4, 0.95, 0.3), compared(tmp_path / "bad", 8, 0.65, 0.3)
     assert good.verdict == bad.verdict == "undecided"
-    assert "its typical motion looks fine (" in str(headline_of(good))
-    assert "4 prompts are too few" in str(headline_of(good))
-    assert "it probably lost 3" in str(headline_of(bad))
-    assert "8 prompts are too few" in str(headline_of(bad))
-    assert str(headline_of(bad)).endswith(" seeds)")
+    about_good, about_bad = str(headline_of(good)), str(headline_of(bad))
+    assert says(about_good, wording.LOOKS_FINE, topic="typical motion")
+    assert says(about_good, wording.TOO_FEW_PROMPTS, count=4)
+    assert 30 <= int(says(about_bad, wording.PROBABLY_LOST)["percent"]) < 40
+    assert says(about_bad, wording.TOO_FEW_PROMPTS, count=8)
+    assert says(about_bad, wording.TRY_SEEDS)
+
+
+@pytest.mark.parametrize(
+    ("concern", "share", "percent", "message", "neutral_message"),
+    [
+        (Concern.FINE, 1.3, 130, wording.NO_LOSS, wording.HAS_MORE),
+        (Concern.FINE, 0.95, 95, wording.LOOKS_FINE, wording.KEEPS),
+        (Concern.BORDERLINE, 0.85, 85, wording.BORDERLINE_SHARE, wording.KEEPS),
+        (Concern.POSSIBLE, 0.7, 30, wording.MAY_HAVE_LOST, wording.MAY_HAVE_LOST),
+        (Concern.PROBABLE, 0.7, 30, wording.PROBABLY_LOST, wording.PROBABLY_LOST),
+    ],
+)
+def test_each_concern_has_its_words(concern, share: float, percent: int, message: str, neutral_message: str) -> None:
+    """Other tests read the figures out of headlines by these wordings, and would miss one that has changed."""
+    words, neutral_words = _about_share("motion", share, "", concern)
+    assert says(words, message, percent=percent, topic="motion")
+    assert says(neutral_words, neutral_message, percent=percent, topic="motion")
 
 
 @pytest.mark.parametrize(
@@ -89,7 +110,8 @@ def test_only_an_upper_end_that_tells_nothing_is_left_out(change: float, low: fl
 def test_a_share_of_an_accuracy_does_not_reach_beyond_a_perfect_score(tmp_path) -> None:
     base = write(tmp_path / "base", {FLOW: np.ones(4), "fidelity": np.array([1, 1, 0.8, 1])})
     student = write(tmp_path / "student", {FLOW: np.ones(4), "fidelity": np.array([1, 1, 1, 0.6])})
-    assert shares_kept(pdmd.compare(base, student), {})["prompt accuracy"].interval().startswith("at least ")
+    kept = shares_kept(pdmd.compare(base, student), {})["prompt accuracy"]
+    assert kept.interval() == wording.AT_LEAST.format(percent=round(100 * kept.low))
 
 
 @pytest.mark.integration
@@ -129,7 +151,7 @@ def test_a_joint_count_is_one_row_and_the_json_keeps_its_parts(real, monkeypatch
     assert sorted(comparison.failed) == ["cut", "jerky"]
     together = sum(count.student for count in comparison.faults)
     (row,) = tables.check_rows(comparison)
-    assert row.cells[0] == "several artefacts"
+    assert row.cells[0] == wording.SEVERAL_ARTEFACTS
     assert row.cells[3].startswith(f"+{together} of ")
     assert str(headline_of(comparison)).startswith(f"FAILED: {together} of ")
     counts = json.loads(ComparisonReporter(comparison).json())["odd"]
@@ -143,8 +165,10 @@ def test_a_non_inferior_gate_tells_a_loss_from_a_lack_of_proof(tmp_path) -> None
     for name, factor in ("good", 1.0), ("bad", 0.65):
         results = compared(tmp_path / name, 6, factor, 0.5).results
         headlines.append(str(headline_of(pdmd.compare(results.base.path, results.student.path, gates))))
-    assert all(line.startswith("FAILED") and line.endswith("cannot prove it non-inferior") for line in headlines)
-    assert ["lost" in line for line in headlines] == [False, True]
+    for headline, has_lost in zip(headlines, [False, True], strict=True):
+        assert headline.startswith("FAILED")
+        assert says(headline, wording.NOT_PROVEN_NON_INFERIOR)
+        assert any(says(headline, loss) for loss in wording.SHARES_LOST) == has_lost
 
 
 def test_the_comment_keeps_the_gate_s_name_where_jobs_find_it(tmp_path) -> None:

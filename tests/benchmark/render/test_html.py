@@ -15,10 +15,13 @@ import cv2
 import numpy as np
 import pytest
 
+from pdmd.benchmark.artefacts.faults import FAULTS
 from pdmd.benchmark.commands.report import report_on
 from pdmd.benchmark.features.dis import Dis
+from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.render import charts, exhibits, markup
 from pdmd.benchmark.render import results_page as page
+from pdmd.benchmark.render.opening import ORDINARY
 from pdmd.benchmark.results.saved import labelled, read_saved
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.sample_folder import read_media
@@ -26,8 +29,10 @@ from pdmd.benchmark.scoring.scorer import Scorer
 from pdmd.benchmark.suites import MOTION, get_suite
 from pdmd.errors import UserError, visible
 from pdmd.media import read_video, write_png, write_video
+from tests.support import wording
 from tests.support.html_pages import Page, checked
 from tests.support.measured import measure
+from tests.support.wording import count_of, pattern, says
 
 HOSTILE = {
     "script": "<script>alert(1)</script> & <img src=x onerror=alert(2)>",
@@ -92,7 +97,7 @@ def test_hostile_text_is_shown_and_nothing_else(hostile) -> None:
     assert "⟨U+202E⟩right⟨U+2066⟩" in found.text
     assert HOSTILE["arabic"] in found.text
     assert not re.search("[\x00-\x09\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]", found.source)
-    assert "no<u>where.mp4 does not exist" in found.text
+    assert says(found.text, wording.NO_FILE, file="no<u>where.mp4")
     assert visible(MODEL) in found.text
     assert "</dd><script>" in found.text
     assert not {"b", "i", "u"} & {tag for tag, a in found.tags if tag in ("i", "u")}
@@ -105,12 +110,12 @@ def test_clips_play_in_the_page_beside_frames_and_flow(hostile) -> None:
     assert all({"controls", "muted", "loop"} <= set(a) for a in clips)
     first = base64.b64decode(clips[0]["src"].removeprefix("data:video/mp4;base64,"))
     assert first in [file.read_bytes() for file in hostile.glob("*.mp4")]
-    strips = [a for _, a in found.tags if a.get("alt") == "frames from first to last"]
+    strips = [a for _, a in found.tags if a.get("alt") == wording.STRIP_OF_FRAMES]
     assert len({a["src"] for a in strips}) == 1  # of two frames, not as wide as the page
     frames = decoded(strips[0]["src"])
     assert frames.shape == (32, 6 * 32 + 5 * exhibits.GAP, 3)
     assert (frames[:, 2 * (32 + exhibits.GAP) :] == 255).all()
-    assert sum(a.get("alt") == "their flow as colour" for _, a in found.tags) == len(HOSTILE)
+    assert sum(a.get("alt") == wording.STRIP_OF_FLOW for _, a in found.tags) == len(HOSTILE)
     assert "file:" not in found.policy()
 
 
@@ -132,7 +137,7 @@ def test_media_over_the_limit_are_linked(hostile, monkeypatch, tmp_path) -> None
 
 def test_images_are_sorted_from_least_to_most_diverse(images) -> None:
     found = checked(images / "one" / "report.html")
-    order = re.findall(r"\bd\d\d\b", found.text.split("From least")[1])[:3]
+    order = re.findall(r"\bd\d\d\b", found.text.split(wording.LEAST_DIVERSE_FIRST)[1])[:3]
     score = {row["id"]: float(row["factor_diversity"]) for row in read_saved(images / "one").prompts}
     assert order == sorted(score, key=lambda key: score[key])
     assert len(set(score.values())) > 1
@@ -220,12 +225,13 @@ def test_the_clips_worth_a_look_come_once_each() -> None:
     right = dict.fromkeys(keys, 1.0) | {"100": 0.0, "101": 0.5, "102": 0.5, "103": 0.5}
     values = {"x": {"fidelity": right, "optical_flow": flow | {"still": 99.0}}}
     groups = {g.title: g.ids for g in page.by_motion(values, {}, {"stand still": ["still"]})}
-    assert next(iter(groups)) == "Near the median"
-    assert groups.pop("Clips that stand still") == ["still"]
-    assert groups["Most motion"] == ["219", "218", "217", "216"]
-    assert groups["Least motion"] == ["000", "001", "002", "003"]
-    assert groups["Lowest prompt accuracy: what the prompt states is missing or wrong"] == ["100", "101", "102", "103"]
-    assert all("055" <= key <= "165" for key in groups["Near the median"])
+    assert next(iter(groups)) == ORDINARY
+    assert groups.pop(wording.CLIPS_WITH_ARTEFACT.format(artefact="stand still")) == ["still"]
+    assert groups[wording.MOST_MOTION] == ["219", "218", "217", "216"]
+    assert groups[wording.LEAST_MOTION] == ["000", "001", "002", "003"]
+    least_accurate = wording.LOWEST.format(metric="prompt accuracy", meaning=spec("fidelity").when_low)
+    assert groups[least_accurate] == ["100", "101", "102", "103"]
+    assert all("055" <= key <= "165" for key in groups[ORDINARY])
     every = [key for ids in groups.values() for key in ids]
     assert len(every) == len(set(every)) == 4 * page.CLIPS_PER_HEADING
 
@@ -259,9 +265,9 @@ def test_several_results_share_a_table_and_a_page(images, tmp_path, cli) -> None
     found = checked(tmp_path / "both" / "report.html")
     assert sum(tag == "img" for tag, _ in below_the_opening(found)) == 2 * 3 * 8
     prose = " ".join(found.text.split())
-    assert re.search(
-        r"two FAILED: 24 of 24 images show nothing.* Images of two that show nothing: media/d00-0.png", prose
-    )
+    headline = "two FAILED: " + count_of("blank", 24, 24, "images")
+    blank = {"samples": "Images", "model": "two", "artefact": FAULTS["blank"].says, "files": "media/d00-0.png"}
+    assert prose.index(headline) < prose.rindex(wording.RUINED_SAMPLES.format(**blank))
     assert "0.708" not in found.text  # the paper's numbers say nothing about the built-in world
     checked(images / "report.html")
 
@@ -281,10 +287,12 @@ def test_the_paper_s_numbers_come_with_the_warning_that_the_prompts_differ(image
 
 
 def test_several_results_of_other_prompts_are_refused(images, hostile, tmp_path) -> None:
-    with pytest.raises(UserError, match=r"suite differs, diversity in .*, motion in") as caught:
+    with pytest.raises(
+        UserError, match=pattern(wording.SUITES_DIFFER, suite="diversity", other_suite="motion")
+    ) as caught:
         report_on([images / "one", hostile], tmp_path / "no")
     assert "\n" not in str(caught.value)
-    with pytest.raises(UserError, match="named twice"):
+    with pytest.raises(UserError, match=pattern(wording.NAMED_TWICE)):
         report_on([images / "one", images / "one"], tmp_path / "no")
     assert not (tmp_path / "no").exists()
 
@@ -301,12 +309,12 @@ def test_a_comparison_shows_what_changed_side_by_side(images, tmp_path, cli, ref
     command = "compare", images / "one", tmp_path / "two", "--html", target
     assert cli(*command) == 1
     found = checked(target)
-    assert "24 of 24 images show nothing" in found.text
+    assert count_of("blank", 24, 24, "images") in found.text
     assert "undecided" in found.text  # the gates, with 3 prompts
     assert sum(tag == "img" for tag, _ in below_the_opening(found)) == 2 * 3 * 8
     shutil.rmtree(tmp_path / "two" / "media")  # as a baseline in a repository
     assert cli(*command) == 1
-    assert "media/d00-0.png does not exist" in checked(target).text
+    assert says(checked(target).text, wording.NO_FILE, file="media/d00-0.png")
     (tmp_path / "pages" / "x.html").unlink()  # no earlier page survives an error
     assert "--html" in refused(*command, "--accept", "--reason", "x")
 

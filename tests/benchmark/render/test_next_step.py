@@ -17,6 +17,8 @@ from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.speed import Speed
 from pdmd.benchmark.suites import MOTION, load_prompts
+from tests.support import wording
+from tests.support.wording import says
 
 
 def compared(make_renderer, out: Path, **settings):
@@ -33,7 +35,7 @@ def test_a_user_of_limit_hears_of_the_rest_of_the_suite(make_renderer, tmp_path,
     comparison = compared(make_renderer, tmp_path, limit=2, reports=False)
     monkeypatch.setattr(next_step, "needed", lambda _: needed)
     advice = next_step.next_step(comparison)
-    assert f"leave out --limit to measure all {len(load_prompts(MOTION, 'sprites').prompts)} of the suite" in advice
+    assert says(advice, wording.WHOLE_SUITE, count=len(load_prompts(MOTION, "sprites").prompts))
     assert ("--prompts" not in advice) == suffices
 
 
@@ -42,7 +44,7 @@ def test_advice_that_nobody_could_afford_is_not_given(make_renderer, tmp_path):
     checks = []
     for check in comparison.checks:
         checks.append(replace(check, evidence=replace(check.evidence, needed=9000)) if not check.fault else check)
-    assert "No affordable number" in next_step.next_step(replace(comparison, checks=checks))
+    assert says(next_step.next_step(replace(comparison, checks=checks)), wording.OUT_OF_REACH)
     assert "margin" not in next_step.next_step(comparison)
 
 
@@ -55,9 +57,10 @@ def test_the_time_of_more_seeds_follows_the_pace_of_the_new_samples(make_rendere
     for file in base.home.glob("media/*"):
         os.utime(file, (0, 0))
     pace = more_seeds.pace_of([base, student], started)
-    assert more_seeds.time_for(comparison, 3, pace) == "about 40 min"  # 8 samples, where 2 took 10 minutes
+    # 8 samples, where 2 took 10 minutes
+    assert more_seeds.time_for(comparison, 3, pace) == wording.TOTAL_TIME.format(time="40 min")
     assert more_seeds.pace_of([base], started) == 0
-    assert more_seeds.time_for(comparison, 3, 0) == "sampling alone takes 8 s"
+    assert more_seeds.time_for(comparison, 3, 0) == wording.SAMPLING_TIME.format(time="8 s")
 
 
 def test_suggested_commands_run_as_they_are_shown(make_renderer, tmp_path, cli, capsys):

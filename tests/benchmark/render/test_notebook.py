@@ -9,8 +9,11 @@ import pytest
 
 import pdmd
 from pdmd.benchmark import api
+from pdmd.benchmark.metrics.table import spec
 from pdmd.media import write_video
+from tests.support import wording
 from tests.support.result_folders import PROMPT, flow, write
+from tests.support.wording import says
 
 
 @pytest.fixture
@@ -25,14 +28,14 @@ def test_a_comparison_shows_its_answer_and_the_worst_pair(folders) -> None:
     comparison = pdmd.compare(*folders)
     assert repr(comparison) == str(comparison)
     page = comparison._repr_html_()
-    assert "optical flow (DIS): 50 % less motion" in page
+    assert f"optical flow (DIS): 50 % {spec('optical_flow_dis').worse}" in page
     assert "<img" not in page  # the samples are gone
     worst = next(c for c in comparison.changes if c.metric == "optical_flow_dis").prompts[0]
     for folder in folders:
         write_video(folder / worst.old_file, np.zeros((3, 16, 16, 3), np.uint8), 8)
     page = comparison._repr_html_()
     assert page.count("<img") == 2
-    assert "Greatest loss in optical flow (DIS)" in page
+    assert says(page, wording.GREATEST_LOSS_IN_NOTEBOOK, metric="optical flow (DIS)")
     assert PROMPT not in page  # escaped
 
 

@@ -13,11 +13,15 @@ from rich.console import Console
 
 import pdmd
 from pdmd.benchmark.render import tradeoff
+from pdmd.benchmark.render.opening import ORDINARY
+from pdmd.benchmark.render.remedies import remedy
 from pdmd.benchmark.render.terminal import show_overview
 from pdmd.benchmark.results.result import load
-from pdmd.benchmark.samples.speed import Speed, read_speed, speedup
+from pdmd.benchmark.samples.speed import Speed, Speedup, read_speed, speedup
+from tests.support import wording
 from tests.support.overviews import overview_of, screen
 from tests.support.result_folders import flow, write
+from tests.support.wording import says
 
 TEACHER = Speed(80, 8.0, 0.0, 0.0, 16, 8, "a GPU", "bfloat16", "today", "0" * 64)
 
@@ -76,17 +80,18 @@ def test_the_teacher_is_the_base_and_each_verdict_is_that_of_a_comparison(result
         assert row.verdict.lower() == pdmd.compare(results["teacher"], row.saved.path).verdict
     assert overview.cells(overview.rows[-1])[:4] == ["student", "4", "0.4", "20x"]
     assert overview.rows[-1].kept["motion"].share == pytest.approx(0.96, abs=0.005)
-    assert overview.remarks[0].startswith("sprites-euler-4-calls: FAILED: it keeps only 60 % of the motion")
+    assert overview.remarks[0].startswith("sprites-euler-4-calls: FAILED: ")
+    assert says(overview.remarks[0], wording.KEEPS_ONLY, percent=60, topic="motion")
 
 
 def test_the_answer_says_what_training_gains_over_fewer_steps(results) -> None:
     overview = overview_of(*results.values())
     (against_teacher,), (against_untrained,) = overview.script_lines, overview.notes
-    assert against_teacher.startswith("student against sprites: 20 times fewer calls")
-    assert against_untrained.startswith("student against sprites-euler-16-calls, the cheapest undistilled")
-    assert against_untrained.endswith("4 times fewer NFE, 4 times as fast")
+    assert against_teacher.startswith(wording.FEWER_CALLS.format(model="student", base="sprites", factor=20))
+    assert says(against_untrained, wording.CHEAPEST_BASELINE, model="student", baseline="sprites-euler-16-calls")
+    assert against_untrained.endswith(str(Speedup(network_calls=4, denoising=4, end_to_end=4)))
     none_as_good = overview_of(results["teacher"], results["euler-4"], results["student"]).notes[0]
-    assert none_as_good == "No undistilled baseline with up to 4 NFE keeps as much as student."
+    assert none_as_good == wording.NO_BASELINE_AS_GOOD.format(nfe=4, model="student")
 
 
 def test_the_table_has_the_values_of_the_suites_metrics(results) -> None:
@@ -137,10 +142,11 @@ def test_one_student_takes_at_most_14_lines_and_what_is_left_out_is_counted(resu
     show_overview(crowded, console, ["Add --fetch."], Path("bench/report.html"))
     text = console.file.getvalue()
     assert len(text.splitlines()) <= 14
-    assert text.count("What to do") + text.count("Add --fetch.") == 1
-    assert "; or " not in text
+    assert text.count(wording.WHAT_TO_DO) + text.count("Add --fetch.") == 1
+    assert wording.OTHER_REMEDY in remedy("optical_flow_dis", overview.rows[1].saved.result)
+    assert wording.OTHER_REMEDY not in text
     left_out = len(remarks) + len(overview.remarks) - text.count("\n- ")
-    assert text.endswith(f"report.md, with {left_out} more remarks\n")
+    assert text.endswith(wording.MORE_REMARKS.format(count=left_out) + "\n")
 
 
 def test_a_narrow_terminal_drops_columns_and_folds_names_but_cuts_no_value(results) -> None:
@@ -154,20 +160,20 @@ def test_a_narrow_terminal_drops_columns_and_folds_names_but_cuts_no_value(resul
 def test_the_command_prints_the_table_that_its_reports_open_with(results, cli, capfd, tmp_path) -> None:
     assert cli("report", results["student"], results["teacher"], "--out", tmp_path / "both") == 0
     printed = capfd.readouterr().out
-    assert printed.startswith("student passed: it keeps 96 % of the motion")
-    assert "\nstudent against sprites: 20 times fewer calls" in printed
+    assert printed.startswith("student passed: " + wording.KEEPS.format(percent=96, topic="motion"))
+    assert "\n" + wording.FEWER_CALLS.format(model="student", base="sprites", factor=20) in printed
     assert "\n\n\n" not in printed
     assert printed.splitlines()[-1] == str(tmp_path / "both" / "report.html")
     markdown, page = ((tmp_path / "both" / name).read_text() for name in ("report.md", "report.html"))
     assert re.search(r"\| student \| 4 \| 0.4 \| 20x \| [\d.]+ \| [\d.]+ % \| [\d.]+ \| 96 % \(", markdown)
-    assert "default gates" in page
-    assert "default gates" not in printed
+    assert wording.DEFAULT_GATES in page
+    assert wording.DEFAULT_GATES not in printed
     assert page.index("<th>optical flow (DIS)</th>") < page.index(">20x<")
     assert (
         page.index(">20x<")
         < page.index('class="tradeoff"')
-        < page.index(">Near the median<")
-        < page.index("differ most")
+        < page.index(f">{ORDINARY}<")
+        < page.index(wording.MODELS_DIFFER_MOST)
     )
 
 
@@ -183,11 +189,12 @@ def test_a_time_from_a_busy_machine_is_called_unreliable(results, tmp_path) -> N
     """Under load a student with 20 times fewer calls was once said to be 31 times as fast."""
     overview = overview_of(results["teacher"], result(tmp_path / "busy", 4, waiting=0.5))
     assert overview.cells(overview.rows[1])[2:4] == ["0.4?", "20x?"]
-    assert overview.script_lines == ["busy against sprites: 20 times fewer calls"]
+    assert overview.script_lines == [wording.FEWER_CALLS.format(model="busy", base="sprites", factor=20)]
     assert tradeoff.plots(overview_of(results["teacher"], result(tmp_path / "slow", 4, 0.5, waiting=0.5))) == []
-    assert overview.legend[-1].startswith("? Unsure")
-    assert "uneven" in str(speedup(replace(TEACHER, batch_spread=0.5), TEACHER))
-    assert "unreliable" not in str(speedup(replace(TEACHER, waiting_share=0.02, batch_spread=0.05), TEACHER))
+    assert says(overview.legend[-1], wording.UNRELIABLE_TIME, doubt=overview.rows[1].speed.doubt)
+    assert wording.UNEVEN_BATCHES in str(speedup(replace(TEACHER, batch_spread=0.5), TEACHER))
+    nearly_idle = speedup(replace(TEACHER, waiting_share=0.02, batch_spread=0.05), TEACHER)
+    assert nearly_idle == Speedup(network_calls=1, denoising=1, end_to_end=1, doubt="")
 
 
 def test_a_speed_of_an_earlier_version_is_read() -> None:
@@ -203,7 +210,7 @@ def test_a_base_that_looks_faster_is_kept_with_a_warning_that_can_be_followed(tm
     assert cli("report", "fast", "slow") == 0
     out, err = capfd.readouterr()
     assert out.startswith("slow passed")
-    assert "the base fast looks like the faster model (4 NFE against 80)" in err
+    assert says(err, wording.FAST_BASE, base="fast", nfe=4, other_nfe=80)
     for base in err.split()[-2:], ["--base", "./slow/"], ["--base", "slow/result.json"]:
         assert cli("report", "fast", "slow", *base) == 0
         out, err = capfd.readouterr()
@@ -211,7 +218,7 @@ def test_a_base_that_looks_faster_is_kept_with_a_warning_that_can_be_followed(tm
     for words in ["slow", "fast"], ["fast", "slow", "--base", "fast"]:
         assert cli("report", *words) == 0
         assert not capfd.readouterr().err
-    assert "did you mean 'slow'" in refused("report", "fast", "slow", "--base", "slo", "--out", "other")
+    assert says(refused("report", "fast", "slow", "--base", "slo", "--out", "other"), wording.DID_YOU_MEAN, name="slow")
 
 
 def test_untimed_clips_as_the_base_of_a_teacher_are_warned_of(tmp_path, capsys) -> None:
@@ -227,5 +234,5 @@ def test_a_loss_of_factor_diversity_has_its_share_in_the_headline_and_in_the_tab
     base = write(tmp_path / "base", {"lpips": spread / 2, "factor_diversity": spread}, "diversity")
     student = write(tmp_path / "student", {"lpips": spread / 2, "factor_diversity": 0.6 * spread}, "diversity")
     overview = overview_of(base, student)
-    assert "keeps only 60 % of the factor diversity" in overview.answers[0].headline
+    assert says(overview.answers[0].headline, wording.KEEPS_ONLY, percent=60, topic="factor diversity")
     assert overview.rows[1].kept["factor diversity"].percent == "60 %"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import tarfile
 from collections.abc import Iterator
+from itertools import product
 from pathlib import Path
 
 import cv2
@@ -13,16 +14,21 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.artefacts.decay import END_TONES, START_TONES, colour_changes
+from pdmd.benchmark.artefacts.faults import FAULTS, TITLES
 from pdmd.benchmark.judge import judge_all
 from pdmd.benchmark.judging.comparison import Comparison
+from pdmd.benchmark.judging.gates import AT_EQUAL_CONTRAST
 from pdmd.benchmark.render import comparison_page, tables
 from pdmd.benchmark.render.headline import headline_of
 from pdmd.benchmark.render.next_step import next_step
+from pdmd.benchmark.render.words import ROW_WORDS
 from pdmd.benchmark.report import overview_of
 from pdmd.benchmark.results.saved import SavedResult, read_saved
 from pdmd.benchmark.stats import Interval
 from pdmd.media import write_png
+from tests.support import wording
 from tests.support.film_clips import film, folder, unchanged
+from tests.support.wording import pattern, says
 
 REPORTS = Path(__file__).parents[3] / "reports"
 #: How the titles of each topic's rows begin.
@@ -62,12 +68,12 @@ def toy_models() -> Iterator[tuple[SavedResult, SavedResult]]:
 
 def stated_shares(headline: str) -> dict[str, int]:
     """The percentage that a headline says is kept, by its topic."""
-    topics = "|".join(ROWS)
     shares = {}
-    for verb, figure, topic in re.findall(rf"(\w+) (\d+) % of the (?:typical )?({topics})", headline):
-        shares[topic] = 100 - int(figure) if verb == "lost" else int(figure)
-    for topic, figure in re.findall(rf"({topics}) [a-z ]*\((\d+) % (?:kept|of the base)", headline):
-        shares[topic] = int(figure)
+    for topic, message in product(ROWS, wording.SHARES_KEPT + wording.SHARES_LOST):
+        stated = says(headline, message, topic=topic) or says(headline, message, topic=f"typical {topic}")
+        if stated:
+            percent = int(stated["percent"])
+            shares[topic] = 100 - percent if message in wording.SHARES_LOST else percent
     return shares
 
 
@@ -85,14 +91,14 @@ def test_both_tables_and_the_advice_have_the_headline_s_figures(models) -> None:
         for topic, share in stated_shares(headline).items():
             in_table = []
             for row in rows:
-                is_its_row = all((word in row.title) == (word in headline) for word in ("typical", "equal contrast"))
+                is_its_row = all((word in row.title) == (word in headline) for word in ("typical", AT_EQUAL_CONTRAST))
                 if is_its_row and row.title.startswith(ROWS[topic]):
                     in_table.append(100 + 100 * row.change / (1 if row.scale == "ratio" else row.means[0]))
             assert pytest.approx(share, abs=0.51) in in_table, headline
             in_bench = [kept.percent for name, kept in overview.rows[1].kept.items() if name.endswith(topic)]
             assert in_bench in ([f"{share} %"], []), headline
             checked += 1
-        for seeds in re.findall(r"\(try (\d+) seeds", headline):
+        for seeds in re.findall(pattern(wording.TRY_SEEDS), headline):
             assert re.search(rf"--seeds {seeds}\b", next_step(comparison)), headline
         assert "margin" not in next_step(comparison)
     assert checked > 5
@@ -104,7 +110,7 @@ def test_a_moving_camera_is_no_artefact_on_pans_and_a_slight_rise_is_not_listed(
     comparison = pdmd.compare(results / "pans", results / "pans-sgts-seed1")
     counts = {count.name: count.student - count.base for count in comparison.faults}
     assert ("dead" in counts, counts["twin"]) == (False, 2)
-    assert "duplicates" not in str(comparison)
+    assert TITLES["twin"] not in str(comparison)
     assert comparison.failed == ["optical_flow_dis", "dynamic_degree_dis"]
 
 
@@ -130,10 +136,11 @@ def test_less_contrast_is_not_called_blur() -> None:
         return frames.mean() + 0.7 * (frames - frames.mean())
 
     comparison = compared(folder("base", unchanged, 6, images=True), folder("student", paler, 6, images=True))
-    assert re.match(
-        r"FAILED: it has 30 % less contrast, so it keeps only \d+ % of the sh", str(headline_of(comparison))
-    )
-    assert "sharpness, at equal contrast" in [row.title for row in tables.table_rows(comparison)]
+    headline = headline_of(comparison)
+    assert headline.verdict == "failed"
+    assert says(headline.reason, wording.LESS_CONTRAST_EXPLAINS, percent=30)
+    assert says(headline.reason, wording.KEEPS_ONLY, topic="sharpness")
+    assert f"sharpness, {AT_EQUAL_CONTRAST}" in [row.title for row in tables.table_rows(comparison)]
 
 
 def test_a_loss_at_equal_contrast_has_its_row() -> None:
@@ -146,8 +153,8 @@ def test_a_loss_at_equal_contrast_has_its_row() -> None:
         write_png(Path(f"student/{'abcdef'[number]}.png"), np.uint8(student.swapaxes(0, 1)).copy())
     Path("gates.toml").write_text("[gate.sharpness]\nmargin = 0.2")
     comparison = compared("base", "student", gates="gates.toml")
-    assert "at equal contrast" in str(headline_of(comparison))
-    assert "sharpness, at equal contrast" in [row.title for row in tables.table_rows(comparison)]
+    assert ROW_WORDS[AT_EQUAL_CONTRAST].strip() in str(headline_of(comparison))
+    assert f"sharpness, {AT_EQUAL_CONTRAST}" in [row.title for row in tables.table_rows(comparison)]
 
 
 def test_heavy_blur_is_not_called_another_scene() -> None:
@@ -155,17 +162,22 @@ def test_heavy_blur_is_not_called_another_scene() -> None:
         return cv2.GaussianBlur(frames[0], (0, 0), 5)[None]
 
     comparison = compared(folder("base", count=6, images=True), folder("student", blurred, 6, images=True))
-    assert re.search("blurred|sharpness", str(headline_of(comparison)))
-    assert "another scene" not in str(comparison)
+    headline = str(headline_of(comparison))
+    assert FAULTS["soft"].says in headline or "sharpness" in headline
+    assert not says(str(comparison), wording.ANOTHER_SCENE)
+
+    other_scenes = folder("one", count=1, images=True), folder("other", count=1, images=True, first=4)
+    assert says(str(pdmd.compare(*other_scenes, same_seed=True, quiet=True)), wording.ANOTHER_SCENE)
 
 
 @pytest.mark.integration
 def test_missing_frames_and_prompts_come_before_the_number_of_prompts() -> None:
     base = folder("base", count=5)
-    assert "5 of 5 clips lack frames" in str(headline_of(compared(base, folder("short", lambda x: x[:-4], 5, first=2))))
+    short = folder("short", lambda x: x[:-4], 5, first=2)
+    assert says(str(headline_of(compared(base, short))), wording.LACK_FRAMES, count=5, total=5)
     folder("cropped", lambda frames: frames[:, :, :160], 5)
     folder("cropped", unchanged, 1)
-    assert "4 of 5 prompts were not judged" in str(headline_of(compared(base, "cropped")))
+    assert says(str(headline_of(compared(base, "cropped"))), wording.PROMPTS_NOT_JUDGED, count=4, total=5)
 
 
 def test_a_tiny_value_keeps_its_digits_and_a_metric_without_a_diagnosis_gets_advice() -> None:
@@ -181,8 +193,8 @@ def test_a_tiny_value_keeps_its_digits_and_a_metric_without_a_diagnosis_gets_adv
             picture[0, 0] = offset
             write_png(Path(name, f"{'abcde'[number]}.png"), picture)
     comparison = compared("base", "student", metrics=["mine.py:error"])
-    assert "its error rose by 5e-08 (" in str(headline_of(comparison))
-    assert next_step(comparison).startswith("look at the samples whose error changed most for the worse: a")
+    assert says(str(headline_of(comparison)), wording.ROSE, metric="error", amount="5e-08")
+    assert next_step(comparison).startswith(wording.LOOK_AT_WORST.format(metric="error", prompt="a"))
 
 
 def test_a_small_change_without_a_gate_is_drawn_small() -> None:

@@ -1,19 +1,35 @@
-"""What a comparison says in words agrees with its numbers."""
+"""What a comparison says in words agrees with its numbers.
+
+These tests pin the answer on a gate, and the phrases that other tests import from the product. The wording of other
+messages is in tests/support/wording.py.
+"""
 
 from __future__ import annotations
+
+import re
 
 import numpy as np
 import pytest
 
+import pdmd
+from pdmd.benchmark.artefacts.faults import FAULTS, TITLES
 from pdmd.benchmark.judge import decide
 from pdmd.benchmark.judging.changes import change_of
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates
+from pdmd.benchmark.judging.gates import AT_EQUAL_CONTRAST
 from pdmd.benchmark.judging.paired_tests import PairedValues
-from pdmd.benchmark.metrics.table import spec
+from pdmd.benchmark.metrics.common.diagnoses import BURNT
+from pdmd.benchmark.metrics.table import spec, title
 from pdmd.benchmark.render import words
+from pdmd.benchmark.render.comparison_page import prompts_to_show
+from pdmd.benchmark.render.opening import ORDINARY
+from pdmd.benchmark.results.user_metrics import NAME_THE_PROMPTS
+from tests.support import wording
+from tests.support.result_folders import write
 
 N = 60
 SPREAD = np.tile([-1.0, 1.0], N // 2)
+BASE = np.full(N, 0.5)
 
 
 def said(metric: str, old: np.ndarray, new: np.ndarray, margin: float, require: str = NOT_WORSE) -> str:
@@ -23,59 +39,104 @@ def said(metric: str, old: np.ndarray, new: np.ndarray, margin: float, require: 
     return str(words.answer(change_of(pair, 0.95, outcome), outcome))
 
 
+def motion(factor: float, spread: float) -> tuple:
+    """The arguments of `said` for a student with `factor` times the flow, whose logarithm varies by `spread`."""
+    return "optical_flow_dis", BASE, factor * BASE * np.exp(spread * SPREAD), 0.2
+
+
+#: For each kind of answer: the arguments of `said`, and what follows the metric's title.
+ANSWERS = {
+    "a loss that fails": (motion(0.64, 0.2), "35 % less motion (31 to 37), more than the 20 % allowed: FAILED"),
+    "a loss that passes": (motion(0.9, 0.2), "8.2 % less motion (3.5 to 12), within the 20 % allowed: passed"),
+    "a loss that may fail": (
+        motion(0.85, 0.5),
+        "in the typical prompt 15 % less motion (3.2 to 24), perhaps more than the 20 % allowed: undecided",
+    ),
+    "a loss that probably fails": (
+        motion(0.77, 0.2),
+        "in the typical prompt 23 % less motion (19 to 26), probably more than the 20 % allowed: undecided",
+    ),
+    "no clear change": (
+        motion(1.0, 0.2),
+        "no clear change (2.3 % less to 7.2 % more motion), within the 20 % allowed: passed",
+    ),
+    "a gain": (motion(1.5, 0.2), "53 % more motion (47 to 61): passed"),
+    "no change": (motion(1.0, 0.0), "no change: passed"),
+    "more similarity is less diversity": (
+        ("dinov3_similarity", BASE, BASE + 0.1 + 0.1 * SPREAD, 0.03),
+        "0.1 less diverse (0.079 to 0.12), more than the 0.03 allowed: FAILED",
+    ),
+    "no clear change of similarity": (
+        ("dinov3_similarity", BASE, BASE + 0.005 + 0.05 * SPREAD, 0.03),
+        "no clear change (0.016 less to 0.0057 more diverse), within the 0.03 allowed: passed",
+    ),
+    "a loss without spread": (
+        ("steadiness_dis", np.ones(10), np.full(10, 0.95), 0.05),
+        "0.05 less steady (all prompts alike), within the 0.05 allowed: passed",
+    ),
+    "a loss without spread in few prompts": (
+        ("words_right", np.ones(4), np.full(4, 0.9), 0.09),
+        "0.1 worse (0.089 to 0.11), probably more than the 0.09 allowed: undecided",
+    ),
+    "shown to be non-inferior": (
+        ("fidelity", BASE, BASE - 0.05 + 0.05 * SPREAD, 0.07, NON_INFERIOR),
+        "0.05 worse (0.039 to 0.061), within the 0.07 allowed: passed",
+    ),
+    "not shown to be non-inferior": (
+        ("fidelity", BASE, BASE - 0.05 + 0.05 * SPREAD, 0.055, NON_INFERIOR),
+        "0.05 worse (0.039 to 0.061), perhaps more than the 0.055 allowed: FAILED",
+    ),
+}
+
+
+@pytest.mark.parametrize("kind", ANSWERS)
+def test_the_answer_on_a_gate_in_words(kind: str) -> None:
+    (metric, *values), expected = ANSWERS[kind]
+    assert said(metric, *values) == f"{title(metric)}: {expected}"
+
+
 @pytest.mark.parametrize(
-    ("factor", "spread", "margin", "expected"),
+    ("phrase", "expected"),
     [
-        (0.64, 0.2, 0.2, "35 % less motion (31 to 37), more than the 20 % allowed: FAILED"),
-        (0.9, 0.2, 0.2, "8.2 % less motion (3.5 to 12), within the 20 % allowed: passed"),
-        (
-            0.85,
-            0.5,
-            0.2,
-            "in the typical prompt 15 % less motion (3.2 to 24), perhaps more than the 20 % allowed: undecided",
-        ),
-        (
-            0.77,
-            0.2,
-            0.2,
-            "in the typical prompt 23 % less motion (19 to 26), probably more than the 20 % allowed: undecided",
-        ),
-        (1.0, 0.2, 0.2, "no clear change (2.3 % less to 7.2 % more motion), within the 20 % allowed: passed"),
-        (1.5, 0.2, 0.2, "53 % more motion (47 to 61): passed"),
-        (1.0, 0.0, 0.2, "no change: passed"),
+        (FAULTS["blank"].says, "show nothing"),
+        (FAULTS["still"].says, "stand still"),
+        (FAULTS["twin"].says, "look like another prompt's"),
+        (FAULTS["soft"].says, "are blurred"),
+        (FAULTS["garish"].says, "have burnt, garish colours"),
+        (FAULTS["bright"].says, "are too bright"),
+        (FAULTS["damaged"].says, "are damaged"),
+        (TITLES["twin"], "duplicates across prompts"),
+        (TITLES["damaged"], "damaged samples"),
+        (BURNT, "the samples are burnt"),
+        (words.STILL_BASE, "the base has no visible motion to lose"),
+        (words.SAME_FILES, "both folders hold the same files: was the student's LoRA applied?"),
+        (words.UNCHANGED, "it is unchanged, with the same files as its baseline"),
+        (words.ROW_WORDS[AT_EQUAL_CONTRAST], "at equal contrast "),
+        (ORDINARY, "Near the median"),
+        (NAME_THE_PROMPTS, "name the prompts with --prompts FILE"),
+        (spec("fidelity").when_low, "what the prompt states is missing or wrong"),
+        (title("dinov3_similarity"), "DINOv3 similarity"),
+        (title("steadiness_dis"), "steadiness (DIS)"),
+        (title("words_right"), "readable words"),
     ],
 )
-def test_motion_in_words(factor: float, spread: float, margin: float, expected: str) -> None:
-    old = np.full(N, 0.5)
-    new = factor * old * np.exp(spread * SPREAD)
-    assert said("optical_flow_dis", old, new, margin) == f"optical flow (DIS): {expected}"
+def test_a_phrase_that_other_tests_import_says_what_its_name_means(phrase: str, expected: str) -> None:
+    """Those tests would not notice if two causes swapped their words."""
+    assert phrase == expected
 
 
-def test_lower_is_better_is_turned_into_diversity() -> None:
-    old = np.full(N, 0.5)
-    less = said("dinov3_similarity", old, old + 0.1 + 0.1 * SPREAD, 0.03)
-    assert less == "DINOv3 similarity: 0.1 less diverse (0.079 to 0.12), more than the 0.03 allowed: FAILED"
-    unclear = said("dinov3_similarity", old, old + 0.005 + 0.05 * SPREAD, 0.03)
-    assert "no clear change (0.016 less to 0.0057 more diverse)" in unclear
-
-
-def test_losses_without_spread() -> None:
-    exact = said("steadiness_dis", np.ones(10), np.full(10, 0.95), 0.05)
-    assert exact == "steadiness (DIS): 0.05 less steady (all prompts alike), within the 0.05 allowed: passed"
-    few = said("words_right", np.ones(4), np.full(4, 0.9), 0.09)
-    assert few == "readable words: 0.1 worse (0.089 to 0.11), probably more than the 0.09 allowed: undecided"
-
-
-def test_a_non_inferior_gate_says_what_was_shown() -> None:
-    old = np.full(N, 0.5)
-    new = old - 0.05 + 0.05 * SPREAD
-    assert said("fidelity", old, new, 0.07, NON_INFERIOR).endswith("within the 0.07 allowed: passed")
-    assert said("fidelity", old, new, 0.055, NON_INFERIOR).endswith("perhaps more than the 0.055 allowed: FAILED")
+def test_the_prompts_with_a_sound_rise_are_headed_as_gains(tmp_path) -> None:
+    flows = np.linspace(2, 3, 8)
+    base = write(tmp_path / "base", {"optical_flow_dis": flows})
+    student = write(tmp_path / "student", {"optical_flow_dis": 1.1 * flows})
+    (group,) = prompts_to_show(pdmd.compare(base, student))
+    assert group.title == wording.GREATEST_GAINS.format(metric="optical flow (DIS)")
 
 
 def test_a_gate_without_numbers_says_why() -> None:
     (outcome,) = decide(Gates("here", (Gate("lpips", 0.1),)), {}, {"lpips": "m003-3 is missing"})
-    assert str(words.answer(None, outcome)) == "LPIPS: cannot be judged: m003-3 is missing: FAILED"
+    why = wording.CANNOT_BE_JUDGED.format(cause="m003-3 is missing")
+    assert str(words.answer(None, outcome)) == f"LPIPS: {why}: FAILED"
 
 
 @pytest.mark.parametrize(
@@ -101,4 +162,7 @@ def test_a_ratio_that_should_be_low_is_stated_as_a_share_of_the_base() -> None:
     (outcome,) = decide(Gates("here", (Gate("glare", 0.2),)), {"glare": pair}, {})
     change = change_of(pair, 0.95, outcome)
     assert change.change == pytest.approx(1)
-    assert words.answer(change, outcome).text == "100 % worse (all prompts alike), more than the 20 % allowed"
+    answer = words.answer(change, outcome)
+    assert answer.status == "failed"
+    assert answer.text.startswith(f"100 % {spec('glare').worse}")
+    assert re.findall(r"[\d.]+ %", answer.text) == ["100 %", "20 %"]
