@@ -13,9 +13,11 @@ from hypothesis import strategies as st
 
 import pdmd
 from pdmd.benchmark.metrics.common.spec import MetricSpec
-from pdmd.benchmark.results.user_metrics import USER_CODE
+from pdmd.benchmark.results.user_metrics import NAME_THE_PROMPTS, USER_CODE
 from pdmd.errors import UserError
 from pdmd.media import write_video
+from tests.support import wording
+from tests.support.wording import pattern, says
 
 SOURCE = """
 from pdmd.benchmark.metrics.common.spec import MetricSpec
@@ -79,15 +81,16 @@ def test_a_job_is_green_only_if_its_gate_was_judged(results: Path, base: str, st
     elif is_asked and not is_new_metric:
         assert comparison.exit_code() == 1
     elif is_asked and student != "none":
-        assert "glow was not judged (the base was measured without it)" in comparison.caveats
+        cause = wording.MEASURED_WITHOUT.format(side="base")
+        assert wording.NOT_JUDGED.format(metric="glow", cause=cause) in comparison.caveats
 
 
 @pytest.mark.parametrize(
     ("base", "student", "remedy"),
     [
-        ("same", "none", "add --metric FILE.py:glow"),
-        ("same", "percent", "measured with other code; repeat the base's pdmd bench"),
-        ("prompted", "prompted", "name the prompts with --prompts"),
+        ("same", "none", wording.ADD_METRIC.format(metric="glow")),
+        ("same", "percent", wording.OTHER_CODE),
+        ("prompted", "prompted", NAME_THE_PROMPTS),
     ],
 )
 def test_a_gate_that_cannot_be_judged_names_its_remedy(results: Path, base: str, student: str, remedy: str) -> None:
@@ -106,7 +109,7 @@ def test_results_of_0_11_are_judged_by_what_they_recorded(results: Path, tmp_pat
     assert pdmd.compare(tmp_path / "same", results / "same" / "clips").statuses["glow"] == "passed"
     edited = pdmd.compare(tmp_path / "reworded", results / "same" / "clips")
     assert edited.failed == ["glow"]
-    assert "pdmd 0.11.0 counts any edit" in str(edited)
+    assert says(str(edited), wording.ANY_EDIT_COUNTS)
     assert pdmd.compare(tmp_path / "plain", tmp_path / "plain", gates=results / "named.toml").passed
 
 
@@ -115,16 +118,18 @@ def test_earlier_code_in_the_first_baseline_gets_a_caveat(results: Path, tmp_pat
     shutil.copytree(results / "percent" / "clips", baseline / "first")
     comparison = pdmd.compare(baseline, results / "same" / "clips")
     assert comparison.passed
-    assert "glow was not judged against the first baseline" in " ".join(comparison.caveats)
+    assert wording.NOT_JUDGED_AGAINST_FIRST.format(metric="glow") in comparison.short_caveats
 
 
-@pytest.mark.parametrize(("student", "problem"), [("none", "has a gate on glow"), ("percent", "other code for glow")])
+@pytest.mark.parametrize(
+    ("student", "problem"), [("none", wording.BASE_HAS_GATE), ("percent", wording.BASE_HAS_OTHER_CODE)]
+)
 def test_a_benchmark_refuses_before_it_samples(results: Path, student: str, problem: str, tmp_path: Path) -> None:
     def never_called(prompt, seed):
         raise AssertionError
 
     metrics = [f"{results / student}.py:glow"] if FILES[student] else []
-    with pytest.raises(UserError, match=problem):
+    with pytest.raises(UserError, match=pattern(problem, metric="glow")):
         pdmd.bench("motion", [never_called], tmp_path, base=results / "same" / "clips", metrics=metrics, quiet=True)
 
 
@@ -142,5 +147,5 @@ def test_a_margin_on_a_rising_ratio_is_a_share_of_the_base(results: Path, factor
 
 
 def test_measuring_the_flow_again_drops_no_gate(results: Path, tmp_path: Path) -> None:
-    with pytest.raises(UserError, match=r"add --metric FILE\.py:glow"):
+    with pytest.raises(UserError, match=pattern(wording.ADD_METRIC, metric="glow")):
         pdmd.compare(results / "same" / "clips", results / "reworded" / "clips", flow="dis-1", out=tmp_path)

@@ -14,6 +14,7 @@ import numpy as np
 import pytest
 
 import pdmd
+from pdmd.benchmark.artefacts.faults import FAULTS
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.metrics.common.spec import MetricSpec, bounded
 from pdmd.benchmark.metrics.table import METRICS
@@ -23,6 +24,8 @@ from pdmd.benchmark.render.reporter import Medium
 from pdmd.benchmark.results import embeddings
 from pdmd.benchmark.samples.not_samples import sample_files
 from pdmd.media import read_video, write_png
+from tests.support import wording
+from tests.support.wording import says
 
 ANIMALS = "cat", "dog", "cow", "hen", "pig", "ant"
 THUMBNAILS = "only thumbnails judged the diversity (--fetch downloads LPIPS and DINOv3)"
@@ -61,21 +64,21 @@ def only_caveat(comparison: Comparison) -> str:
     assert type(caveat) is str  # yaml.safe_dump refuses a subclass
     claim = comparison.short_caveats[comparison.caveats.index(caveat)]
     assert caveat.startswith(f"{claim} (")
-    assert claim in comparison.summary[0] or "among other caveats" in comparison.summary[0]
+    assert claim in comparison.summary[0] or wording.OTHER_CAVEATS in comparison.summary[0]
     for text in str(comparison), ComparisonReporter(comparison).junit():
         assert caveat in text
     return caveat
 
 
 def test_without_weights_the_headline_says_what_judged_the_diversity() -> None:
-    assert compare().summary[0].endswith(f": passed, but {THUMBNAILS}")
+    assert compare().summary[0].endswith(": " + wording.PASSED_BUT.format(caveats=THUMBNAILS))
 
 
 def test_a_baseline_without_contrast_still_compares_and_says_so() -> None:
     compare()
     items = Path("out/base/items.csv")
     items.write_text(items.read_text().replace("grey_spread", "unknown"))
-    assert "contrast was not compared" in only_caveat(compare(*RESULTS))
+    assert wording.CONTRAST_NOT_COMPARED in only_caveat(compare(*RESULTS))
 
 
 def test_prompts_that_the_base_lacks_are_counted() -> None:
@@ -121,8 +124,8 @@ def test_a_failed_benchmark_marks_its_earlier_result_until_it_succeeds(cli) -> N
     Path("student").rename("away")
     command = "bench", "--suite", "diversity", "--media", "student", "--out", "out"
     assert cli(*command) == 2
-    assert "the student's result is from an earlier run" in only_caveat(compare(*RESULTS))
-    assert "the base's result is from an earlier run" in only_caveat(compare(*reversed(RESULTS)))
+    assert says(only_caveat(compare(*RESULTS)), wording.STALE_RESULT, side="student")
+    assert says(only_caveat(compare(*reversed(RESULTS))), wording.STALE_RESULT, side="base")
     Path("away").rename("student")
     assert compare().caveats == (THUMBNAILS,)
 
@@ -184,7 +187,7 @@ def test_grids_and_copies_are_named_and_left_out() -> None:
     for name, pixels in extras.items():
         write_png(Path("base", name), pixels)
     comparison = compare()
-    assert comparison.summary[0].endswith(f": passed, but {THUMBNAILS}")
+    assert comparison.summary[0].endswith(": " + wording.PASSED_BUT.format(caveats=THUMBNAILS))
     assert any("cat_seed1_upscaled.png" in note for note in comparison.notes)
 
     write_png(Path("base", "a power grid.png"), picture(7, 0))
@@ -220,8 +223,8 @@ def test_a_prompt_that_is_all_black_in_the_base_is_not_judged() -> None:
 def test_no_line_below_the_headline_repeats_it() -> None:
     images("base", 0.3)
     findings = ComparisonReporter(compare()).findings(Medium.TERMINAL)
-    assert "too bright" in findings.headline
-    assert not any("too bright" in line for line in findings.answers)
+    assert FAULTS["bright"].says in findings.headline
+    assert not any(FAULTS["bright"].says in line for line in findings.answers)
 
 
 def test_too_bright_fails_like_too_dark_except_under_a_user_s_gates() -> None:
@@ -252,4 +255,4 @@ def test_a_changed_metric_is_named(monkeypatch) -> None:
     monkeypatch.setitem(METRICS, "glow", TINY_RATIO)
     compare()
     monkeypatch.setitem(METRICS, "glow", replace(TINY_RATIO, version=2))
-    assert "version 1 to 2" in only_caveat(compare("out/base"))
+    assert says(only_caveat(compare("out/base")), wording.METRIC_CHANGED, metric="glow", before=1, after=2)

@@ -14,14 +14,15 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.artefacts.detectors import Detector, Samples
-from pdmd.benchmark.artefacts.faults import FAULTS, Fault
+from pdmd.benchmark.artefacts.faults import FAULTS, TITLES, Fault
 from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.metrics.common.diagnoses import UNFINISHED
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.reporter import Medium
-from tests.support import scrambled
+from tests.support import scrambled, wording
 from tests.support.film_clips import folder, swapped
 from tests.support.result_folders import flow, write
+from tests.support.wording import count_of
 
 WIDE_MARGIN = "[gate.sharpness]\nmargin = 0.999"
 
@@ -84,7 +85,7 @@ def test_a_new_count_takes_one_function_and_one_row(cli, capsys, monkeypatch) ->
     outputs = "--markdown=a.md", "--junit=a.xml", "--json=a.json", "--html=a.html"
     assert cli("compare", *sides, "--gates=gates.toml", *outputs) == 1
     for text in capsys.readouterr().out, *(Path(f"a.{end}").read_text() for end in ("md", "xml", "json", "html")):
-        assert "4 of 4 images are almost black" in text
+        assert count_of("murky", 4, 4, "images") in text
     assert ET.parse("a.xml").find(".//testcase[@name='murky']/failure") is not None
 
     Path("gates.toml").write_text(f'allow = ["dim", "pale", "murky"]\n{WIDE_MARGIN}')
@@ -103,14 +104,14 @@ def test_people_read_a_fault_once_and_programs_get_both_counts() -> None:
     comparison = compared(blurred)
     reporter = ComparisonReporter(comparison)
     for text in str(comparison), reporter.markdown(), reporter.page():
-        assert "are blurred" in text
-        assert "are damaged" not in text
+        assert FAULTS["soft"].says in text
+        assert FAULTS["damaged"].says not in text
     assert {"soft", "damaged"} <= {line.partition(":")[0] for line in reporter.record()["failures"]}
 
 
 def test_a_count_that_holds_up_the_verdict_has_a_row() -> None:
     comparison = compared(mirrored)
-    assert verdicts_of_rows(comparison)["damaged samples"] == comparison.verdict == "undecided"
+    assert verdicts_of_rows(comparison)[TITLES["damaged"]] == comparison.verdict == "undecided"
 
 
 def test_the_first_baseline_and_the_gate_on_speed_have_rows(tmp_path) -> None:
@@ -122,12 +123,12 @@ def test_the_first_baseline_and_the_gate_on_speed_have_rows(tmp_path) -> None:
         accept(Path("baseline"), result, "a small loss")
     Path("gates.toml").write_text("min_speedup = 2\n[gate.optical_flow_dis]\nmargin = 0.2")
     rows = verdicts_of_rows(pdmd.compare("baseline", results[2], "gates.toml"))
-    assert rows["optical flow (DIS), since the first baseline"] == rows["speed"] == "FAILED"
+    assert rows[wording.ROW_SINCE_FIRST.format(metric="optical flow (DIS)")] == rows["speed"] == "FAILED"
 
 
 def test_the_headline_names_a_count_that_the_gates_switch_off() -> None:
     comparison = compared(swapped, WIDE_MARGIN)
     assert comparison.exit_code(fail_if_undecided=True) == 0
     for text in comparison.summary[0], ComparisonReporter(comparison).page().partition("<h1>")[2]:
-        assert "the gates allow" in text
-    assert "the gates allow" not in compared(swapped).summary[0]
+        assert wording.GATES_ALLOW in text
+    assert wording.GATES_ALLOW not in compared(swapped).summary[0]

@@ -14,6 +14,8 @@ from pdmd.benchmark.judging.checks import FAILED, NOT_MEASURED, PASSED, UNDECIDE
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates, default_gates
 from pdmd.benchmark.judging.paired_tests import PairedValues
 from pdmd.errors import UserError
+from tests.support import wording
+from tests.support.wording import pattern
 
 
 def pair(metric: str, drop: float, n: int = 50, sd: float = 0.1) -> PairedValues:
@@ -83,8 +85,12 @@ def test_a_file_is_read_and_fidelity_comes_along(tmp_path) -> None:
     assert gates.gates == (*companions, Gate("lpips", 0.1, NON_INFERIOR))
     path.write_text("[gate.fidelity]\nmargin = 0.2\n[gate.lpips]\nmargin = 0.1\n")
     assert Gate("fidelity", 0.2) in gate_files.read_gates(path).gates
-    with pytest.raises(UserError, match="cannot read the gates"):
+    with pytest.raises(UserError, match=pattern(wording.UNREADABLE_GATES, file=tmp_path / "none.toml")):
         gate_files.read_gates(tmp_path / "none.toml")
+
+
+def out_of_range(key: str, value: int) -> str:
+    return wording.OUT_OF_RANGE.format(key=key, value=value)
 
 
 @pytest.mark.parametrize(
@@ -94,11 +100,11 @@ def test_a_file_is_read_and_fidelity_comes_along(tmp_path) -> None:
         ("", "there is no gate"),
         ("[gate]\n", "there is no gate"),
         ("[gate.lpips]\n", "margin is missing"),
-        ("[gate.lpips]\nmargin = 0\n", "margin = 0 is out of range: more than 0 and less than 1"),
-        ("[gate.lpips]\nmargin = 1\n", "margin = 1 is out of range: more than 0 and less than 1"),
-        ("[gate.lpips]\nmargin = 0.1\nrelative_margin = 15\n", "relative_margin = 15 is out of range"),
-        ("level = 95\n[gate.lpips]\nmargin = 0.1\n", "level = 95 is out of range: more than 0.5 and less than 1"),
-        ("[gate.lpips]\nmargin = 0.1\nrequire = 'non-inferor'\n", "did you mean 'non-inferior'"),
+        ("[gate.lpips]\nmargin = 0\n", out_of_range("margin", 0) + ": more than 0 and less than 1"),
+        ("[gate.lpips]\nmargin = 1\n", out_of_range("margin", 1) + ": more than 0 and less than 1"),
+        ("[gate.lpips]\nmargin = 0.1\nrelative_margin = 15\n", out_of_range("relative_margin", 15)),
+        ("level = 95\n[gate.lpips]\nmargin = 0.1\n", out_of_range("level", 95) + ": more than 0.5 and less than 1"),
+        ("[gate.lpips]\nmargin = 0.1\nrequire = 'non-inferor'\n", wording.DID_YOU_MEAN.format(name="non-inferior")),
     ],
 )
 def test_a_bad_file_is_one_clear_line(text: str, says: str) -> None:

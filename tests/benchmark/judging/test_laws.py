@@ -28,9 +28,12 @@ from pdmd.benchmark.judging.paired_tests import PairedCounts, PairedValues
 from pdmd.benchmark.metrics.table import title
 from pdmd.benchmark.render import comparison_page, tables
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.figures import plain_title
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.media import write_png
+from tests.support import wording
 from tests.support.result_folders import write
+from tests.support.wording import says
 
 FLOW, DYNAMIC, STEADY = "optical_flow_dis", "dynamic_degree_dis", "steadiness_dis"
 MOTION = default_gates("motion")
@@ -74,7 +77,7 @@ def status_by_eye(low: float, high: float, allowed: float) -> str:
 
 
 PRINTED_ROW = re.compile(
-    r"\((?:at worst )?([\d.e+-]+)(?: to ([\d.e+-]+))?\)[ |]+(-[\d.]+)[ a-z%|]*?(FAILED|passed|undecided)"
+    r"\((?:[a-z ]+ )?([\d.e+-]+)(?: to ([\d.e+-]+))?\)[ |]+(-[\d.]+)[ a-z%|]*?(FAILED|passed|undecided)"
 )
 
 
@@ -192,14 +195,15 @@ def test_a_rise_that_no_sound_student_shows_is_no_merit(seed: int, tmp_path) -> 
     inflated = write(tmp_path / "student", student | {metric: student[metric] * rng.uniform(5, 20)})
     comparison = pdmd.compare(baseline, inflated)
     assert comparison.verdict == UNDECIDED
-    assert "times the base's" in comparison.summary[0]
+    assert comparison.statuses["inflated"] == UNDECIDED
+    assert says(comparison.summary[0], wording.INFLATED, metric=plain_title(metric))
     for text in (
         ComparisonReporter(comparison).markdown(),
         ComparisonReporter(comparison).json(),
         ComparisonReporter(comparison).page(),
     ):
-        assert f"% of the {noun} " not in text
-        assert f"gains: {title(metric)}" not in text
+        assert not says(text, wording.SHARE, topic=noun)
+        assert not says(text, wording.GREATEST_GAINS, metric=title(metric))
 
 
 @pytest.mark.parametrize("boils", [False, True])
@@ -232,7 +236,7 @@ def test_blur_fails_behind_more_contrast_which_the_summary_names(contrast: float
     student = images("student", lambda x, _: 128 + contrast * (cv2.GaussianBlur(x, (0, 0), 1.3) - 128))
     comparison = pdmd.compare(images("base", unchanged), student, quiet=True)
     assert "sharpness" in comparison.failed
-    assert ("more contrast" in str(comparison)) == (contrast > 1)
+    assert bool(says(str(comparison), wording.MORE_CONTRAST)) == (contrast > 1)
 
 
 def test_a_ruined_image_does_not_excuse_the_artefact_of_the_others() -> None:

@@ -13,16 +13,21 @@ import pdmd
 from pdmd.benchmark.artefacts.slow_drift import moves_visibly, only_drift_slowly
 from pdmd.benchmark.judge import decide
 from pdmd.benchmark.judging.gate_files import NON_INFERIOR, Gate, Gates
+from pdmd.benchmark.judging.gates import TYPICAL
 from pdmd.benchmark.judging.paired_tests import PairedValues
 from pdmd.benchmark.metrics.quality.sharpness import frame_sharpness
+from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.flow_plot import flow_plot
+from pdmd.benchmark.render.words import ROW_WORDS
 from pdmd.benchmark.results import embeddings
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.media import write_png, write_video
 from tests.scripts.flow_gate import statuses
+from tests.support import wording
 from tests.support.overviews import overview_of, screen
 from tests.support.result_folders import write
+from tests.support.wording import says
 
 FLOW = "optical_flow_dis"
 MOSTLY_SLOW = np.concatenate([np.linspace(0.5, 1.5, 190), np.linspace(10, 14, 30)])
@@ -76,7 +81,7 @@ def test_every_format_has_the_ratio_of_the_mean_flows(tmp_path) -> None:
     student = write(tmp_path / "student", {FLOW: np.minimum(MOSTLY_SLOW, 5)})
     comparison, overview = pdmd.compare(base, student), overview_of(base, student)
     assert comparison.failed == [FLOW]
-    assert "38 % less motion" in str(comparison)  # 340 of 550 are left
+    assert f"38 % {spec(FLOW).worse}" in str(comparison)  # 340 of 550 are left
     page = (tmp_path / "report" / "report.html").read_text()
     for text in (
         overview.answers[0].headline,
@@ -84,7 +89,7 @@ def test_every_format_has_the_ratio_of_the_mean_flows(tmp_path) -> None:
         ComparisonReporter(comparison).markdown(),
         ComparisonReporter(comparison).json(),
     ):
-        assert "62 % of the motion" in text
+        assert says(text, wording.SHARE, percent=62, topic="motion")
 
     (curve,) = flow_plot({"base": read_saved(base), "student": read_saved(student)}).curves
     below_diagonal = [sum(map(float, point.split(","))) - 100 for point in curve.points.split()]
@@ -99,7 +104,7 @@ def test_a_failure_in_slow_clips_is_explained_although_the_mean_is_kept(tmp_path
     overview = overview_of(write(tmp_path / "base", {FLOW: flows}), write(tmp_path / "student", {FLOW: slowed}))
     base, student = (row.saved.result.metric(FLOW).value for row in overview.rows)
     assert student > 0.9 * base
-    assert "45 % of the motion in the typical prompt (" in overview.answers[0].headline
+    assert says(overview.answers[0].headline, wording.SHARE, percent=45, topic=f"motion {ROW_WORDS[TYPICAL]}")
 
 
 @pytest.mark.integration
@@ -156,7 +161,7 @@ def test_a_blurred_baseline_does_not_keep_as_much_and_its_motion_is_no_merit(tmp
     baselines = result("blurred", 1.2, 0.7, untrained=True), result("soft", 1.0, 0.9, untrained=True)
     overview = overview_of(result("base", 1, 1), result("student", 0.95, 1), *baselines)
     assert [row.verdict for row in overview.rows] == ["base", "passed", "FAILED", "passed"]
-    assert overview.notes[-1].startswith("No undistilled baseline")
+    assert says(overview.notes[-1], wording.NO_BASELINE_AS_GOOD, model="student")
     assert "120 %*" in "".join(screen(overview))
     assert "*" not in "".join(screen(overview, 36))  # the footnote goes with its column
 

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from pdmd.benchmark.render.words import SAME_FILES, UNCHANGED
+from tests.support.html_pages import Page
 
 ROOT = Path(__file__).parents[3]
 #: What version 0.1.0 accepted for the default student. It has no checksums, no sharpness and no artefacts' statistics.
@@ -47,8 +48,8 @@ def test_only_a_model_that_equals_its_own_baseline_is_unchanged(base, is_accepte
     answer = json.loads((tmp_path / "out.json").read_text(encoding="utf-8"))
     assert answer["same_files"]
     assert [text for text in (UNCHANGED, SAME_FILES) if text in answer["summary"][0]] == [remark]
-    page = (tmp_path / "out.html").read_text(encoding="utf-8")
-    assert ("LoRA applied" in page, "it is unchanged" in page) == (remark == SAME_FILES, remark == UNCHANGED)
+    page = Page((tmp_path / "out.html").read_text(encoding="utf-8"))
+    assert [text for text in (UNCHANGED, SAME_FILES) if text in page.text] == [remark]
 
 
 def test_the_default_students_result_is_unchanged_since_the_first_release(cli, capsys) -> None:

@@ -6,6 +6,7 @@ import itertools
 import json
 import math
 import os
+import re
 import shutil
 import subprocess
 import time
@@ -28,7 +29,9 @@ from pdmd.benchmark.judging.votes import Ballot, Preference, Vote, count_votes, 
 from pdmd.benchmark.render import blind_page as blind
 from pdmd.benchmark.render.blind_page import write_blind_page
 from pdmd.errors import UserError
+from tests.support import wording
 from tests.support.browser import BROWSER, needs_browser
+from tests.support.wording import pattern
 
 PROMPTS = ["a cat", '</script><script>document.title = "ran"</script>', "a <b>dog</b> & a fish", "a house"]
 TEXTURE = np.random.default_rng(0).integers(0, 256, (24, 24, 3), np.uint8)
@@ -86,11 +89,11 @@ def test_a_page_of_clips_or_images_names_no_model(results, tmp_path, monkeypatch
 
 def test_equal_or_missing_files_are_refused(results, tmp_path) -> None:
     alike = AlignedResults(results.base, results.base, results.pairs)
-    with pytest.raises(UserError, match="both sides hold the same files"):
+    with pytest.raises(UserError, match=pattern(wording.NOTHING_TO_VOTE_ON)):
         blind_pairs(alike)
     gone = results_of(tmp_path, ".png")
     shutil.rmtree(tmp_path / "distilled")
-    with pytest.raises(UserError, match="cannot be read"):
+    with pytest.raises(UserError, match=pattern(wording.UNREADABLE_SAMPLES)):
         write_blind_page(gone, tmp_path / "vote.html")
 
 
@@ -192,16 +195,17 @@ def test_somebody_votes_by_mouse_and_keyboard_and_resumes_later(results, tmp_pat
     page = tmp_path / "vote.html"
     write_blind_page(results, page)
     students = {pair.student for pair in blind_pairs(results)}
+    at_third_pair = wording.VOTING_PROGRESS.format(number=3, total=4)
     voter = browser(page, 1280)
     voter.see("var [a, b] = document.querySelectorAll('video')")
     voter.wait("a.currentTime > 0 && b.currentTime > 0 && Math.abs(a.currentTime - b.currentTime) < 0.05")
     voter.click_twice("document.querySelector('[value=same]')")
     for key in ("ArrowLeft", "Backspace", "ArrowRight"):
         voter.press(key)
-    assert voter.see("document.getElementById('status').textContent") == "pair 3 of 4"
+    assert voter.see("document.getElementById('status').textContent") == at_third_pair
 
     voter.open(page, 400)
-    assert voter.see("document.getElementById('status').textContent") == "pair 3 of 4"
+    assert voter.see("document.getElementById('status').textContent") == at_third_pair
     assert voter.see("document.documentElement.scrollWidth") == 400
     assert voter.see("document.title") == QUESTION
     for key in ("ArrowLeft", "ArrowLeft", "Enter"):  # in the end, the focus is on the button that saves
@@ -238,18 +242,16 @@ def test_each_person_counts_once_and_other_files_are_named(results, tmp_path) ->
     assert (answer.votes, answer.people, answer.prompts, answer.share) == (12, 3, 4, 11 / 12)
     assert (other.name, other.votes, other.interval) == ("Which one moves more?", 4, None)
     assert len(left_out) == 4
-    for words in (
-        "a.json and a early.json",
-        "damaged.json is",
-        "new.json is",
-        "d.json: 1 of 1 votes are on other clips",
-    ):
+    same_voter = wording.SAME_VOTER.format(file="a.json", other_file="a early.json")
+    damaged, too_new = (wording.BALLOT_LEFT_OUT.format(file=file) for file in ("damaged.json", "new.json"))
+    on_other_clips = wording.VOTES_ON_OTHER_CLIPS.format(file="d.json", count=1, total=1)
+    for words in same_voter, damaged, too_new, on_other_clips:
         assert sum(words in line for line in left_out) == 1, (words, left_out)
-    with pytest.raises(UserError, match="other clips"):
+    with pytest.raises(UserError, match=re.escape(on_other_clips)):
         count_votes(read_ballots([tmp_path / "d.json"]), results)
-    with pytest.raises(UserError, match=r"no votes \(damaged.json is left out"):
+    with pytest.raises(UserError, match=pattern(wording.NO_VOTES, cause=damaged)):
         read_ballots([tmp_path / "damaged.json"])
-    with pytest.raises(UserError, match="no such file"):
+    with pytest.raises(UserError, match=pattern(wording.NO_VOTES_FILE)):
         read_ballots([tmp_path / "nowhere"])
 
 
@@ -277,8 +279,8 @@ def test_more_votes_decide_only_what_people_see() -> None:
         return preference("", prompt.tolist() * times, people, shares.astype(float).tolist() * times)
 
     assert ask(person * 0 + 1).more == 0
-    assert str(ask(person * 0 + 1)).startswith("the student; the student gets 100 %")
-    assert str(ask(person * 0)).startswith("the base; the student gets 0 %")
+    assert str(ask(person * 0 + 1)).startswith(wording.PREFER_STUDENT.format(percent=100))
+    assert str(ask(person * 0)).startswith(wording.PREFER_BASE.format(percent=0))
     for nobody_can_tell in person * 0 + 0.5, prompt % 5 > 1:  # no difference; and 8 prompts by the base are better
         assert ask(nobody_can_tell).more is None
     close = (prompt + person) % 5 > 1
