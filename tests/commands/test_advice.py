@@ -21,8 +21,9 @@ from pdmd.train import loop
 from pdmd.train.advice import _next_saving
 from pdmd.train.run import Run
 from pdmd.train.validation_metrics import CriticMonitor
-from tests.support import stock_pipelines
+from tests.support import stock_pipelines, wording
 from tests.support.short_settings import FOUR_UPDATE_RUN, TINY_OPTIONS
+from tests.support.wording import says
 
 
 @pytest.fixture
@@ -37,15 +38,17 @@ def type_in(cli, capfd) -> Callable[[str], tuple[int, str]]:
 
 
 def printed_command(message: str) -> str:
-    return re.findall(r"with: pdmd (.*)", message)[-1]
+    return re.findall(r": pdmd (train .*)", message)[-1]
 
 
 def test_a_checkpoint_that_has_diverged_is_left_behind(type_in, tmp_path):
     """Its weights are finite, but so large that no learning rate helps."""
     code, message = type_in(f"{FOUR_UPDATE_RUN} --set lr=1e4 --set checkpoint_every=1")
-    assert (code, "the last good checkpoint is run/checkpoints/step-000001" in message) == (2, True)
+    assert code == 2
+    assert says(message, wording.LAST_GOOD_CHECKPOINT, checkpoint="run/checkpoints/step-000001")
     code, message = type_in(printed_command(message))
-    assert (code, "step-000001 may have diverged already; delete it" in message) == (2, True)
+    assert code == 2
+    assert says(message, wording.DIVERGED_CHECKPOINT, checkpoint="run/checkpoints/step-000001")
     shutil.rmtree(tmp_path / "run/checkpoints/step-000001")
     assert type_in(printed_command(message))[0] == 0
 
@@ -79,7 +82,7 @@ def test_a_lack_of_memory_gets_other_advice_each_time_until_none_is_left(type_in
         for setting in "accumulate=2", "accumulate=3", "checkpointing=true", "dtype=bfloat16":
             assert printed_command(message) == f"train --resume --out run --set {setting}"
             _, message = type_in(printed_command(message))
-        assert "no setting of this run saves more" in message
+        assert says(message, wording.NOTHING_SAVES_MEMORY)
     assert type_in("train --resume --out run")[0] == 0
 
 
@@ -108,7 +111,7 @@ def test_a_setting_that_cannot_change_leads_to_a_new_run(type_in, tmp_path):
     """It starts from the stopped run, unless that has no checkpoint."""
     assert type_in(FOUR_UPDATE_RUN)[0] == 0
     shutil.rmtree(tmp_path / "run/student")
-    assert "another --out and --set start_from=run" in type_in("train --resume --out run --set seed=1")[1]
+    assert says(type_in("train --resume --out run --set seed=1")[1], wording.START_A_NEW_RUN, run="run")
     assert type_in(f"{FOUR_UPDATE_RUN} --set seed=1 --out again --set start_from=run")[0] == 0
     assert json.loads((tmp_path / "again/config.json").read_text())["config"]["seed"] == 1
     shutil.rmtree(tmp_path / "run/checkpoints")
@@ -120,7 +123,7 @@ def test_a_damaged_log_is_moved_out_of_the_run(type_in, tmp_path):
     """Under another name in the run, such as metrics-2.jsonl, it would still be read."""
     assert type_in(FOUR_UPDATE_RUN)[0] == 0
     (tmp_path / "run/metrics.jsonl").write_text("damaged\n")
-    assert "move it out of the run" in type_in("train --resume --out run --set generator_steps=5")[1]
+    assert says(type_in("train --resume --out run --set generator_steps=5")[1], wording.MOVE_DAMAGED_LOG)
     shutil.move(tmp_path / "run/metrics.jsonl", tmp_path)
     assert type_in("train --resume --out run --set generator_steps=5")[0] == 0
 
@@ -129,7 +132,8 @@ def test_a_damaged_log_is_moved_out_of_the_run(type_in, tmp_path):
 def test_the_mixture_says_that_it_takes_no_prompts(type_in, tmp_path):
     (tmp_path / "p.txt").write_text("a cat\n")
     code, message = type_in(f"{FOUR_UPDATE_RUN} --set prompts=p.txt")
-    assert (code, "takes no prompts: leave out --set prompts" in message) == (0, True)
+    assert code == 0
+    assert says(message, wording.NO_PROMPTS)
     code, message = type_in(f"{FOUR_UPDATE_RUN} --out again")
     assert (code, "prompts" in message) == (0, False)
 
@@ -137,7 +141,7 @@ def test_the_mixture_says_that_it_takes_no_prompts(type_in, tmp_path):
 def test_the_advised_number_of_long_prompts_ends_the_warning():
     long = "word " * 60
     prompts = ["a fox"] * 7 + [long] * 2
-    (needed,) = map(int, re.findall(r"add at least (\d+) of", short_warning(prompts)))
+    needed = int(says(short_warning(prompts), wording.ADD_LONG_PROMPTS)["count"])
     assert short_warning(prompts + [long] * (needed - 1))
     assert not short_warning(prompts + [long] * needed)
 
@@ -160,8 +164,8 @@ def test_a_checkpoint_given_as_the_teacher_leads_to_start_from(type_in):
     """Its export would be refused as a teacher too."""
     assert type_in(f"{FOUR_UPDATE_RUN} --set checkpoint_every=2")[0] == 0
     code, message = type_in("train --teacher run/checkpoints/step-000002")
-    (option,) = re.findall("name its teacher and add ([^;]*)", message)
-    assert (code, type_in(f"{FOUR_UPDATE_RUN} --out further {option}")[0]) == (2, 0)
+    setting = says(message, wording.START_FROM_CHECKPOINT)["setting"]
+    assert (code, type_in(f"{FOUR_UPDATE_RUN} --out further --set {setting}")[0]) == (2, 0)
 
 
 @pytest.mark.integration
@@ -170,7 +174,7 @@ def test_a_teacher_with_adapters_in_its_weights_is_told_to_merge_them(type_in, w
     plain = {name: x.clone() for name, x in load_file(file).items()}
     save_file(plain | {"blocks.0.attn1.to_v.lora_A.weight": torch.ones(1, 24)}, file)
     train = f"train --teacher tuned {shlex.join(TINY_OPTIONS)}"
-    assert "save it with plain weights, with adapters merged" in type_in(train)[1]
+    assert says(type_in(train)[1], wording.MERGE_ADAPTERS)
     save_file(plain, file)
     assert type_in(train)[0] == 0
 
@@ -179,7 +183,7 @@ def test_a_size_that_a_pipeline_does_not_take_is_named_where_it_stands(type_in, 
     settings = stock_pipelines.save(stock_pipelines.instruct_pix2pix, tmp_path / "edit") / "pdmd.json"
     write_png(tmp_path / "in.png", stock_pipelines.picture(0))
     sample = "sample edit --prompt rain --image in.png --steps 1 --out out.png"
-    assert "takes no height; leave it out of pdmd.json" in type_in(sample)[1]
+    assert says(type_in(sample)[1], wording.NO_HEIGHT_IN_FILE)
     settings.write_text("{}")
-    assert type_in(f"{sample} --height 64 --width 64")[1].endswith("takes no height; leave it out\n")
+    assert type_in(f"{sample} --height 64 --width 64")[1].endswith(wording.NO_HEIGHT_OPTION + "\n")
     assert type_in(sample)[0] == 0

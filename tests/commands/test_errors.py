@@ -4,6 +4,8 @@ import pytest
 from diffusers import WanPipeline
 
 from pdmd.memory import sizes
+from tests.support import wording
+from tests.support.wording import says
 
 SAMPLE = "sample", "sprites", "--prompt", "a red circle", "--steps", 1
 
@@ -25,8 +27,8 @@ def wrapped_lack_of_memory() -> Exception:
 @pytest.mark.parametrize(
     ("error", "words"),
     [
-        (MemoryError(), "out of memory: cannot load sprites"),
-        (wrapped_lack_of_memory(), "out of memory: cannot load sprites"),
+        (MemoryError(), wording.OUT_OF_MEMORY_IN_LOADING.format(model="sprites")),
+        (wrapped_lack_of_memory(), wording.OUT_OF_MEMORY_IN_LOADING.format(model="sprites")),
         (ImportError("\nT5Tokenizer requires the SentencePiece library"), "requires the SentencePiece library"),
     ],
 )
@@ -44,7 +46,7 @@ def test_debug_shows_the_whole_chain(cli, capfd, monkeypatch, how: str) -> None:
     assert cli(*["--debug"] * (how == "before"), *SAMPLE, *["--debug"] * (how == "after")) == 2
     output = capfd.readouterr().err
     assert "KeyError: 'the cause'" in output
-    assert output.splitlines()[-1].startswith("pdmd: cannot load sprites")
+    assert output.splitlines()[-1].startswith("pdmd: " + wording.CANNOT_LOAD.format(model="sprites"))
 
 
 def test_a_defect_does_not_look_like_a_failed_gate(cli, capfd, monkeypatch) -> None:
@@ -52,12 +54,12 @@ def test_a_defect_does_not_look_like_a_failed_gate(cli, capfd, monkeypatch) -> N
     assert cli(*SAMPLE) == 3
     *traceback, line = capfd.readouterr().err.splitlines()
     assert traceback[0].startswith("Traceback")
-    assert "unexpected ZeroDivisionError" in line
-    assert "report it" in line
+    assert says(line, wording.DEFECT, error="ZeroDivisionError")
+    assert says(line, wording.REPORT_THE_DEFECT)
 
 
 def test_a_check_that_could_not_run_says_so(cli, capfd, monkeypatch) -> None:
     monkeypatch.setattr(sizes, "size_in", raising(KeyError("z_dim")))
     monkeypatch.setattr("pdmd.train.preparation.prepare", raising(SystemExit(0)))
     assert cli("train") == 0
-    assert "warning: memory, disk space and time were not checked: cannot read the size" in capfd.readouterr().err
+    assert f"warning: {wording.SIZE_NOT_CHECKED}" in capfd.readouterr().err

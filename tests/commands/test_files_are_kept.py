@@ -40,6 +40,8 @@ from pdmd.media import write_png
 from pdmd.plan import sgts
 from pdmd.teachers import load_teacher
 from pdmd.trainer import Trainer
+from tests.support import wording
+from tests.support.wording import pattern, says
 
 pytestmark = pytest.mark.integration
 
@@ -391,7 +393,9 @@ def test_a_comparison_with_nothing_to_vote_on_writes_no_answer(before: Files) ->
 
 def test_two_outputs_in_one_file_are_named(before: Files, capfd) -> None:
     works("compare base student --markdown both --json both")
-    assert "--json replaces what --markdown writes to both" in capfd.readouterr().err
+    assert says(
+        capfd.readouterr().err, wording.OUTPUTS_COLLIDE, option="--json", other_option="--markdown", file="both"
+    )
 
 
 def test_the_numbers_of_a_dry_run_are_replaced(before: Files) -> None:
@@ -417,5 +421,5 @@ def test_a_result_that_cannot_be_compared_sets_both_baselines_aside(before: File
 
 def test_a_damaged_checkpoint_displaces_no_intact_one(before: Files) -> None:
     next(Path("runs/killed/checkpoints/.spare").glob("*/*.safetensors")).write_bytes(b"damaged")
-    with pytest.raises(UserError, match="step-000002, which is whole"):
+    with pytest.raises(UserError, match=pattern(wording.INTACT_CHECKPOINT, checkpoint="step-000002")):
         pdmd.distill("mixture", out="runs/killed", keep=1)

@@ -22,8 +22,10 @@ from pdmd.commands import doctor
 from pdmd.errors import Stopped
 from pdmd.io import command
 from pdmd.io.command import run_command
+from tests.support import wording
 from tests.support.systems import needs_posix
 from tests.support.two_folders import write_clips
+from tests.support.wording import pattern
 
 #: Libraries that take long to import.
 SLOW = {"torch", "numpy", "scipy", "pandas", "matplotlib", "rich", "diffusers", "transformers"}
@@ -63,11 +65,17 @@ for words in sys.stdin.read().splitlines():
         assert end.code == 2
     assert "torch" not in sys.modules, words
 """
+
+
+def did_you_mean(name: str) -> str:
+    return wording.DID_YOU_MEAN.format(name=name)
+
+
 #: Bad input, and what is said about it, which names what is known.
 BAD = {
-    "train|--method|fased": "no method 'fased': did you mean 'phased'? (known: dmd, few-step, stepwise, sgts, ",
+    "train|--method|fased": f"no method 'fased': {did_you_mean('phased')}? (known: dmd, few-step, stepwise, sgts, ",
     "train|--teacher|runs/nope": "there is no folder runs/nope; runs does not exist either",
-    "train|--set|batch=0": "--set: batch = 0 is out of range: 1 to 1000000000",
+    "train|--set|batch=0": f"--set: {wording.OUT_OF_RANGE.format(key='batch', value=0)}: 1 to 1000000000",
     "train|--set|prompts=nope": "cannot read prompts nope: there is no such file",
     "train|--out|there": "there already exists; choose another --out",
     "train|--out|begun": "begun already exists; add --resume to continue it, or choose another --out",
@@ -85,19 +93,20 @@ BAD = {
     "sample|sprites|--prompt|a circle|--out|x.png": "--out x.png: a clip needs .mp4",
     "sample|sprites|--prompt|a circle|--steps|0": "--steps 0: it must be from 1 to 1000",
     "sample|sprites|--prompt|a circle|--dtype|half": "dtype 'half': known: float32, bfloat16",
-    "sample|sprites|--prompt|a circle|--device|tpu": r"device 'tpu' cannot be used here: .*known: cpu, cuda",
+    "sample|sprites|--prompt|a circle|--device|tpu": pattern(wording.UNUSABLE_DEVICE, device="tpu")
+    + ": .*known: cpu, cuda",
     "bench|--suite|speed": "no suite 'speed': known: motion, motion-i2v, diversity, text, camera, all",
     "bench|--model|./nope": "there is no folder ./nope; the nearest here: there",
     "bench|--media|nope": "--media nope: there is no such folder",
     "bench|--limit|0": "--limit 0: it must be at least 1",
     "bench|--batch-size|0": "--batch-size 0: it must be at least 1",
-    "bench|--domain|opne": "--domain opne: did you mean 'open'",
+    "bench|--domain|opne": f"--domain opne: {did_you_mean('open')}",
     "bench|--model|sprites|--domain|open": "add --media",
     "bench|--clips": "--clips is for --suite diversity",
-    "bench|--model|sprites|--weights|raff=x": "did you mean 'raft'",
+    "bench|--model|sprites|--weights|raff=x": did_you_mean("raft"),
     "bench|--model|sprites|--suite|all|--prompts|x": "--prompts belongs to one suite",
     "bench|prepare": "the only action is prepare-i2v",
-    "prompts|motoin": "did you mean 'motion'",
+    "prompts|motoin": did_you_mean("motion"),
     "prompts|motion|--domain|world": "--domain world: known: pans, sprites, open",
     "prompts|motion|--format|yaml": "--format yaml: known: text, csv, jsonl",
     "prompts|motion|--out|p.json": "--out p.json: it must end in .txt, .csv, .jsonl, or add --format",
@@ -113,7 +122,7 @@ BAD = {
     "export|sprites|there": "there already exists; name a new folder",
     "export|sprites|graphs|--format|onnx|--dtype|bfloat16": "leave out --dtype",
     "reproduce|table2|--seeds|0": "--seeds 0: it must be at least 1",
-    "reproduce|table9": "there is no table 'table9': did you mean 'table",
+    "reproduce|table9": f"there is no table 'table9': {did_you_mean('table3')}",
 }
 
 INTERRUPTED_IMPORT = """
@@ -149,17 +158,29 @@ def test_a_comparison_imports_no_library_for_videos_or_pages_before_it_needs_the
     assert not {"av", "jinja2", "pandas", "scipy.stats"} & set(done.stdout.split())
 
 
-@pytest.mark.integration
-def test_bad_input_is_refused_before_torch_is_imported(tmp_path) -> None:
+@pytest.fixture(scope="module")
+def refusals(tmp_path_factory) -> SimpleNamespace:
+    """The `process` that was given all of BAD, and the files in its folder `before` and `after` that."""
+    folder = tmp_path_factory.mktemp("refusals")
     for name, content in {"there/notes.txt": "mine", "begun/config.json": '{"version": 1, "config": {}}'}.items():
-        (tmp_path / name).parent.mkdir()
-        (tmp_path / name).write_text(content)
-    before = sorted(tmp_path.rglob("*"))
-    done = python(REFUSED, input="\n".join(BAD), cwd=tmp_path)
-    assert done.returncode == 0, done.stderr
-    for line, said in zip(done.stderr.splitlines(), BAD.values(), strict=True):
+        (folder / name).parent.mkdir()
+        (folder / name).write_text(content)
+    before = sorted(folder.rglob("*"))
+    process = python(REFUSED, input="\n".join(BAD), cwd=folder)
+    return SimpleNamespace(process=process, before=before, after=sorted(folder.rglob("*")))
+
+
+@pytest.mark.integration
+def test_bad_input_is_refused_before_torch_is_imported(refusals) -> None:
+    assert refusals.process.returncode == 0, refusals.process.stderr
+    assert len(refusals.process.stderr.splitlines()) == len(BAD)
+    assert refusals.after == refusals.before
+
+
+@pytest.mark.integration
+def test_each_refusal_says_what_is_wrong(refusals) -> None:
+    for line, said in zip(refusals.process.stderr.splitlines(), BAD.values(), strict=True):
         assert re.search(said if "*" in said else re.escape(said), line)
-    assert sorted(tmp_path.rglob("*")) == before
 
 
 @pytest.mark.parametrize(
@@ -221,7 +242,8 @@ def test_a_missing_library_ends_a_command_in_one_line(monkeypatch, capsys) -> No
     with pytest.raises(SystemExit) as end:
         run_command(lambda: importlib.import_module("torch"))
     assert end.value.code == 2
-    assert capsys.readouterr().err == "pdmd: this needs torch, which is not installed; run: pip install 'torch>=2.10'\n"
+    line = wording.MISSING_LIBRARY.format(library="torch", command="pip install 'torch>=2.10'")
+    assert capsys.readouterr().err == f"pdmd: {line}\n"
 
 
 WITHOUT_FCNTL = """
@@ -250,14 +272,14 @@ with lock_folder(Path("folder")):
 def test_every_command_starts_and_folders_are_locked_without_fcntl_as_on_windows(tmp_path) -> None:
     done = python(WITHOUT_FCNTL, cwd=tmp_path)
     assert done.returncode == 0, done.stderr
-    assert done.stdout == "another process is using folder; wait until it ends, or choose another --out\n"
+    assert done.stdout == wording.FOLDER_IN_USE.format(folder="folder") + "\n"
 
 
 @pytest.mark.parametrize("module", ["typer", "torch"])
 @needs_posix
 def test_ctrl_c_during_an_import_ends_in_one_line(module: str) -> None:
     done = python(INTERRUPTED_IMPORT, module)
-    assert (done.returncode, done.stderr) == (130, "pdmd: interrupted\n")
+    assert (done.returncode, done.stderr) == (130, f"pdmd: {wording.INTERRUPTED}\n")
 
 
 @needs_posix
@@ -271,7 +293,7 @@ def test_ctrl_c_that_a_library_turns_into_its_own_error(capsys) -> None:
     with pytest.raises(SystemExit) as end:
         run_command(half_imported)
     assert end.value.code == 130
-    assert capsys.readouterr().err == "pdmd: interrupted\n"
+    assert capsys.readouterr().err == f"pdmd: {wording.INTERRUPTED}\n"
 
 
 @pytest.mark.parametrize("library", ["_C.so", "_C_stable.so"])
@@ -290,12 +312,12 @@ def test_torchvisions_own_operators_are_loaded_whatever_their_file_is_called(tmp
 
 def test_the_doctor_says_what_does_not_work_and_what_does(cli, capsys, monkeypatch) -> None:
     assert cli("doctor") == 0
-    assert "ok    teacher      sprites generates 64 x 64 pixels" in capsys.readouterr().out
+    assert "ok    teacher      " + wording.TEACHER_WORKS.format(height=64, width=64) in capsys.readouterr().out
     monkeypatch.setattr(doctor, "_teacher", lambda: 1 / 0)
     assert cli("doctor") == 1
     said = capsys.readouterr().out
     assert "FAIL  teacher      ZeroDivisionError: division by zero" in said
-    assert "ok    video        wrote and read H.264: 5 frames" in said
+    assert "ok    video        " + wording.VIDEO_WORKS.format(frames=5) in said
 
 
 @pytest.mark.integration

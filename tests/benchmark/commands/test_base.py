@@ -2,7 +2,9 @@
 
 import pytest
 
+from tests.support import wording
 from tests.support.two_folders import write_clips
+from tests.support.wording import says
 
 BOTH = "bench", "--media", "student", "--media", "base", "--quiet"
 
@@ -21,4 +23,4 @@ def test_the_base_is_named_as_in_the_table_or_as_on_the_command_line(cli, capfd,
 
 def test_an_unknown_base_is_refused_before_any_work(refused, tmp_path) -> None:
     write_clips(tmp_path)
-    assert "did you mean 'base'" in refused(*BOTH, "--base=bas")
+    assert says(refused(*BOTH, "--base=bas"), wording.DID_YOU_MEAN, name="base")

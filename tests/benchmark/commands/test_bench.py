@@ -20,8 +20,9 @@ from pdmd.benchmark.samples.speed import Speed, read_speed, speedup
 from pdmd.benchmark.suites import MOTION, load_prompts
 from pdmd.io.progress import no_progress
 from pdmd.sample import load_model, stopwatch
-from tests.support import tiny_pipelines
+from tests.support import tiny_pipelines, wording
 from tests.support.random_students import write_fine_tune
+from tests.support.wording import says
 
 SHORT = [f"--set={x}" for x in ("batch=2", "fits=1", "pool=2", "prompt_count=4", "probe_every=0", "generator_steps=2")]
 TEACHER = Speed(80, 8.0, 0.5, 1.5, 16, 8, "a GPU", "bfloat16", "today", "0" * 64)
@@ -36,6 +37,8 @@ def test_the_speedup_in_words() -> None:
     assert str(speedup(TEACHER, STUDENT)) == "20 times fewer NFE, 16 times as fast (4 with text encoder and decoder)"
     assert str(speedup(STUDENT, STUDENT)) == "as many NFE, 1 times as fast"
     assert str(speedup(STUDENT, TEACHER)).startswith("20 times as many NFE, 0.062 times as fast")
+    assert "(times are not compared: " in str(speedup(TEACHER, replace(STUDENT, hardware="a CPU")))
+    assert str(STUDENT) == "4 NFE and 2.5 s a sample"
     assert speedup(TEACHER, None) is None
 
 
@@ -43,7 +46,9 @@ def test_the_speedup_in_words() -> None:
 def test_times_under_other_conditions_are_not_compared(other) -> None:
     faster = speedup(TEACHER, replace(STUDENT, **other))
     assert (faster.network_calls, faster.denoising) == (20, None)
-    assert "times are not compared" in str(faster)
+    assert replace(STUDENT, **other).conditions in faster.problem
+    assert TEACHER.conditions in faster.problem
+    assert faster.problem in str(faster)
 
 
 def test_a_damaged_record_is_no_speed() -> None:
@@ -126,8 +131,10 @@ def test_the_teacher_is_the_one_of_the_training_and_every_report_begins_with_the
     home = run.parent
     assert cli("bench", "--model", "run", "--limit", 4, "--quiet") == 0
     alone = capfd.readouterr().out
-    assert alone.startswith("run: 4 NFE and ")
-    assert re.search(r"add --with-teacher: its samples take about [\d.]+ s\.", alone)
+    speed = result_of(home, "run").speed
+    assert speed.network_calls == 4
+    assert alone.startswith(f"run: {speed}")
+    assert float(says(alone, wording.TEACHER_TIME)["seconds"]) >= 0
     assert "by RAFT did not run; optical flow (DIS) and dynamic degree (DIS) stand in. Add --fetch" in alone
 
     assert cli("bench", "--model", "run", "--with-teacher", "--steps", 6, "--limit", 4, "--quiet") == 0
@@ -135,9 +142,10 @@ def test_the_teacher_is_the_one_of_the_training_and_every_report_begins_with_the
     teacher = result_of(home, "base").generation["model"]
     assert (teacher["guidance"], teacher["negative_prompt"], teacher["fine_tune"]["strength"]) == (2.5, "blurred", 0.5)
     faster = speedup(result_of(home, "base").speed, result_of(home, "run").speed)
-    assert "3 times fewer calls" in faster.in_words(nfe="calls")
+    assert faster.network_calls == 3
+    assert faster.in_words(nfe="calls").startswith(faster.nfe_in_words("calls"))
     assert printed.startswith("run passed")
-    assert "\nrun against base: 3 times fewer calls" in printed
+    assert "\n" + wording.FEWER_CALLS.format(model="run", base="base", factor=3) in printed
     assert "add --with-teacher" not in printed
     assert (home / "bench/motion/report.md").read_text().startswith("# motion\n\n**run passed")
     page = re.sub("<[^>]+>", "", (home / "bench/motion/report.html").read_text().partition("</h1>")[2])
@@ -205,9 +213,9 @@ def test_time_is_a_gate_only_if_a_gates_file_asks(run, cli, capfd) -> None:
     assert verdict(STUDENT, "min_speedup = 15")[0] == 0
     code, comparison = verdict(STUDENT, "min_speedup = 17")
     assert code == 1
-    assert comparison["failures"][0].startswith("speed: 20 times fewer NFE, 16 times as fast")
+    assert comparison["failures"][0].startswith(f"speed: {speedup(TEACHER, STUDENT)}")
     assert 'name="speed"' in (home / "c.xml").read_text()
     for untimed in None, replace(STUDENT, hardware="a CPU"):
         code, comparison = verdict(untimed, "min_speedup = 2")
         assert code == 1
-        assert "cannot be judged" in comparison["failures"][0]
+        assert says(comparison["failures"][0], wording.CANNOT_BE_JUDGED)

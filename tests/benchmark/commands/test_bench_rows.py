@@ -13,6 +13,8 @@ from pdmd.benchmark.results.result import load
 from pdmd.errors import UserError
 from pdmd.sample import load_model
 from tests.acceptance import stand_ins
+from tests.support import wording
+from tests.support.wording import pattern
 
 
 def test_untrained_rows_take_the_calls_that_their_names_say(wan_folder) -> None:
@@ -42,7 +44,7 @@ def test_an_unguided_row_is_the_teacher_with_its_guidance_off(tmp_path, name) ->
     assert np.array_equal(row.generate(["a cross"], [0]), unguided.generate(["a cross"], [0]))
     assert np.array_equal(teacher.generate(["a cross"], [0]), guided)
     assert [row.name.split("-")[-3] for row in untrained_rows(teacher, [4])] == ["euler", "pc"]
-    with pytest.raises(UserError, match="no CFG to leave out"):
+    with pytest.raises(UserError, match=pattern(wording.NO_CFG)):
         untrained_rows(unguided, [2], ["unguided"])
 
 

@@ -1,6 +1,7 @@
 """Trainings and benchmarks killed at random moments and before random writes, or on a disk that is full, and started
 again each time: in the end the same bytes as without."""
 
+import errno
 import json
 import os
 from contextlib import nullcontext
@@ -19,8 +20,10 @@ from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
 from pdmd.train.run import Run
+from tests.support import wording
 from tests.support.forks import DONE, Process, share_out, train_together
 from tests.support.interruptions import fill_disk_at_random, kill_at_random
+from tests.support.wording import pattern
 
 resource = pytest.importorskip("resource")  # Windows has none
 
@@ -144,7 +147,7 @@ def test_a_checkpoint_that_finds_no_room_says_so(tmp_path):
         begun = (folder / "config.json").exists()
         run = Run.reopen(folder) if begun else Run.create(folder, CONFIG)
         resource.setrlimit(resource.RLIMIT_FSIZE, (room, resource.RLIM_INFINITY))
-        full = pytest.raises(UserError, match="File too large; make room and use --resume")
+        full = pytest.raises(UserError, match=pattern(wording.NO_ROOM_FOR_CHECKPOINT, cause=os.strerror(errno.EFBIG)))
         with nullcontext() if room == resource.RLIM_INFINITY else full:
             train(run, task, begun, Reporter())
 

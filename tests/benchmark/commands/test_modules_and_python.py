@@ -12,8 +12,9 @@ import torch
 import pdmd
 from pdmd.benchmark.results.result import load
 from pdmd.errors import UserError
-from tests.support import own_modules
+from tests.support import own_modules, wording
 from tests.support.two_folders import write_clips
+from tests.support.wording import pattern, says
 
 TEACHER = f"{own_modules.__file__}:clips"
 SHORT = {"generator_steps": 2, "batch": 2, "fits": 1, "ema": 0, "checkpoint_every": 1, "keep": 9, "probe_every": 0}
@@ -43,7 +44,8 @@ def test_the_student_of_a_module_is_gated_from_the_command_line(run, cli, capfd,
     (tmp_path / "gates.toml").write_text("[gate.sharpness]\nmargin = 0.02\n")  # the student loses about 40 %
     assert cli("compare", "baseline", "out/teacher", "--gates=gates.toml") == 0
     assert cli("compare", "baseline", "out/run", "--gates=gates.toml") == 1
-    assert "run against teacher: FAILED: it keeps only" in capfd.readouterr().out
+    (first_line,) = [line for line in capfd.readouterr().out.splitlines() if "run against teacher: FAILED: " in line]
+    assert says(first_line, wording.KEEPS_ONLY, topic="sharpness")
 
 
 def test_a_modules_student_and_its_teacher_must_be_named_together(run, refused, wan_folder) -> None:
@@ -67,7 +69,7 @@ def test_options_change_a_flow_model_but_not_a_loaded_student(run, tmp_path) -> 
     results = pdmd.bench("motion", [teacher, student], tmp_path, steps=np.array([3, 2]), guidance=1, **options)
     assert names_of(results) == ["teacher-3-steps", "teacher-2-steps", "run"]
     assert [load(path).speed.network_calls for path in results] == [3, 2, 4]
-    with pytest.raises(UserError, match="takes no steps"):
+    with pytest.raises(UserError, match=pattern(wording.NO_STEPS)):
         pdmd.bench("motion", [student], tmp_path, steps=3, **options)
 
 
@@ -98,10 +100,10 @@ def test_a_built_in_module_needs_no_teacher_option(tmp_path) -> None:
 
 
 def test_samples_that_are_no_pictures_are_refused(tmp_path) -> None:
-    with pytest.raises(UserError, match="every metric needs pictures"):
+    with pytest.raises(UserError, match=pattern(wording.NO_PICTURES)):
         pdmd.bench("diversity", [pdmd.FlowModel(own_modules.seeded(), (16,))], tmp_path)
 
 
 def test_a_size_that_a_suite_cannot_measure_is_refused_before_sampling(refused) -> None:
     line = refused("bench", "--suite=diversity", "--model=sprites", "--height=32", "--width=64")
-    assert "only at --height 64 --width 64" in line
+    assert says(line, wording.ONLY_AT_SIZE, height=64, width=64)

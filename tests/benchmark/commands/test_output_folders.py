@@ -1,5 +1,6 @@
 """Output folders that may not be written or lie on another device, clocks that are set back, too little memory."""
 
+import errno
 import os
 import subprocess
 import tempfile
@@ -19,7 +20,9 @@ from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
 from pdmd.train.run import Run
+from tests.support import wording
 from tests.support.systems import needs_linux
+from tests.support.wording import pattern
 
 resource = pytest.importorskip("resource")  # Windows has none
 
@@ -72,7 +75,7 @@ def test_a_folder_that_may_not_be_written_is_one_line(task, clips, small_disk, t
     for command in commands:
         assert cli(*command) == 2, command
         (line,) = capsys.readouterr().err.strip().splitlines()
-        assert "Read-only file system" in line, command
+        assert os.strerror(errno.EROFS) in line, command
     assert sorted(small_disk.rglob("*")) == there
 
 
@@ -94,14 +97,14 @@ def test_a_folder_on_another_device_is_as_good(task, make_renderer, tmp_path):
 
 @pytest.mark.fault("two processes in one folder")
 def test_two_benchmarks_in_one_folder_are_refused(clips, tmp_path):
-    with lock_folder(tmp_path / "out" / clips.name), pytest.raises(UserError, match="another process is using"):
+    with lock_folder(tmp_path / "out" / clips.name), pytest.raises(UserError, match=pattern(wording.FOLDER_IN_USE)):
         run_suite(Request(get_suite("motion"), [], tmp_path / "out", media=[clips], quiet=True))
     assert [path.name for path in (tmp_path / "out").rglob("*") if path.is_file()] == [".lock"]
 
 
 @pytest.mark.fault("too little memory")
 def test_a_device_that_is_not_there_is_refused_before_anything_is_measured(clips, tmp_path):
-    with pytest.raises(UserError, match="device 'tpu' cannot be used here"):
+    with pytest.raises(UserError, match=pattern(wording.UNUSABLE_DEVICE, device="tpu")):
         Request(get_suite("motion"), [], tmp_path / "out", media=[clips], device="tpu")
 
 
@@ -116,4 +119,4 @@ def test_more_than_the_memory_holds_is_one_line(task, tmp_path, cli, capsys):
     finally:
         resource.setrlimit(resource.RLIMIT_AS, limits)
     said = capsys.readouterr().err.splitlines()[-1]
-    assert said.startswith("pdmd: out of memory during: a training step; continue with: pdmd train --resume")
+    assert said.startswith("pdmd: " + wording.OUT_OF_MEMORY_IN_TRAINING.format(command="pdmd train --resume"))

@@ -16,6 +16,8 @@ from pdmd.benchmark.generating.resume import note_finished
 from pdmd.benchmark.results.result import is_teacher, load
 from pdmd.media import read_video
 from pdmd.sample.stopwatch import without_stalls
+from tests.support import wording
+from tests.support.wording import says
 
 
 def picture(prompt: str, seed: int) -> np.ndarray:
@@ -36,12 +38,12 @@ def test_a_function_whose_later_samples_have_changed_is_sampled_again(tmp_path, 
         made.clear()
         pdmd.bench("diversity", [make], tmp_path, limit=2, seeds=4)
     assert len(made) == 4
-    assert "reusing 8 samples" in capfd.readouterr().err
+    assert says(capfd.readouterr().err, wording.REUSING_SAMPLES, count=8)
 
     leaks = True
     made.clear()
     pdmd.bench("diversity", [make], tmp_path, limit=2, seeds=4)
-    assert "no longer makes" in capfd.readouterr().err
+    assert says(capfd.readouterr().err, wording.SAMPLES_CHANGED, model="make")
     assert (distinct_samples("media"), distinct_samples("earlier/samples/media")) == (1, 8)
 
 

@@ -10,6 +10,8 @@ import pytest
 import pdmd
 from pdmd.benchmark.render.more_seeds import how_to_add_seeds
 from pdmd.benchmark.suites import DIVERSITY, MAX_SEEDS, MOTION, Suite, load_prompts
+from tests.support import wording
+from tests.support.wording import says
 
 
 @pytest.mark.parametrize("suite", [MOTION, DIVERSITY], ids=lambda suite: suite.name)
@@ -34,7 +36,8 @@ def test_the_advised_command_reuses_the_samples_that_exist(cli, tmp_path) -> Non
 
 
 def test_seeds_that_cannot_be_used_are_refused(refused, tmp_path) -> None:
-    assert "from 2" in refused("bench", "--suite", "diversity", "--model", "sprites", "--seeds", "1")
+    one_seed = refused("bench", "--suite", "diversity", "--model", "sprites", "--seeds", "1")
+    assert says(one_seed, wording.TOO_FEW_SEEDS, least=2)
     assert "--seeds" in refused("bench", "--media", tmp_path, "--seeds", "2")
     assert "--seeds" in refused("bench", "--model", "mixture", "--seeds", "2")
 
@@ -46,4 +49,4 @@ def test_more_seeds_do_not_break_a_job_that_has_a_baseline(tmp_path, cli) -> Non
     (more,) = pdmd.bench("motion", ["pans"], tmp_path / "two", limit=8, seeds=2, quiet=True)
     comparison = pdmd.compare(tmp_path / "baseline", more)
     assert comparison.passed
-    assert any("only seeds that both sides have" in note for note in comparison.notes)
+    assert any(says(note, wording.ONLY_SHARED_SEEDS) for note in comparison.notes)
