@@ -32,7 +32,6 @@ import json
 import os
 import platform
 import re
-import shlex
 import shutil
 import subprocess
 import sys
@@ -67,8 +66,8 @@ BASELINES = Path("reports/baselines")
 
 #: The quickstart's students, by their method.
 QUICKSTART_STUDENTS = {"sgts": "SGTS", "phased": "Phased DMD"}
-#: The seeds for each prompt that decide the gate of the quickstart's Phased DMD (reports/speed).
-DECIDING_SEEDS = 6
+#: The quickstart's seeds for each prompt. With one seed, the gate of Phased DMD is undecided (reports/speed).
+QUICKSTART_SEEDS = 6
 #: The demo's suites, each with its folder and a batch size that divides its number of samples. Large batches are
 #: faster for the built-in model.
 DEMO_SUITES = {"motion": (Path("bench/demo"), 20), "diversity": (Path("bench/demo/diversity"), 24)}
@@ -442,9 +441,8 @@ def claim_line(phased_against_sgts: dict[str, Any]) -> str:
     return f"The paper's claim is not shown here: Phased DMD {figure}"
 
 
-def print_quickstart(session: nox.Session, out: Path, more_seeds: str) -> None:
-    """Gate both students, compare them with each other, and print the result. `more_seeds` is the command that decides
-    an undecided gate, if there is one."""
+def print_quickstart(session: nox.Session, out: Path) -> None:
+    """Gate both students, compare them with each other, and print the result."""
     gated = {method: compare_quietly(session, out / "pans", out / method, method) for method in QUICKSTART_STUDENTS}
     lead = compare_quietly(session, out / "sgts", out / "phased", "phased-against-sgts")
     if not lead:
@@ -456,7 +454,6 @@ def print_quickstart(session: nox.Session, out: Path, more_seeds: str) -> None:
         lines += verdict_lines(title, gated[method])
     if gated["phased"]["verdict"] == "undecided":
         lines.append("These clips are too few to show that Phased DMD stays within its gates.")
-        lines += [f"More clips will probably decide that: {more_seeds}"] if more_seeds else []
     lines += ["", "This is a toy, made to show the paper's effect; see docs/findings.md."]
     lines.append("SGTS loses less with fake_samples=finished, as in the authors' trainer.")
     lines += [f"Open {out / 'report.html'} to see the clips.", "", *textwrap.wrap(claim_line(lead), 80)]
@@ -467,8 +464,9 @@ def print_quickstart(session: nox.Session, out: Path, more_seeds: str) -> None:
 def quickstart(session: nox.Session) -> None:
     """The paper's result in minutes: on the toy `pans`, Phased DMD keeps more motion than SGTS, which fails its gate.
 
-    After `--`, `--fetch` measures with RAFT. `--set KEY=VALUE` goes to both trainings, and other arguments, such as
-    `--seeds N`, go to `pdmd bench`. A second run reuses the students and their clips.
+    Each model makes six clips for each prompt. `-- --seeds 1` is faster, but usually leaves Phased DMD undecided.
+    `-- --fetch` measures with RAFT, and one clip for each prompt. `--set KEY=VALUE` goes to both trainings, and other
+    arguments go to `pdmd bench`. A second run reuses the students and their clips.
     """
     settings, for_bench = split_arguments(session)
     wants_raft = any(argument.startswith(("--fetch", "--weights")) for argument in for_bench)
@@ -484,13 +482,13 @@ def quickstart(session: nox.Session) -> None:
     out = Path("bench/quickstart")
     options = ["--suite=motion", "--with-teacher", *(f"--model={run}" for run in runs.values()), f"--out={out}"]
     options += [] if wants_raft else ["--flow=dis-3"]  # also where RAFT's weights are cached
+    has_seeds = any(argument.startswith("--seeds") for argument in for_bench)
+    if not (has_seeds or wants_raft):  # RAFT would take hours for that many clips
+        options.append(f"--seeds={QUICKSTART_SEEDS}")
     options += ["--batch-size=55", *for_bench]  # large batches are faster for the built-in model
     # Only the progress is shown. The table is in the report.
     session.run("pdmd", "bench", *options, env={} if wants_raft else ENV, stdout=subprocess.DEVNULL, stderr=sys.stderr)
-
-    has_seeds = any(argument.startswith("--seeds") for argument in for_bench)
-    more_seeds = shlex.join(["nox", "-s", "quickstart", "--", *session.posargs, "--seeds", str(DECIDING_SEEDS)])
-    print_quickstart(session, out, "" if has_seeds or wants_raft else more_seeds)  # RAFT would take hours
+    print_quickstart(session, out)
 
 
 def has_short_recipe(run: Path) -> bool:

@@ -10,6 +10,7 @@ from pdmd.domains.pans import PansReader
 from pdmd.media import read_video, write_video
 from pdmd.pans import grammar, reader, scenery, world
 from pdmd.pans.decoder import decode
+from pdmd.sample import load_model
 
 PIXELS_PER_CELL = scenery.SIZE / world.CELLS
 
@@ -113,3 +114,21 @@ def test_cameras_that_all_stand_still_have_a_third_of_the_factors_diversity():
 def test_the_reader_sees_no_scene_in_noise():
     noise = np.random.default_rng(0).integers(0, 256, (world.FRAMES, scenery.SIZE, scenery.SIZE, 3), np.uint8)
     assert reader.read(noise) == reader.Reading(dict.fromkeys(grammar.FACTORS | reader.MOTION_FACTORS), None)
+
+
+def test_leaving_out_the_faintest_scenes_changes_no_pixel(monkeypatch):
+    """The decoder drops them because their weights are denormal numbers, which are slow."""
+    latents = load_model("pans").latents([grammar.EXAMPLE] * 8, range(8))
+    mixes, mix = [], torch.tensordot
+
+    def noting_weights(weights, *arguments, **options):
+        mixes.append(weights)
+        return mix(weights, *arguments, **options)
+
+    monkeypatch.setattr(torch, "tensordot", noting_weights)
+    frames = decode(latents)
+    monkeypatch.setattr("pdmd.pans.decoder.MIN_SCENE_WEIGHT", 0.0)
+    assert torch.equal(decode(latents), frames)
+    # A weight times a dark pixel must still be a normal number.
+    smallest = [weights[weights > 0].min() * 1e-3 for weights in mixes]
+    assert smallest[0] > torch.finfo(torch.float32).tiny > smallest[1]
