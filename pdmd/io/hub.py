@@ -1,8 +1,10 @@
 """Talks to the Hugging Face hub, for teachers, students and the weights of metrics. No other module does.
 
 A name becomes a `Snapshot`: one commit and the list of its files. A file is absent only if that list lacks it. If the
-hub refuses or does not answer, that is a `HubError` with what the hub said. Retries and resumed downloads are left to
-huggingface_hub, which takes a second to import.
+hub refuses or does not answer, that is a `HubError` with what the hub said.
+
+huggingface_hub, which takes a second to import, limits the time of each request and resumes broken downloads. It
+repeats only some requests after some errors, so the other transient errors are retried here.
 
 Files are downloaded one by one, because `snapshot_download` returns a partial folder when its listing fails.
 """
@@ -11,16 +13,18 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from pdmd.errors import UserError, causes, first_line
 from pdmd.io.checksums import SUMS, listed_in
 from pdmd.io.files import parse_json, write_text
-from pdmd.libraries.differences import has_answer, server_message
+from pdmd.io.retries import TOO_MANY_REQUESTS, Answer, is_timeout, is_transient, status_of, with_retries
+from pdmd.libraries.differences import has_answer, hub_retries_downloads, server_message
 
 WORD = r"[A-Za-z0-9][\w.-]*"
 #: owner/name, or owner/name@revision with a branch, a tag or a commit.
@@ -78,12 +82,9 @@ class Snapshot:
 
     def download(self, files: Iterable[str]) -> None:
         """Download those of the files that are not in the cache. Raises HubError if one of them does not arrive."""
-        import huggingface_hub
-
         for file in files:
             if not (self.folder / file).is_file():
-                with _asking(self.repository, f"{file} of {self.repository}"):
-                    huggingface_hub.hf_hub_download(self.repository, file, revision=self.commit)
+                download_file(self.repository, file, self.commit)
 
     def keep_for_offline_use(self) -> None:
         """Let the revision stand for this commit in the cache, for pdmd and for other programs."""
@@ -124,21 +125,51 @@ def cache_variable() -> str:
     return next((name for name in ("HF_HUB_CACHE", "HUGGINGFACE_HUB_CACHE") if name in os.environ), "HF_HOME")
 
 
+def download_file(repository: str, file: str, revision: str = MAIN) -> None:
+    """Download one file of a repository into the hub's cache. Raises HubError if it does not arrive."""
+    from huggingface_hub import hf_hub_download
+
+    request = partial(hf_hub_download, repository, file, revision=revision)
+    _ask(repository, f"{file} of {repository}", request, _should_retry_download)
+
+
+def _should_retry_download(error: Exception) -> bool:
+    """Return whether a download has failed transiently, in a way that huggingface_hub has not retried already."""
+    from huggingface_hub.errors import LocalEntryNotFoundError
+
+    lacks_metadata = isinstance(error.__cause__, LocalEntryNotFoundError)
+    if hub_retries_downloads() and (lacks_metadata or is_timeout(error) or status_of(error) == TOO_MANY_REQUESTS):
+        return False
+    return is_transient(error)
+
+
 def look_up(name: str) -> Snapshot:
     """The snapshot that a hub id stands for now. Raises HubError if the hub does not say."""
+    repository, revision = split(name)
+
+    def should_retry(error: Exception) -> bool:
+        # Behind a firewall that drops all packets, every command with a cached model would wait for each attempt.
+        return is_transient(error) and not (is_timeout(error) and in_cache(name))
+
+    try:
+        return _ask(repository, name, partial(_from_listing, repository, revision), should_retry)
+    except HubError as error:
+        if error.status not in NO_LISTING:
+            raise
+        refusal = error
+    snapshot = _without_listing(repository, revision)  # outside the handler, or its errors would carry the refusal
+    if snapshot is None:
+        raise refusal
+    return snapshot
+
+
+def _from_listing(repository: str, revision: str) -> Snapshot:
+    """Ask the hub for a revision's commit and files."""
     from huggingface_hub import HfApi, constants
 
-    repository, revision = split(name)
-    try:
-        with _asking(repository, name):
-            about = HfApi().model_info(repository, revision=revision, timeout=constants.HF_HUB_ETAG_TIMEOUT)
-            if not COMMIT.fullmatch(about.sha or "") or about.siblings is None:
-                raise ValueError("its answer names no commit or no files")
-    except HubError as error:
-        snapshot = _without_listing(repository, revision) if error.status in NO_LISTING else None
-        if snapshot is None:
-            raise
-        return snapshot
+    about = HfApi().model_info(repository, revision=revision, timeout=constants.HF_HUB_ETAG_TIMEOUT)
+    if not COMMIT.fullmatch(about.sha or "") or about.siblings is None:
+        raise ValueError("its answer names no commit or no files")
     return Snapshot(repository, revision, str(about.sha), tuple(sorted(file.rfilename for file in about.siblings)))
 
 
@@ -179,19 +210,21 @@ def _without_listing(repository: str, revision: str) -> Snapshot | None:
 
 def _commit_of_file(repository: str, revision: str, file: str) -> str | None:
     """The commit of a revision, if it has this file; None if the file is absent."""
-    from huggingface_hub import errors, get_hf_file_metadata, hf_hub_url
+    from huggingface_hub import constants, errors, get_hf_file_metadata, hf_hub_url
 
-    with _asking(repository, f"{file} of {repository}"):
+    def request() -> str | None:
         try:
             url = hf_hub_url(repository, file, revision=revision)
-            commit = get_hf_file_metadata(url).commit_hash
+            commit = get_hf_file_metadata(url, timeout=constants.HF_HUB_ETAG_TIMEOUT).commit_hash
         except errors.HfHubHTTPError as error:
             if error.response.status_code == NOT_FOUND:
                 return None
             raise
         if not COMMIT.fullmatch(commit or ""):
             raise ValueError("its answer names no commit")
-    return commit
+        return commit
+
+    return _ask(repository, f"{file} of {repository}", request)
 
 
 def _files_named_in(snapshot: Snapshot, file: str) -> list[str]:
@@ -221,16 +254,26 @@ def shards_in(index: Path) -> list[str]:
         raise UserError(f"{index} is damaged: it lists no files of weights") from error
 
 
-@contextmanager
-def _asking(repository: str, what: str) -> Iterator[None]:
-    """Turn the failure of a request for `what` into a HubError."""
+def _ask(
+    repository: str, what: str, request: Callable[[], Answer], should_retry: Callable[[Exception], bool] = is_transient
+) -> Answer:
+    """Return the answer to a request for `what`, with retries. Raises HubError if the last attempt fails."""
+
+    def attempt() -> Answer:
+        try:
+            return request()
+        except (MemoryError, ImportError, AttributeError):  # these say nothing about the hub
+            raise
+        except Exception as error:  # huggingface_hub also passes on the errors of its HTTP client and of the disk
+            reason, status = _reason(repository, error)
+            raise HubError(f"cannot get {what}: {reason}", status) from error
+
     try:
-        yield
-    except (MemoryError, ImportError, AttributeError):  # these say nothing about the hub
+        return with_retries(attempt, should_retry)
+    except HubError as error:
+        if is_transient(error):
+            raise HubError(f"{error}; try again later", error.status) from error
         raise
-    except Exception as error:  # huggingface_hub also passes on the errors of its HTTP client and of the disk
-        reason, status = _reason(repository, error)
-        raise HubError(f"cannot get {what}: {reason}", status) from error
 
 
 def _reason(repository: str, error: Exception) -> tuple[str, int | None]:
@@ -248,12 +291,12 @@ def _reason(repository: str, error: Exception) -> tuple[str, int | None]:
         return "the hub has no such branch, tag or commit", NOT_FOUND
     if answer is not None:
         status, said = answer.response.status_code, server_message(answer)
-        advice = "; try again later" if status in (408, 429) or status >= 500 else ""
-        return f"the hub answered {status} ({said[:200]}){advice}", status
+        return f"the hub answered {status} ({said[:200]})", status
     if isinstance(error, errors.HFValidationError):
         return "it is neither a folder here nor a valid hub id (owner/name)", None
     if is_offline():
         return "it is not in the cache, and the hub cannot be reached while HF_HUB_OFFLINE is set", None
     if isinstance(error, OSError) and error.errno and not isinstance(error, ConnectionError):
         return f"{error.strerror} in {constants.HF_HUB_CACHE}; {cache_variable()} moves that cache", None
-    return f"the hub cannot be reached, or the connection broke ({first_line(chain[-1])}); try again", None
+    advice = "" if is_transient(error) else "; check the connection, and try again"
+    return f"the hub cannot be reached, or the connection broke ({first_line(chain[-1])}){advice}", None

@@ -6,6 +6,7 @@ before 0.39. pdmd's own Euler steps have the same noise levels in all versions.
 
 from __future__ import annotations
 
+import io
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
@@ -105,6 +106,12 @@ def has_answer(error: BaseException) -> bool:
     return getattr(error, "response", None) is not None
 
 
+def hub_retries_downloads() -> bool:
+    """Return whether `hf_hub_download` is known to retry a timeout, a rate limit, and the request for a file's
+    metadata. The tested version 2.4 does, and the lowest version retries only a part of these."""
+    return not is_before("huggingface-hub", "2.4")
+
+
 def server_message(error: Any) -> str:
     """What the hub said, or else a phrase such as "Not Found". Before version 1, requests asks, and not httpx."""
     phrase = error.response.reason if is_before("huggingface-hub", "1") else error.response.reason_phrase
@@ -112,6 +119,20 @@ def server_message(error: Any) -> str:
 
 
 # torch
+
+
+def reads_legacy_format() -> bool:
+    """Return whether torch reads the format from before torch 1.6 with `weights_only`. From 2.16 on it does not."""
+    import torch
+
+    file = io.BytesIO()
+    try:
+        torch.save({}, file, _use_new_zipfile_serialization=False)
+        file.seek(0)
+        torch.load(file, weights_only=True)
+    except Exception:  # whichever error a later version raises
+        return False
+    return True
 
 
 def cpu_has_bfloat16() -> bool:

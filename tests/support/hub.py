@@ -16,13 +16,14 @@ import pytest
 from huggingface_hub import constants, file_download, utils
 
 close_session = getattr(utils, "close_session", None) or utils.reset_sessions  # its name before version 1
-GATE, CUT = "gate", "cut"
+GATE, CUT, SILENCE = "gate", "cut", "silence"
 REQUEST = re.compile(r"(?:/api/models)?/([^/]+/[^/]+)/(revision|resolve)/([^/]+)/?(.*)")
 
 
 class Hub(ThreadingHTTPServer):
     """`requests` has each request so far, such as "GET /owner/name/resolve/main/file". `faults` maps a regular
-    expression for requests to a status, GATE or CUT. A `mirror` sends none of the hub's error codes.
+    expression for requests to a status, GATE, CUT or SILENCE. A list of these holds for one request each. A `mirror`
+    sends none of the hub's error codes.
 
     A model that is not published yet is published from the folder that `folder_of` returns for its name.
     """
@@ -33,7 +34,7 @@ class Hub(ThreadingHTTPServer):
         self.commits: dict[str, dict[str, bytes]] = {}
         self.main: dict[str, str] = {}
         self.requests: list[str] = []
-        self.faults: dict[str, int | str] = {}
+        self.faults: dict[str, int | str | list[int | str]] = {}
         self.mirror = False
         self.publishing = Lock()
 
@@ -53,6 +54,11 @@ class Handler(BaseHTTPRequestHandler):
         request = f"{self.command} {path}"
         hub.requests.append(request)
         self.fault = next((fault for pattern, fault in hub.faults.items() if re.search(pattern, request)), None)
+        if isinstance(self.fault, list):
+            self.fault = self.fault.pop(0) if self.fault else None
+        if self.fault == SILENCE:
+            self.rfile.read()  # until the client gives up
+            return None
         asked = REQUEST.fullmatch(path)
         if self.fault == GATE:
             return self.refuse(403, "GatedRepo")

@@ -10,13 +10,12 @@ from __future__ import annotations
 import os
 import sys
 from pathlib import Path
-from urllib.request import urlopen
 
 import pytest
 
 from pdmd.benchmark.features import weights
 from pdmd.errors import UserError
-from pdmd.io.files import write_bytes
+from pdmd.io.download import download_file
 
 SETTING = "PDMD_TEST_WEIGHTS"
 #: What the file of each network is called, at any depth in the folder.
@@ -54,10 +53,9 @@ def fetch(folder: Path) -> int:
         fetched += 1
     for name in PICTURES if fetched else ():
         try:
-            with urlopen(PICTURES_URL + name, timeout=60) as answer:
-                write_bytes(folder / name, answer.read())
-        except OSError as error:
-            print(f"cannot fetch {PICTURES_URL}{name}: {error}", file=sys.stderr)
+            download_file(PICTURES_URL + name, folder / name)
+        except UserError as error:
+            print(error, file=sys.stderr)
     return fetched
 
 

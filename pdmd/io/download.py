@@ -1,0 +1,66 @@
+"""Download one file by its address, with a timeout and retries. hub.py downloads from the Hugging Face hub."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+
+from pdmd.errors import UserError, first_line
+from pdmd.io.checksums import sha256
+from pdmd.io.files import write_atomically
+from pdmd.io.progress import Update, add_bar, progress_bars
+from pdmd.io.retries import is_transient, with_retries
+
+#: The seconds for which a server may stay silent. The whole download may take any time.
+TIMEOUT = 30
+MEGABYTE = 10**6
+
+
+class DownloadError(UserError):
+    """The server did not deliver a file."""
+
+
+def download_file(url: str, path: Path, sha256_prefix: str = "") -> None:
+    """Download a file to `path`. The file gets that name only if it is complete and its sha256 has the prefix.
+
+    Raises DownloadError if the server does not deliver the file, and UserError if the file cannot be written.
+    """
+    write = partial(_write_checked, url, sha256_prefix)
+    try:
+        with_retries(partial(write_atomically, path, write))
+    except DownloadError as error:
+        if is_transient(error):
+            raise DownloadError(f"{error}; try again later") from error
+        raise
+
+
+def _write_checked(url: str, sha256_prefix: str, part: Path) -> None:
+    """Write the server's file to `part`. Raises DownloadError if it does not arrive, or has another hash."""
+    with part.open("wb") as file, progress_bars() as bars:
+        update = add_bar(bars, f"downloading {url.rpartition('/')[2]}, MB")
+        for chunk in _chunks(url, update):
+            file.write(chunk)
+    checksum = sha256(part)
+    if not checksum.startswith(sha256_prefix):
+        raise DownloadError(f"{url} sent another file: its sha256 starts {checksum[:8]}, not {sha256_prefix}")
+
+
+def _chunks(url: str, update: Update) -> Iterator[bytes]:
+    """Yield the file's content, and move the progress bar. Raises DownloadError for every error of the connection, so
+    that none of them is taken for an error of the disk."""
+    from http.client import HTTPException  # these two are slow to import
+    from urllib.request import urlopen
+
+    try:
+        with urlopen(url, timeout=TIMEOUT) as response:
+            size, received = int(response.headers.get("Content-Length", 0)), 0
+            while chunk := response.read(MEGABYTE):
+                yield chunk
+                received += len(chunk)
+                if size >= MEGABYTE:
+                    update(received // MEGABYTE, size // MEGABYTE)
+        if received < size:  # http.client reports no error for that
+            raise ConnectionResetError(f"the connection broke after {received} of {size} bytes")
+    except (OSError, HTTPException, ValueError) as error:
+        raise DownloadError(f"cannot get {url}: {first_line(error)}") from error
