@@ -6,6 +6,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+import yaml
 
 ROOT = Path(__file__).resolve().parents[1]
 POSIX_IMPORT = re.compile(r"^(import|from) (fcntl|grp|pty|pwd|resource|termios)\b", re.MULTILINE)
@@ -30,3 +31,10 @@ def test_the_stated_python_versions_are_those_that_ci_installs():
     versions = re.findall(r'python: "(3\.\d+)"', workflow)
     for page in "README.md", "docs/install.md":
         assert f"Python {min(versions)} to {max(versions)}" in (ROOT / page).read_text(encoding="utf-8")
+
+
+def test_sudo_is_told_each_variable_that_the_faults_workflow_needs():
+    """Ubuntu's sudo-rs ignores a bare --preserve-env, and pip would then install the torch for CUDA."""
+    job = yaml.safe_load((ROOT / ".github/workflows/faults.yml").read_text(encoding="utf-8"))["jobs"]["faults"]
+    (preserved,) = re.findall(r"sudo --preserve-env=(\S+)", job["steps"][-1]["run"])
+    assert set(preserved.split(",")) >= {"CI", *job["env"]}

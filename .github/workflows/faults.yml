@@ -52,4 +52,5 @@ jobs:
           cache-dependency-path: constraints.txt
       - run: pip install -c constraints.txt nox
       # Only root may mount the small disks, and PDMD_NO_SKIPS fails the job if a test is skipped.
-      - run: sudo --preserve-env env "PATH=$PATH" PDMD_NO_SKIPS=1 nox -s faults -- -rs
+      # The variables are named, because Ubuntu's sudo-rs ignores a bare --preserve-env.
+      - run: sudo --preserve-env=CI,PIP_EXTRA_INDEX_URL env "PATH=$PATH" PDMD_NO_SKIPS=1 nox -s faults -- -rs

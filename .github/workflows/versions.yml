@@ -27,6 +27,7 @@ jobs:
     timeout-minutes: 300  # two slow tests distil a published model
     env:  # `newest` takes the torch that pip gives on Linux, which is built for CUDA
       PIP_EXTRA_INDEX_URL: ${{ matrix.session != 'newest' && 'https://download.pytorch.org/whl/cpu' || '' }}
+      PIP_NO_CACHE_DIR: "1"  # with a second copy of the wheels for CUDA, the runner's disk would be nearly full
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7

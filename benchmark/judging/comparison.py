@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import cached_property
 from operator import attrgetter
+from pathlib import Path
 
 from ..artefacts.faults import MISSING
 from ..metrics.sets.jackknife import Estimate
@@ -192,6 +193,13 @@ class Comparison(CheckedResult):
         texts = *self.caveats, *map(str, caveats)
         claims = *self.short_caveats, *(caveat.claim for caveat in caveats)
         return replace(self, caveats=texts, short_caveats=claims)
+
+    @property
+    def base_label(self) -> str:
+        """The base's name in a headline. A base with the student's name is called by its folder, such as "baseline"."""
+        if self.base.model != self.student.model:
+            return self.base.model
+        return Path(self.base.path).parent.name or self.base.model
 
     @cached_property
     def outcomes(self) -> tuple[Outcome, ...]:

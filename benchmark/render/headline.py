@@ -66,7 +66,7 @@ class Headline:
 
     def in_full(self, comparison: Comparison) -> str:
         """The first line of a comparison, with the suite and both models."""
-        return f"{comparison.suite}: {comparison.student.model} against {comparison.base.model}: {self}"
+        return f"{comparison.suite}: {comparison.student.model} against {comparison.base_label}: {self}"
 
 
 def headline_of(comparison: Comparison) -> Headline:

@@ -18,6 +18,7 @@ import pytest
 import yaml
 
 ACTION = Path(__file__).parents[2] / ".github" / "actions" / "compare"
+COMMIT = "c0ffee" * 6 + "c0de"  # the head of the pull request
 
 
 @dataclass
@@ -86,7 +87,7 @@ class Done:
 def act(api: Api, tmp_path: Path) -> Callable[..., Done]:
     """Runs the steps of the action that are commands, as a runner does."""
     action = yaml.safe_load((ACTION / "action.yml").read_text())
-    (tmp_path / "event.json").write_text(json.dumps({"pull_request": {"number": 7}}))
+    (tmp_path / "event.json").write_text(json.dumps({"pull_request": {"number": 7, "head": {"sha": COMMIT}}}))
     (tmp_path / "pdmd").write_text(f'#!/bin/sh\nexec "{sys.executable}" -m pdmd "$@"\n')
     (tmp_path / "pdmd").chmod(0o755)
 

@@ -40,17 +40,25 @@ def main() -> int:
         has_prompts = comparison.get("paired", True) and comparison.get("suite") not in WITHOUT_PROMPTS
         title = "The prompts that changed most, side by side" if has_prompts else "The comparison as a page"
         text += f"\n[{title}]({page})\n"
+    commit = pull_request().get("head", {}).get("sha")  # a cancelled job leaves the comment of an earlier commit
+    footer = f"\nFor commit {commit}.\n" if commit else ""
     verdict = comparison.get("verdict", "failed" if code else "passed")  # version 0.2.0 does not state it
     passed = str(verdict == "passed").lower()
     write("GITHUB_OUTPUT", f"passed={passed}\nverdict={verdict}\nsummary={' '.join(lines[0].split())}\n")
-    write("GITHUB_STEP_SUMMARY", text)
+    write("GITHUB_STEP_SUMMARY", text + footer)
     for line in failed:
         print(f"::error title={escaped(name, ':,')}::{escaped(line)}")
     has_caveat = comparison.get("caveats") or any(count["notable"] for count in comparison.get("odd", ()))
     if verdict == "undecided" or (verdict == "passed" and has_caveat):
         print(f"::{'error' if code else 'warning'} title={escaped(name, ':,')}::{escaped(lines[0])}")
-    comment(f"<!-- pdmd compare: {name} -->\n{shortened(text)}")
+    comment(f"<!-- pdmd compare: {name} -->\n{shortened(text)}{footer}")
     return code
+
+
+def pull_request() -> dict[str, Any]:
+    """Return what GitHub's event says about its pull request. It is empty for other events."""
+    event = json.loads(Path(os.environ["GITHUB_EVENT_PATH"]).read_text("utf-8"))
+    return dict(event.get("pull_request", {}))
 
 
 def titled(failure: str, titles: dict[str, str]) -> str:
@@ -83,8 +91,7 @@ def shortened(text: str) -> str:
 def comment(text: str) -> None:
     """Post the comment on the pull request, or update our earlier comment. A failure here does not change the exit
     code, since the job summary has the same text."""
-    event = json.loads(Path(os.environ["GITHUB_EVENT_PATH"]).read_text("utf-8"))
-    number = event.get("pull_request", {}).get("number")
+    number = pull_request().get("number")
     if not number:
         return
     issues = f"{os.environ['GITHUB_API_URL']}/repos/{os.environ['GITHUB_REPOSITORY']}/issues"

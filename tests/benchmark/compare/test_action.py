@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import importlib.util
+import json
 import re
+import textwrap
 from pathlib import Path
 
 import pytest
+import yaml
 
-from tests.support.github_action import ACTION, Api
+from tests.support.github_action import ACTION, COMMIT, Api
 from tests.support.moving_squares import NAMES, clips
 
 FROZEN = "a_rabbit_skips_with_a_rope.mp4"
@@ -88,3 +91,35 @@ def test_a_pair_from_the_same_seed_is_annotated_and_commented(act, api: Api) -> 
     assert (done.code, done.outputs["verdict"]) == (1, "failed")
     assert re.search("::error .*the motion freezes", done.log)
     assert "the motion freezes" in api.comments[-1]["body"]
+
+
+@pytest.mark.integration
+def test_reports_among_the_options_are_written_too(act, api, tmp_path) -> None:
+    """The action needs the same three reports, and its own options would override the user's."""
+    base, student = (str(ACTION.parents[2] / "examples" / side / FROZEN) for side in ("base", "student"))
+    done = act(base=base, student=student, options="--json - --html=my.html --markdown 'my notes.md'")
+    assert (done.code, done.outputs["verdict"]) == (1, "failed")
+    printed, _ = json.JSONDecoder().raw_decode(done.log, done.log.index("{\n"))
+    assert printed["verdict"] == "failed"
+    assert (tmp_path / "my.html").read_text() == Path(done.upload["path"]).read_text()
+    assert (tmp_path / "my notes.md").read_text() in api.comments[-1]["body"]
+
+
+def test_an_earlier_report_of_the_user_is_not_uploaded_after_an_error(act, tmp_path) -> None:
+    (tmp_path / "my.html").write_text("passed")
+    done = act(base="nowhere", student="base", options="--html my.html")
+    assert not Path(done.upload["path"]).exists()
+
+
+def test_a_comment_names_its_commit(act, api) -> None:
+    act(base="nowhere", student="base")
+    assert COMMIT in api.comments[-1]["body"]
+
+
+def test_the_manuals_workflow_comments_after_a_crash_and_has_a_time_limit() -> None:
+    """GitHub skips a step after a failure unless its condition says otherwise, and ends a job after six hours."""
+    manual = (ACTION.parents[2] / "docs" / "compare.md").read_text(encoding="utf-8")
+    block = manual[manual.index("    on: pull_request") :].partition("\n\n")[0]
+    job = yaml.safe_load(textwrap.dedent(block))["jobs"]["motion"]
+    assert job["steps"][-1]["if"] == "${{ !cancelled() }}"
+    assert job["timeout-minutes"] > 6 * 60
