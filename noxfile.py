@@ -89,14 +89,17 @@ PUBLISHED = {
         *("diffusion_pytorch_model.safetensors", "config.json", "model_index.json", "scheduler_config.json"),
     ],
 }
+#: torchvision's trained VGG-16, for the test of LPIPS. It has 553 MB, so only `thorough` downloads it.
+PUBLISHED_VGG = {"timm/vgg16.tv_in1k": ["model.safetensors"]}
 #: Downloads files one by one. `hf download` would ask for a listing, which not every mirror has.
 DOWNLOAD = """
-import sys, huggingface_hub
+import sys
+from pdmd.io import hub
 try:
     for file in sys.argv[2:]:
-        huggingface_hub.hf_hub_download(sys.argv[1], file)
-except Exception as error:
-    sys.exit(f"{type(error).__name__}: {error}")
+        hub.download_file(sys.argv[1], file)
+except hub.HubError as error:
+    sys.exit(str(error))
 """
 
 #: What `nox -s torture` runs.
@@ -181,9 +184,9 @@ def train(
     session.run("pdmd", "train", *what, *settings, "--out", str(run), env=ENV)
 
 
-def fetch_weights(session: nox.Session) -> None:
-    """Download the PUBLISHED models. If that fails, their tests are skipped; but in CI the session fails."""
-    for name, files in PUBLISHED.items():
+def fetch_weights(session: nox.Session, models: dict[str, list[str]] = PUBLISHED) -> None:
+    """Download published models. If that fails, their tests are skipped; but in CI the session fails."""
+    for name, files in models.items():
         try:
             session.run("python", "-c", DOWNLOAD, name, *files, log=False)
         except CommandFailed:
@@ -206,13 +209,13 @@ def install_vbench(session: nox.Session) -> None:
     session.install("--no-deps", "-c", "constraints.txt", *group)
 
 
-def run_tests(session: nox.Session, which: str) -> None:
-    """The tests with these marks, on every core, each with one thread."""
+def run_tests(session: nox.Session, which: str, models: dict[str, list[str]] = PUBLISHED) -> None:
+    """Download the published `models`, and run the tests with these marks on every core, each with one thread."""
     install(session)
     install_vbench(session)
     # The reference for SSIM. Its requirement imageio would change how diffusers writes videos.
     session.install("--no-deps", "-c", "constraints.txt", "scikit-image", "lazy-loader")
-    fetch_weights(session)
+    fetch_weights(session, models)
     session.run("pytest", "-m", which, *ALL_CORES, *session.posargs, env=ENV | {"OMP_NUM_THREADS": "1"})
 
 
@@ -236,8 +239,11 @@ def acceptance(session: nox.Session) -> None:
 
 @nox.session
 def thorough(session: nox.Session) -> None:
-    """The tests of `integration` and `acceptance` in one run, in which they share their imports and the wheel."""
-    run_tests(session, f"({INTEGRATION}) or {ACCEPTANCE}")
+    """The tests of `integration` and `acceptance` in one run, in which they share their imports and the wheel.
+
+    Only this session downloads the published VGG-16, without which the test of LPIPS with these weights is skipped.
+    """
+    run_tests(session, f"({INTEGRATION}) or {ACCEPTANCE}", PUBLISHED | PUBLISHED_VGG)
 
 
 @nox.session

@@ -236,8 +236,8 @@ def lpips(images: Iterable[Clip], device: str = "cpu", weights: Folder | None = 
     """The mean LPIPS distance over all pairs of images. Higher means more diverse. Clips are compared by
     their middle frames.
 
-    `weights` is the file of AlexNet or VGG-16; by default the cached AlexNet is used, and `fetch` downloads it if it is
-    missing. Raises UserError if there are no weights, or if the images differ in size.
+    `weights` is the file of AlexNet or VGG-16, or the name "timm/vgg16.tv_in1k". By default the cached AlexNet is used.
+    `fetch` downloads missing weights. Raises UserError if there are no weights, or if the images differ in size.
     """
     from .metrics.common.inputs import SeedsView
     from .metrics.lpips import lpips

@@ -121,6 +121,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     from pdmd.train.trained import with_each_checkpoint
 
     from ..results import provenance
+    from ..running.networks import fetching_the_rest
 
     is_program, call = call is not None, call or Call()
     check_models_exist(options, list(call.in_memory))
@@ -170,8 +171,9 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
         file = prompt_file(call.prompts, options.out or Path("bench", options.suite or ""))
         checked = [replace(request, prompts=file) for request in checked]
     paths = []
-    for request in checked:
-        paths += _run(request, sources) if call.shows_results else _run_silently(request)
+    for index, request in enumerate(checked):
+        with fetching_the_rest(checked[index:]):
+            paths += _run(request, sources) if call.shows_results else _run_silently(request)
     return Measured({str(path): parse_json(path.read_bytes()) for path in paths}, paths)
 
 

@@ -9,7 +9,8 @@ ocr.py             reads text in images
 sprites.py         the built-in world's encoder
 estimators.py      the interfaces of all these
 optional.py        keeps the failure of an optional network from ending a benchmark
-weights.py         finds, downloads and reads their weights
+weights.py         finds and downloads their weights
+weights_file.py    reads a file of weights
 """
 
 from __future__ import annotations

@@ -19,7 +19,8 @@ from pdmd.errors import warn
 from pdmd.io.checksums import digest
 
 from .estimators import LACK_OF_MEMORY, NETWORK_LOCK, Network, check_images
-from .weights import check, file_of, read, weights_errors
+from .weights import file_of
+from .weights_file import check, read, weights_errors
 
 if TYPE_CHECKING:
     import torch

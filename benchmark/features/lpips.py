@@ -19,12 +19,13 @@ import numpy as np
 import torch
 
 from .estimators import NETWORK_LOCK, Network, check_images
-from .weights import check, read, weights_errors
+from .weights import RELEASED_TRUNKS
+from .weights_file import check, read, weights_errors
 
 VERSION = "0.1"
 TRUNKS = {"alex": "AlexNet", "vgg": "VGG-16"}
-#: Start of the sha256 -> trunk, for torchvision's ImageNet weights. Their file names contain it.
-RELEASED = {"7be5be79": "alex", "397923af": "vgg"}
+#: The layers after the convolutions, which LPIPS does not use, under torchvision's name and under timm's two names.
+CLASSIFIER = "classifier.", "pre_logits.", "head."
 MIN_IMAGE_SIDE = 32  # pixels; AlexNet's last layers are empty for a shorter side
 
 
@@ -44,7 +45,7 @@ def read_heads(file: Path) -> dict[str, torch.Tensor]:
 
 
 def load_network(trunk: str, tensors: Mapping[str, torch.Tensor]) -> lpips.LPIPS:
-    """The package's network with its own heads, and with the trunk's convolutions from a torchvision state dict.
+    """The package's network with its own heads, and with the trunk's convolutions from torchvision's or timm's file.
 
     Draws no random numbers and downloads nothing. Raises ValueError if the tensors belong to another network.
     """
@@ -54,7 +55,7 @@ def load_network(trunk: str, tensors: Mapping[str, torch.Tensor]) -> lpips.LPIPS
     heads = Path(lpips.__file__).parent / "weights" / f"v{VERSION}" / f"{trunk}.pth"
     net.load_state_dict(read_heads(heads), strict=False, assign=True)
     names = {f"features.{name.split('.', 1)[1]}": name for name in net.net.state_dict()}  # slice1.0.bias: features.0
-    convolutions = {name: t for name, t in tensors.items() if not name.startswith("classifier.")}
+    convolutions = {name: t for name, t in tensors.items() if not name.startswith(CLASSIFIER)}
     check(convolutions, {name: net.net.state_dict()[package_name] for name, package_name in names.items()})
     net.net.load_state_dict(
         {package_name: convolutions[name].float() for name, package_name in names.items()}, assign=True
@@ -91,7 +92,7 @@ class Lpips(Network):
             self.distances(frames)
 
     def _released(self) -> bool:
-        return RELEASED.get(self.digest[:8]) == self.trunk
+        return RELEASED_TRUNKS.get(self.digest[:8]) == self.trunk
 
     @torch.no_grad()
     def distances(self, images: np.ndarray) -> np.ndarray:

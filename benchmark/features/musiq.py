@@ -20,7 +20,7 @@ from torch.nn import functional as F
 from pdmd.media import Frames
 
 from .estimators import NETWORK_LOCK, Network, check_images
-from .weights import check, read, weights_errors
+from .weights_file import check, read, weights_errors
 
 PREFIX = "opt/target/"  # of the network's tensors in the file; others belong to the optimiser
 PATCH, GRID = 32, 10  # pixels of a patch's side; positions along a side that have an embedding of their own

@@ -28,7 +28,7 @@ from pdmd.libraries.differences import dtype_option
 from pdmd.media import Frames
 
 from .estimators import LACK_OF_MEMORY, NETWORK_LOCK, DeviceMemoryError, Network
-from .weights import weights_errors
+from .weights_file import weights_errors
 
 QUESTION = 'Does this figure show "{}"? Please answer Yes or No.'
 ANSWER = "Yes"  # as the first word of an answer; " Yes" is another token

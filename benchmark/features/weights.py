@@ -1,4 +1,4 @@
-"""Find the weights of the benchmark's networks, and read them safely.
+"""Find and download the weights of the benchmark's networks. weights_file.py reads them.
 
 The user's own file or folder comes first (`--weights NAME=PATH`), then the cache of the network's own library. Nothing
 is downloaded unless the user adds `--fetch`. Without its weights a metric is missing from the result, which names the
@@ -10,26 +10,18 @@ from __future__ import annotations
 import os
 import re
 import sys
-from collections.abc import Collection, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TYPE_CHECKING
 
-import numpy as np
-
-from pdmd.errors import UserError, causes, first_line, out_of_memory, suggest, warn_once
+from pdmd.errors import UserError, first_line, suggest, warn, warn_once
 from pdmd.io import hub
-from pdmd.io.checksums import digest, hub_sha256
-from pdmd.io.files import refuse_pointers
+from pdmd.io.download import DownloadError, download_file
 from pdmd.libraries.installed import version_of
-from pdmd.libraries.requirements import FEATURES, LibraryError, advice_on, problem_of, require, unmet
+from pdmd.libraries.requirements import FEATURES, FLOORS, LibraryError, advice_on, problem_of, require, unmet
 
 from ..metrics.table import METRICS
-
-if TYPE_CHECKING:
-    import torch
 
 TORCH_HUB_URL = "https://download.pytorch.org/models/"
 
@@ -49,6 +41,8 @@ class WeightsSource:
     repositories   the Hugging Face repositories that have the weights; only the first is ever downloaded
     whole          whether the network needs all files of its repository
     licence        the licence that a download accepts, if it restricts the use
+    alternative    another variant on the hub, which is used only if `--weights` names its repository
+    drawback       how an alternative falls short of the default, in words
     """
 
     name: str
@@ -62,7 +56,34 @@ class WeightsSource:
     size: str = "size unknown"
     required: bool = False
     licence: str = ""
+    alternative: WeightsSource | None = None
+    drawback: str = ""
 
+    @property
+    def with_size(self) -> str:
+        """The variant's name and the size of its download, such as "VGG-16 (553 MB)"."""
+        return f"{self.what} ({self.size})"
+
+    @property
+    def address(self) -> str | None:
+        """The URL of the weights; None if they come from the hub."""
+        return TORCH_HUB_URL + self.torch_file if self.torch_file else self.url
+
+
+VGG_REPOSITORY = "timm/vgg16.tv_in1k"
+LPIPS_TRUNK_FILES = f"torchvision's alexnet-owt-7be5be79.pth, or {VGG_REPOSITORY} for LPIPS on VGG-16"
+#: Start of the sha256 -> trunk, for torchvision's ImageNet weights. Both torchvision and timm publish its VGG-16.
+RELEASED_TRUNKS = {"7be5be79": "alex", "397923af": "vgg", "57b02691": "vgg"}
+VGG = WeightsSource(
+    name="LPIPS trunk",
+    what="VGG-16",
+    network="lpips:Lpips",
+    accepted=LPIPS_TRUNK_FILES,
+    repositories=(VGG_REPOSITORY,),
+    size="553 MB",
+    required=True,
+    drawback="shows smaller losses",
+)
 
 #: By the name that `--weights` uses.
 SOURCES = {
@@ -97,10 +118,11 @@ SOURCES = {
         name="LPIPS trunk",
         what="AlexNet",
         network="lpips:Lpips",
-        accepted="torchvision's alexnet-owt-7be5be79.pth, or vgg16-397923af.pth for LPIPS on VGG",
+        accepted=LPIPS_TRUNK_FILES,
         torch_file="alexnet-owt-7be5be79.pth",
         size="244 MB",
         required=True,
+        alternative=VGG,
     ),
     "qwen_vl": WeightsSource(
         name="Qwen-VL",
@@ -120,17 +142,19 @@ SOURCES = {
         size="163 MB",
     ),
 }
+HUB_PACKAGE = "huggingface-hub"
 HUB_FILE = "model.safetensors"
 CONFIG = "config.json"  # in the folder of a whole model
+#: The end of a file's name that promises the start of its sha256, as torchvision names its files.
+HASH_IN_NAME = re.compile(r"-([0-9a-f]{8})\.(pth|safetensors)$")
 
 
-@dataclass(frozen=True)
-class WeightsFile:
-    """A file of weights: its path, its sha256, and its tensors by name."""
+class FetchError(UserError):
+    """Weights could not be downloaded. `tried` names the networks that need no further attempt in this command."""
 
-    path: Path
-    sha256: str
-    tensors: dict[str, torch.Tensor]
+    def __init__(self, message: str, tried: Collection[str] = ()) -> None:
+        super().__init__(message)
+        self.tried = tried
 
 
 def check_paths(paths: Mapping[str, Path]) -> None:
@@ -138,10 +162,33 @@ def check_paths(paths: Mapping[str, Path]) -> None:
     for name, path in paths.items():
         if name not in SOURCES:
             raise UserError(f"--weights {name}=: unknown network {name!r}; {suggest(name, SOURCES)}")
+        if _names_alternative(name, paths):
+            continue
         if not SOURCES[name].whole:
             file_of(path, name)
         elif not (path / CONFIG).is_file():
             raise UserError(f"{SOURCES[name].what} weights: there is no {path / CONFIG}; use {SOURCES[name].accepted}")
+
+
+def _names_alternative(name: str, paths: Mapping[str, Path]) -> bool:
+    """Return whether `paths` names the repository of a network's alternative. A local folder of that name wins."""
+    alternative, path = SOURCES[name].alternative, paths.get(name)
+    if alternative is None or path is None:
+        return False
+    return path.as_posix() in alternative.repositories and not path.exists()
+
+
+def source_of(name: str, paths: Mapping[str, Path]) -> WeightsSource:
+    """Return a network's default source, or its alternative if `paths` names that repository."""
+    alternative = SOURCES[name].alternative
+    return alternative if alternative and _names_alternative(name, paths) else SOURCES[name]
+
+
+def local_weights(name: str, paths: Mapping[str, Path]) -> Path | None:
+    """Return the user's own file or folder, or else the cached weights. None means that they need a download."""
+    if name in paths and not _names_alternative(name, paths):
+        return paths[name]
+    return _cached(source_of(name, paths))
 
 
 def find(name: str, paths: Mapping[str, Path], fetch: bool = False) -> Path | None:
@@ -149,26 +196,48 @@ def find(name: str, paths: Mapping[str, Path], fetch: bool = False) -> Path | No
     `fetch`, they are downloaded.
 
     If the network's libraries are missing or too old, cached weights are left out with a warning. Asking for the
-    network by `paths` or `fetch` then raises LibraryError.
+    network by `paths` or `fetch` then raises LibraryError. Raises UserError if `paths` names a repository that is not
+    in the cache, and there is no `fetch`.
     """
     if name in paths or fetch:
         require(name)
-    path = paths.get(name) or _cached(SOURCES[name])
-    if fetch and path is None:
-        _announce([name])
-        return download(name)
+    source, path = source_of(name, paths), local_weights(name, paths)
+    if path is None and fetch:
+        _announce(name, source)
+        return download(name, source)
+    if path is None and name in paths:
+        problem = f"{paths[name]} is neither a folder here nor in the cache"
+        raise UserError(f"{source.name} weights: {problem}; add --fetch to download it ({source.size})")
     if path and (problem := problem_of(name)):
-        warn_once(f"continuing without {metrics_of(name)}, since {SOURCES[name].what} {problem}")
+        warn_once(f"continuing without {metrics_of(name)}, since {source.what} {problem}")
         return None
     return path
+
+
+def find_each(names: Iterable[str], paths: Mapping[str, Path], fetch: bool) -> Iterator[tuple[str, Path | None]]:
+    """Yield the name of each network, with the weights that `find` returns for it.
+
+    A failure does not keep the later networks from being downloaded. One UserError with all failures is raised at the
+    end.
+    """
+    errors = []
+    for name in names:
+        try:
+            yield name, find(name, paths, fetch)
+        except UserError as error:
+            errors.append(error)
+    if len(errors) == 1:
+        raise errors[0]
+    if errors:
+        raise UserError("; ".join(map(str, errors))) from errors[0]
 
 
 def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str, Path | UserError]:
     """Download the networks whose weights are neither in `paths` nor cached. Returns their paths by name, or the error
     of an optional network.
 
-    Their names and sizes are printed first. Raises UserError if a required network cannot be downloaded, or lacks a
-    library.
+    Their names and sizes are printed first. Raises UserError at once if a required network lacks a library. If a
+    required network cannot be downloaded, the others are still downloaded before FetchError is raised.
     """
     fetched: dict[str, Path | UserError] = {}
     packages: dict[str, str] = {}
@@ -180,33 +249,43 @@ def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str
             packages |= unmet(name)
     if any(SOURCES[name].required for name in fetched):
         raise LibraryError(f"--fetch for {', '.join(FEATURES[name].title for name in fetched)} {advice_on(packages)}")
-    missing = [name for name in names if name not in fetched and find(name, paths) is None]
-    missing.sort(key=lambda name: not SOURCES[name].required)  # so that a failure comes before gigabytes
-    _announce(missing)
+    missing = [name for name in names if name not in fetched and local_weights(name, paths) is None]
+    missing.sort(key=lambda name: not SOURCES[name].required)  # the paper's networks come before optional gigabytes
+    for name in missing:
+        _announce(name, source_of(name, paths))
     for name in missing:
         try:
-            fetched[name] = download(name)
+            fetched[name] = download(name, source_of(name, paths))
         except UserError as error:
-            if SOURCES[name].required:
-                others = [other for other in missing if other not in (name, *fetched) and SOURCES[other].required]
-                alone = "".join(
-                    f"; for {FEATURES[each].title} alone, first run: {fetch_command(each)}" for each in others
-                )
-                raise UserError(f"--fetch: {error}, or leave out --fetch to measure without them{alone}") from error
             fetched[name] = error
+    _check_required(fetched, paths)
     return fetched
+
+
+def _check_required(fetched: Mapping[str, Path | UserError], paths: Mapping[str, Path]) -> None:
+    """Raise one FetchError for the required networks that have failed, after a warning for each optional failure."""
+    failures = {name: error for name, error in fetched.items() if isinstance(error, UserError)}
+    required = [name for name in failures if SOURCES[name].required]
+    if not required:
+        return
+    for name, error in failures.items():
+        if name not in required:
+            warn(str(error))
+    message = "; ".join(str(failures[name]) for name in required)
+    if paths.keys().isdisjoint(required):  # without --fetch, a named repository would be refused
+        message += "; or leave out --fetch to measure without these weights"
+    raise FetchError(f"--fetch: {message}", list(fetched)) from failures[required[0]]
 
 
 def with_size(name: str) -> str:
     """A network's name and the size of its download, such as "RAFT-large (21 MB)"."""
-    return f"{SOURCES[name].what} ({SOURCES[name].size})"
+    return SOURCES[name].with_size
 
 
-def _announce(names: Collection[str]) -> None:
-    for name in names:
-        print(f"downloading {with_size(name)}, for {metrics_of(name)}", file=sys.stderr, flush=True)
-        if licence := SOURCES[name].licence:
-            print(f"  by fetching it you accept {licence}", file=sys.stderr, flush=True)
+def _announce(name: str, source: WeightsSource) -> None:
+    print(f"downloading {source.with_size}, for {metrics_of(name)}", file=sys.stderr, flush=True)
+    if source.licence:
+        print(f"  by fetching it you accept {source.licence}", file=sys.stderr, flush=True)
 
 
 def metrics_of(name: str) -> str:
@@ -220,41 +299,55 @@ def fetch_command(name: str) -> str:
     return f"pdmd doctor --fetch {name}"
 
 
-def download(name: str) -> Path:
-    """Have a network's library download its default weights into its cache. Raises UserError if that fails."""
-    import torch
+def alternative_option(name: str, alternative: WeightsSource) -> str:
+    """Return the option that chooses a network's alternative."""
+    return f"--weights {name}={alternative.repositories[0]}"
 
-    source = SOURCES[name]
+
+def download(name: str, source: WeightsSource | None = None) -> Path:
+    """Download a network's weights into its library's cache, from `source` or else from the network's default source.
+
+    Raises FetchError if that fails.
+    """
+    source = source or SOURCES[name]
     try:
-        if source.torch_file:
-            url = TORCH_HUB_URL + source.torch_file
-            torch.hub.load_state_dict_from_url(url, map_location="cpu", check_hash=True, weights_only=True)
-            return _hub_path(source.torch_file)
-        if source.url:
-            return _retrieve(source.url, _hub_path(source.url))
-        snapshot = hub.look_up(source.repositories[0])
-        snapshot.download(snapshot.files if source.whole else [HUB_FILE])
-        snapshot.keep_for_offline_use()
-        return snapshot.folder if source.whole else snapshot.folder / HUB_FILE
-    except Exception as error:  # no connection, a full disk, another hash: each library raises its own
-        raise UserError(
-            f"cannot fetch the {source.what} weights ({first_line(error)[:200]}); use a copy of yours with "
-            f"--weights {name}=PATH"
-        ) from error
+        return _download_by_address(source.address) if source.address else _download_from_hub(source)
+    except Exception as error:  # no connection, a full disk, another hash, a broken library
+        message = f"cannot fetch the {source.what} weights ({first_line(error)[:300]})"
+        message += f"; use a copy of yours with --weights {name}=PATH"
+        if isinstance(error, DownloadError) and source.alternative:
+            other = source.alternative
+            options = f"{alternative_option(name, other)} --fetch"
+            message += f", or measure with {other.what} from Hugging Face, which {other.drawback}: {options}"
+        raise FetchError(message, [name]) from error
 
 
-def _retrieve(url: str, path: Path) -> Path:
-    """Fetch a file whose name promises no hash. Raises OSError if fewer bytes arrive than the server announced."""
-    from urllib.request import urlretrieve  # slow to import
-
-    part = path.with_name(f".{path.name}.part")
-    part.parent.mkdir(parents=True, exist_ok=True)
-    try:
-        urlretrieve(url, part)
-        part.replace(path)
-    finally:
-        part.unlink(missing_ok=True)
+def _download_by_address(url: str) -> Path:
+    """Download a file into torch hub's cache. HF_HUB_OFFLINE does not stop that, since it concerns only the hub."""
+    path, promised = _torch_cache_path(url), HASH_IN_NAME.search(url)
+    download_file(url, path, promised[1] if promised else "")
     return path
+
+
+def _download_from_hub(source: WeightsSource) -> Path:
+    """Download a source's file, or its whole repository, into the hub's cache."""
+    if version_of(HUB_PACKAGE) is None:  # LPIPS itself runs without it
+        raise LibraryError(f"the download {advice_on({HUB_PACKAGE: FLOORS[HUB_PACKAGE]})}")
+    snapshot = hub.look_up(source.repositories[0])
+    snapshot.download(snapshot.files if source.whole else [HUB_FILE])
+    snapshot.keep_for_offline_use()
+    return snapshot.folder if source.whole else snapshot.folder / HUB_FILE
+
+
+def fetch_advice(name: str, file: Path) -> str | None:
+    """Return the command or the options that would download this cached file again. None means that the file is not
+    one that pdmd downloads for this network."""
+    source = SOURCES[name]
+    if not source.whole and file == _cached(source):
+        return fetch_command(name)
+    if source.alternative and file == _cached(source.alternative):
+        return f"{alternative_option(name, source.alternative)} --fetch"
+    return None
 
 
 def can_run() -> bool:
@@ -277,78 +370,8 @@ def overview() -> list[str]:
     return lines
 
 
-def read(path: Path, network: str, prefix: str = "") -> WeightsFile:
-    """Read a network's .safetensors, .pth or .npz file, or the only such file in a folder. Nothing but tensors is
-    unpickled. Of an .npz file, only the arrays whose names have the `prefix` are read.
-
-    Raises UserError if there is no such file, it does not hold weights, or its sha256 is not the one in its name.
-    """
-    file = file_of(path, network)
-    refuse_pointers([file])
-    checksum = digest(file)
-    in_name = re.search(r"-([0-9a-f]{8})\.(pth|safetensors)$", file.name)
-    promised = in_name[1] if in_name else hub_sha256(file) or ""
-    if not checksum.startswith(promised):
-        raise UserError(
-            f"{SOURCES[network].name} weights: {file} is damaged "
-            f"(its sha256 starts {checksum[:8]}, not {promised[:8]}); "
-            + (_fetch_again(network, file) or "download or copy it again")
-        )
-    import torch
-
-    with weights_errors(network, file):
-        if file.suffix == ".safetensors":
-            from safetensors.torch import load_file
-
-            tensors = load_file(file)
-        elif file.suffix == ".npz":
-            with np.load(file, allow_pickle=False) as arrays:
-                tensors = {name: torch.from_numpy(arrays[name]) for name in arrays.files if name.startswith(prefix)}
-        else:
-            tensors = torch.load(file, map_location="cpu", weights_only=True)
-        if not isinstance(tensors, dict) or not all(isinstance(t, torch.Tensor) for t in tensors.values()):
-            raise ValueError("it is not a dictionary of tensors")
-    return WeightsFile(file, checksum, tensors)
-
-
-@contextmanager
-def weights_errors(network: str, path: Path) -> Iterator[None]:
-    """Turn any error inside the block into a UserError which says that `path` does not hold this network."""
-    try:
-        yield
-    except Exception as error:  # a damaged file can raise anything
-        if any(map(out_of_memory, causes(error))):
-            raise MemoryError(f"cannot load {path}") from error
-        if isinstance(error, ImportError):
-            raise UserError(f"cannot load {SOURCES[network].name}: {first_line(error)}") from error
-        source = SOURCES[network]
-        advice = _fetch_again(network, path) or f"use {source.accepted}"
-        what = f"{source.name} weights: {path} does not hold {source.name}"
-        raise UserError(f"{what} ({first_line(error)[:120]}); {advice}") from error
-
-
-def _fetch_again(network: str, file: Path) -> str:
-    """How to replace a network's damaged file in a library's cache; empty if the file is the user's own. A file in the
-    hub's cache is a link, and a download would only link to the damaged blob again."""
-    if hub_sha256(file):
-        return f"delete {file.resolve()} and fetch it again: {fetch_command(network)}"
-    in_cache = file.parent == _hub_path(file.name).parent
-    return f"delete it and fetch it again: {fetch_command(network)}" if in_cache else ""
-
-
-def check(tensors: Mapping[str, torch.Tensor], expected: Mapping[str, torch.Tensor]) -> None:
-    """Raises ValueError unless names and shapes are exactly the expected ones."""
-    for name, tensor in expected.items():
-        if name not in tensors:
-            raise ValueError(f"it has no {name}")
-        if tensors[name].shape != tensor.shape:
-            raise ValueError(f"{name} has shape {tuple(tensors[name].shape)}, not {tuple(tensor.shape)}")
-    if extra := set(tensors) - set(expected):
-        raise ValueError(f"unknown tensor {min(extra)}")
-
-
-def _hub_path(url: str) -> Path:
-    """Where torch hub's cache has a file, by its URL or name. torch is not imported for it: most comparisons need no
+def _torch_cache_path(url: str) -> Path:
+    """Where torch hub's cache has the file of a URL. torch is not imported for it: most comparisons need no
     network."""
     file = url.rpartition("/")[2]
     if torch := sys.modules.get("torch"):  # a program may have moved the cache by torch.hub.set_dir
@@ -361,10 +384,10 @@ def _cached(source: WeightsSource) -> Path | None:
     """The weights in a library's cache; None without torch, which every network needs."""
     if not can_run():
         return None
-    if file := source.torch_file or source.url:
-        path = _hub_path(file)
+    if source.address:
+        path = _torch_cache_path(source.address)
         return path if path.is_file() else None
-    for repository in source.repositories if version_of("huggingface-hub") else ():
+    for repository in source.repositories if version_of(HUB_PACKAGE) else ():
         snapshot = hub.in_cache(repository)
         if snapshot and not source.whole and HUB_FILE in snapshot.files:
             return snapshot.folder / HUB_FILE

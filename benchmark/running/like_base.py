@@ -3,7 +3,7 @@ weights a machine has. This is the one rule for `pdmd bench`, `pdmd compare` and
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -12,8 +12,8 @@ from pdmd.domains import domain_of
 from pdmd.errors import UserError, warn
 from pdmd.io.terminal import log, show
 
-from ..features.weights import SOURCES, absence, fetch_command, find, with_size
-from ..judging.align.estimators import RAFT, flow_of, networks_behind, networks_to_match, weights_of
+from ..features.weights import SOURCES, absence, alternative_option, fetch_command, find, with_size
+from ..judging.align.estimators import RAFT, alternative_in, flow_of, networks_behind, networks_to_match, weights_of
 from ..judging.gate_files import Gates
 from ..metrics.table import DIS, spec, title
 from ..render.paper import STAND_INS
@@ -79,6 +79,7 @@ def check_weights(
 
 def _check_against(base: SavedResult, networks: Mapping[str, Any], lacking: Sequence[str], gates: Gates | None) -> None:
     to_match = networks_to_match(base, gates)
+    _check_alternatives(base, networks, to_match.intersection(lacking))
     if required := [name for name in lacking if name in to_match and SOURCES[name].required]:
         titles = " and ".join(map(with_size, required))
         raise UserError(f"{base.path} was measured with {titles}, which this machine lacks; {_how_to_get(required)}")
@@ -92,6 +93,19 @@ def _check_against(base: SavedResult, networks: Mapping[str, Any], lacking: Sequ
                 f"not comparable: {base.path} was measured with other {source.name} weights than {networks[name].path}"
                 f"; name its {file} (sha256 {str(record['sha256'])[:8]}) with --weights {name}=PATH"
             )
+
+
+def _check_alternatives(base: SavedResult, networks: Mapping[str, Any], lacking: Collection[str]) -> None:
+    """Raise UserError if the base was measured with a network's alternative, such as VGG-16, and this run would not be.
+    `lacking` are the networks that this run needs and has not loaded."""
+    for name, record in networks_behind(base).items():
+        alternative = alternative_in(record)
+        if alternative is None:
+            continue
+        has_other_weights = name in networks and weights_of(networks[name].provenance()) != weights_of(record)
+        if name in lacking or has_other_weights:
+            options = f"{alternative_option(name, alternative)} --fetch"
+            raise UserError(f"not comparable: {base.path} was measured with {alternative.with_size}; use {options}")
 
 
 def _how_to_get(names: Sequence[str]) -> str:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -26,7 +27,7 @@ from ..features.optional import (
     lacks_memory,
     warn_of_failure,
 )
-from ..features.weights import SOURCES, absence, fetch_command, fetch_missing
+from ..features.weights import SOURCES, FetchError, absence, fetch_command, fetch_missing
 from ..metrics.common.spec import MetricSpec
 from ..metrics.table import spec
 from ..same_seed.check import Rule
@@ -69,6 +70,27 @@ def load_networks(
 
         networks["dynamic_degree"] = VBench(networks["raft"].path, device)
     return networks | load_shipped(needed, device)
+
+
+@contextmanager
+def fetching_the_rest(requests: Sequence[Request]) -> Iterator[None]:
+    """If a failed download ends the block, still download the other networks of these requests, such as those of a
+    later suite. The user then has to copy only the missing file by hand."""
+    try:
+        yield
+    except FetchError as error:
+        needed: set[str | None] = set()
+        for request in requests:
+            needed |= _needed_networks(request, request.match_media()) if request.shard.rank == 0 else set()
+        untried = [name for name in SOURCES if name in needed and name not in error.tried]
+        try:
+            outcomes = list(fetch_missing(untried, requests[0].weights).values())
+        except UserError as later_error:
+            outcomes = [later_error]
+        for outcome in outcomes:
+            if isinstance(outcome, UserError):
+                warn(str(outcome))
+        raise
 
 
 def _needed_networks(request: Request, matched: Sequence[SampleFolder]) -> set[str | None]:

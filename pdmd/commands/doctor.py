@@ -43,8 +43,8 @@ def doctor(
     if fetch:
         for name in fetch:
             check_known(f"--fetch {name}", name, weights.SOURCES)
-        for name in fetch:
-            print(visible(weights.find(name, {}, fetch=True)))
+        for _, path in weights.find_each(fetch, {}, fetch=True):
+            print(visible(path))
         return
     passed = check()
     if weights.can_run():  # the commands need torch, too

@@ -163,8 +163,7 @@ def find_weights(options: ReproduceOptions) -> dict[str, Path]:
     """The file of each of the NETWORKS. Raises UserError if one is missing."""
     features.weights.check_paths(options.weights)
     paths = {}
-    for name in NETWORKS:
-        path = features.weights.find(name, options.weights, options.fetch)
+    for name, path in features.weights.find_each(NETWORKS, options.weights, options.fetch):
         if path is None:
             raise UserError(f"{features.weights.absence(name)}; add --fetch, or --weights {name}=FILE")
         paths[name] = path

@@ -10,7 +10,7 @@ import torch
 from safetensors.torch import save_file
 
 import pdmd
-from pdmd.benchmark.features import weights
+from pdmd.benchmark.features import weights, weights_file
 from pdmd.benchmark.render.remedies import remedy
 from pdmd.benchmark.results.result import load
 from pdmd.benchmark.run import Request, run_suite
@@ -135,11 +135,11 @@ def test_damaged_weights_in_the_hubs_cache_are_replaced(cli, tmp_path):
         file = weights.download("dinov2")
         file.write_bytes(file.read_bytes()[:-1])
         with pytest.raises(UserError, match="is damaged") as error:
-            weights.read(file, "dinov2")
+            weights_file.read(file, "dinov2")
         ((damaged, command),) = re.findall("delete (.*) and fetch it again: pdmd (.*)", str(error.value))
         Path(damaged).unlink()
         assert cli(*shlex.split(command)) == 0
-    assert torch.equal(weights.read(file, "dinov2").tensors["a"], torch.arange(100.0))
+    assert torch.equal(weights_file.read(file, "dinov2").tensors["a"], torch.arange(100.0))
 
 
 def test_only_a_command_with_fetch_is_told_to_leave_it_out():
@@ -148,8 +148,6 @@ def test_only_a_command_with_fetch_is_told_to_leave_it_out():
         weights.find("dinov2", {}, fetch=True)
     with pytest.raises(UserError, match="or leave out --fetch"):
         weights.fetch_missing(["dinov3"], {})
-    with pytest.raises(UserError, match=r"for LPIPS alone, first run: pdmd doctor --fetch lpips_trunk$"):
-        weights.fetch_missing(["dinov3", "lpips_trunk"], {})
 
 
 def test_a_blind_vote_on_sets_is_told_to_leave_out_as_sets(cli, refused, tmp_path):

@@ -123,7 +123,7 @@ def test_raft_takes_the_place_of_dis(renderer, tmp_path, random_weights) -> None
 def test_weights_that_are_nowhere_are_fetched_where_asked_for(renderer, tmp_path, monkeypatch) -> None:
     asked = []
 
-    def download(name: str) -> None:
+    def download(name: str, source: object) -> None:
         asked.append(name)
         raise UserError("no connection")
 
@@ -134,7 +134,7 @@ def test_weights_that_are_nowhere_are_fetched_where_asked_for(renderer, tmp_path
         request = Request(get_suite(suite), [renderer], tmp_path / "out", weights=own, quiet=True, fetch=True)
         with pytest.raises(UserError, match="no connection"):
             run_suite(request)
-    assert asked == ["raft", "dinov3", "dinov3"]
+    assert [name for name in asked if name not in ("dinov2", "musiq")] == ["raft", "dinov3", "lpips_trunk", "dinov3"]
     assert not (tmp_path / "out").exists()
 
 

@@ -21,7 +21,7 @@ from hypothesis import strategies as st
 from pdmd import media
 from pdmd.benchmark.commands.report import report_on
 from pdmd.benchmark.compare import compare
-from pdmd.benchmark.features import weights
+from pdmd.benchmark.features import weights_file
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.matching.prompts import match
 from pdmd.benchmark.suites import get_suite
@@ -224,8 +224,8 @@ def test_a_pickle_that_would_run_code_is_refused(tmp_path, zipped: bool, refused
     assert marker.exists()
     marker.unlink()
     torch.save({"w": Payload(marker)}, path, _use_new_zipfile_serialization=zipped)
-    with pytest.raises(UserError, match="does not hold RAFT"):
-        weights.read(path, "raft")
+    with pytest.raises(UserError, match=r"does not hold RAFT|before torch 1\.6"):
+        weights_file.read(path, "raft")
     clips = tmp_path / "clips"
     media.write_video(clips / "a.mp4", np.zeros((3, 16, 16, 3), np.uint8), 8)
     refused("bench", "--media", clips, "--out", tmp_path / "out", "--weights", f"raft={path}", "--quiet")

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pdmd.benchmark.features.weights import read
+from pdmd.benchmark.features.weights_file import read
 from pdmd.errors import UserError
 from pdmd.io import files
 from pdmd.io.checksums import check_student, write_sums

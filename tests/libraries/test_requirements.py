@@ -143,7 +143,7 @@ def test_cached_weights_without_their_library_cost_only_their_metric(pretend, tm
 
 def test_fetch_downloads_nothing_that_cannot_run(pretend, monkeypatch) -> None:
     pretend(timm="1.0.12", transformers="4.49.0")
-    monkeypatch.setattr(weights, "download", lambda name: pytest.fail(f"{name} was downloaded"))
+    monkeypatch.setattr(weights, "download", lambda name, _: pytest.fail(f"{name} was downloaded"))
     with pytest.raises(LibraryError, match=r"DINOv3 needs timm 1\.0\.21 or newer, but this is 1\.0\.12"):
         weights.fetch_missing(["raft", "dinov3"], {})
     assert isinstance(weights.fetch_missing(["qwen_vl"], {})["qwen_vl"], LibraryError)  # it is optional

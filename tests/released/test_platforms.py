@@ -1,4 +1,4 @@
-"""The sessions of tests ask pip only for packages that exist for the machine."""
+"""The sessions of tests ask pip only for packages that exist for the machine, and download only what they need."""
 
 import runpy
 from unittest.mock import Mock
@@ -23,3 +23,11 @@ def test_vbench_is_installed_only_where_decord_exists(monkeypatch, system, machi
         installed.update(call.args)
     assert ("decord" in installed) == ("vbench" in installed) == with_vbench
     assert session.run.call_args.args[0] == "pytest"
+
+
+@pytest.mark.parametrize(("name", "with_vgg"), [("tests", False), ("integration", False), ("thorough", True)])
+def test_only_the_thorough_session_downloads_vgg(name, with_vgg):
+    """README's test command must not cost 553 MB."""
+    session = Mock(posargs=[])
+    runpy.run_path(str(ROOT / "noxfile.py"))[name](session)
+    assert any("timm/vgg16.tv_in1k" in call.args for call in session.run.call_args_list) == with_vgg

@@ -9,7 +9,7 @@ from pathlib import Path
 import numpy as np
 
 from pdmd import media
-from pdmd.benchmark.features import weights
+from pdmd.benchmark.features import weights_file
 from pdmd.benchmark.judging.gate_files import read_gates
 from pdmd.benchmark.results import embeddings
 from pdmd.benchmark.results.saved import read_saved
@@ -126,8 +126,8 @@ FORMATS: dict[str, tuple[str, Callable[[Path], object], list[bytes]]] = {
         [json_lines(STUDENT), json_lines(STUDENT | {"lora": LORA})],
     ),
     "settings": ("pdmd.json", lambda path: read_overrides(path.parent), [json_lines(SETTINGS)]),
-    "safetensors": ("w.safetensors", lambda path: weights.read(path, "raft"), [SAFETENSORS]),
-    "pth": ("w.pth", lambda path: weights.read(path, "raft"), [PTH]),
+    "safetensors": ("w.safetensors", lambda path: weights_file.read(path, "raft"), [SAFETENSORS]),
+    "pth": ("w.pth", lambda path: weights_file.read(path, "raft"), [PTH]),
     **{kind: (f"a.{kind}", media.read_video, [image_file(f".{kind}")]) for kind in STILLS},
     "mp4": ("a.mp4", media.read_video, [clip(media.CODEC)]),
     "mkv": ("a.mkv", media.read_video, [clip(media.LOSSLESS)]),

@@ -13,7 +13,7 @@ from pdmd.memory.sizes import Size
 from pdmd.teachers.sources.names import ModelSource
 from pdmd.teachers.sources.sampling import local_lora_file
 
-from ...features.weights import SOURCES, find, with_size
+from ...features.weights import SOURCES, WeightsSource, local_weights, source_of
 from ...running.networks import has_room, networks_of_metrics
 from ...running.request import Request
 from .planned import PlannedModel
@@ -51,9 +51,9 @@ def _of_pipeline(name: str, architecture: Size | None) -> Download:
     return Download(f"{name} ({size / GB:.3g} GB, or half that in bfloat16)", size)
 
 
-def _of_network(name: str, remark: str = "") -> Download:
-    number, unit = SOURCES[name].size.split()
-    return Download(with_size(name) + remark, float(number) * UNITS[unit] if unit in UNITS else None)
+def _of_network(source: WeightsSource, remark: str = "") -> Download:
+    number, unit = source.size.split()
+    return Download(source.with_size + remark, float(number) * UNITS[unit] if unit in UNITS else None)
 
 
 def _of_model(model: PlannedModel) -> list[Download]:
@@ -69,9 +69,13 @@ def _of_model(model: PlannedModel) -> list[Download]:
 
 def _of_metrics(request: Request, device: str) -> list[Download]:
     needed = networks_of_metrics(request, request.match_media())
-    missing = [name for name in SOURCES if name in needed and find(name, request.weights) is None]
+    missing = {}
+    for name in SOURCES:
+        if name in needed and local_weights(name, request.weights) is None:
+            missing[name] = source_of(name, request.weights)
     if "qwen_vl" not in missing or has_room(device):
-        return [_of_network(name) for name in missing]
-    others = [_of_network(name) for name in missing if name != "qwen_vl"]
+        return [_of_network(source) for source in missing.values()]
+    judge = missing.pop("qwen_vl")
+    others = [_of_network(source) for source in missing.values()]
     gpu_is_elsewhere = device.startswith("cuda") and not torch.cuda.is_available()
-    return [*others, _of_network("qwen_vl", ", on a large GPU")] if gpu_is_elsewhere else others
+    return [*others, _of_network(judge, ", on a large GPU")] if gpu_is_elsewhere else others

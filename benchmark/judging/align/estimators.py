@@ -7,7 +7,7 @@ from typing import Any
 
 from ...features.dino import RELEASED
 from ...features.dis import VERSIONS
-from ...features.weights import SOURCES
+from ...features.weights import RELEASED_TRUNKS, SOURCES, VGG, WeightsSource
 from ...metrics.table import FLOW, METRICS, spec
 from ...results.saved import SavedResult
 from ..gate_files import Gates
@@ -27,8 +27,20 @@ def weights_of(record: Mapping[str, Any]) -> str | None:
     files are known to hold it."""
     if record.get("training") == "C_T_V1":
         return "C_T_V1"
+    if _is_published_vgg(record):
+        return "ImageNet (VGG-16)"
     size = RELEASED.get(str(record.get("sha256"))[:8])
     return f"LVD-1689M ({size})" if size else record.get("sha256")
+
+
+def _is_published_vgg(record: Mapping[str, Any]) -> bool:
+    return RELEASED_TRUNKS.get(str(record.get("sha256"))[:8]) == "vgg"
+
+
+def alternative_in(record: Mapping[str, Any]) -> WeightsSource | None:
+    """Return the source of the weights in a network's provenance, if they are the published alternative to the
+    network's default. `--fetch` alone would not get these weights."""
+    return VGG if _is_published_vgg(record) else None
 
 
 def networks_behind(saved: SavedResult) -> dict[str, Mapping[str, Any]]:

@@ -35,7 +35,7 @@ def test_other_ranges_and_tiny_images_are_refused(random_weights, images) -> Non
 def test_nothing_random_passes_for_the_real_thing(random_weights, monkeypatch) -> None:
     measured = Lpips(random_weights("alexnet"))
     assert f"AlexNet (weights {measured.digest[:8]}), at 64x72" in measured.label(72, 64)
-    monkeypatch.setitem(ours.RELEASED, measured.digest[:8], "alex")  # as if this were torchvision's file
+    monkeypatch.setitem(ours.RELEASED_TRUNKS, measured.digest[:8], "alex")  # as if this were torchvision's file
     assert "AlexNet (ImageNet)" in measured.label(72, 64)
 
 

@@ -59,7 +59,7 @@ def failing(tmp_path, monkeypatch) -> dict[tuple[str, str], Exception]:
         monkeypatch.setattr(
             module, cls, lambda path, device, name=name: StandIn(path, device, lambda stage: fail(name, stage))
         )
-    monkeypatch.setattr(weights, "download", lambda name: fail(name, "download") or tmp_path / name)
+    monkeypatch.setattr(weights, "download", lambda name, _: fail(name, "download") or tmp_path / name)
     monkeypatch.setattr(scorers, "has_room", lambda device: True)
     monkeypatch.setenv("PDMD_CACHE", str(tmp_path / "cache"))
     (tmp_path / "my.py").write_text(MODELS)

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import dataclasses
-import io
 import json
-from email.message import Message
+import pickle
+import zipfile
 from pathlib import Path
 from typing import get_type_hints
-from urllib.response import addinfourl
 
 import huggingface_hub.constants
 import pytest
@@ -16,13 +15,16 @@ import torch
 from safetensors.torch import save_file
 
 from pdmd.benchmark.commands.bench_options import Options
-from pdmd.benchmark.features import weights
+from pdmd.benchmark.features import weights, weights_file
 from pdmd.benchmark.features.dino import Dinov3
 from pdmd.benchmark.features.lpips import Lpips
 from pdmd.benchmark.features.musiq import Musiq
 from pdmd.benchmark.features.raft import Raft
 from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
+from pdmd.libraries.installed import is_before
+from tests.support.hub import serving
+from tests.support.versions import skip_without
 
 
 def hub_cache(root: Path, repository: str, content: dict[str, torch.Tensor]) -> Path:
@@ -78,24 +80,24 @@ def test_a_model_of_several_files_is_found_once_it_is_complete(tmp_path, monkeyp
 
 def test_a_cached_file_must_be_what_the_cache_says(tmp_path) -> None:
     path = hub_cache(tmp_path, "timm/x", {"a": torch.arange(1000.0)})
-    assert torch.equal(weights.read(path, "dinov3").tensors["a"], torch.arange(1000.0))
+    assert torch.equal(weights_file.read(path, "dinov3").tensors["a"], torch.arange(1000.0))
     content = bytearray(path.read_bytes())
     content[-1] ^= 1
     path.resolve().write_bytes(content)
-    with pytest.raises(UserError, match=r"is damaged .* delete .*blobs.* and fetch it again"):
-        weights.read(path, "dinov3")
+    with pytest.raises(UserError, match=r"is damaged .* delete .*blobs.* and download it again$"):
+        weights_file.read(path, "dinov3")
 
 
 def test_a_folder_holds_one_file_of_weights(tmp_path) -> None:
     with pytest.raises(UserError, match="holds 0 weights files"):
-        weights.read(tmp_path, "dinov3")
+        weights_file.read(tmp_path, "dinov3")
     save_file({"a": torch.zeros(3)}, tmp_path / "one.safetensors")
-    assert weights.read(tmp_path, "dinov3").path.name == "one.safetensors"
+    assert weights_file.read(tmp_path, "dinov3").path.name == "one.safetensors"
     torch.save({"b": torch.zeros(3)}, tmp_path / "two.pth")
     with pytest.raises(UserError, match="holds 2 weights files, not one; use a ViT-S"):
-        weights.read(tmp_path, "dinov3")
+        weights_file.read(tmp_path, "dinov3")
     save_file({"c": torch.zeros(3)}, tmp_path / "model.safetensors")
-    assert set(weights.read(tmp_path, "dinov3").tensors) == {"c"}
+    assert set(weights_file.read(tmp_path, "dinov3").tensors) == {"c"}
 
 
 def test_the_overview_says_where_weights_are_or_how_to_get_them(tmp_path, monkeypatch) -> None:
@@ -142,29 +144,42 @@ def test_the_suggested_command_fetches_one_network(released, cli, refused, capfd
     assert capfd.readouterr().out.splitlines()[-1] == str(weights.find("lpips_trunk", {}))
 
 
-def test_half_a_download_is_not_kept(tmp_path, monkeypatch) -> None:
-    """MUSIQ's file has no hash in its name; the server says how long it is."""
+def test_only_a_file_that_pdmd_fetches_is_to_be_deleted(tmp_path, monkeypatch) -> None:
+    """A sound file of another network in a library's cache belongs to another program."""
     monkeypatch.setenv("TORCH_HOME", str(tmp_path))
-    headers = Message()
-    headers["Content-Length"] = "8"
-    content = [b"half", b"complete"]
+    default = tmp_path / "hub" / "checkpoints" / "spaq_ckpt.npz"
+    default.parent.mkdir(parents=True)
+    default.write_bytes(b"a proxy's page")
+    with pytest.raises(UserError, match=r"not hold MUSIQ .*; delete it and fetch it again: pdmd doctor --fetch musiq"):
+        weights_file.read(default, "musiq")
 
-    def answer(url: str, *_: object) -> addinfourl:
-        return addinfourl(io.BytesIO(content.pop(0)), headers, url)
+    resnet = {"conv1.weight": torch.zeros(3)}
+    torch.save(resnet, default.with_name("resnet.pth"))
+    for file in default, default.with_name("resnet.pth"), hub_cache(tmp_path / "hf", "timm/resnet", resnet):
+        with pytest.raises(UserError, match=r"does not hold LPIPS trunk .*; use torchvision's alexnet"):
+            Lpips(file)
 
-    monkeypatch.setattr("urllib.request.urlopen", answer)
-    with pytest.raises(UserError, match=r"cannot fetch the MUSIQ weights .*only 4 out of 8 bytes"):
-        weights.download("musiq")
-    assert weights.find("musiq", {}) is None
-    path = weights.download("musiq")
-    assert [file.read_bytes() for file in path.parent.iterdir()] == [b"complete"]
-    with pytest.raises(UserError, match=r"spaq_ckpt\.npz does not hold MUSIQ .*; delete it and fetch it again"):
-        weights.read(path, "musiq")
+
+def test_a_legacy_file_is_not_called_another_network(tmp_path, monkeypatch) -> None:
+    """torch 2.16 reads only zip files with `weights_only`, and torchvision's file of VGG-16 is none."""
+    file, load = tmp_path / "vgg16.pth", torch.load
+    torch.save({"a": torch.zeros(3)}, file, _use_new_zipfile_serialization=False)
+    if is_before("torch", "2.16"):
+        assert set(weights_file.read(file, "lpips_trunk").tensors) == {"a"}
+
+    def load_only_zip(source, **options):
+        if not zipfile.is_zipfile(source):
+            raise pickle.UnpicklingError("not a zip file")
+        return load(source, **options)
+
+    monkeypatch.setattr(torch, "load", load_only_zip)
+    with pytest.raises(UserError, match=r"has the format from before torch 1\.6.* timm/vgg16\.tv_in1k"):
+        weights_file.read(file, "lpips_trunk")
 
 
 def test_what_cannot_be_fetched_is_one_line_and_leaves_nothing(released, tmp_path) -> None:
     released.write_bytes(released.read_bytes()[:-1])
-    for name, reason in (("lpips_trunk", "invalid hash value"), ("raft", "No such file"), ("dinov3", "HF_HUB_OFFLINE")):
+    for name, reason in (("lpips_trunk", "sha256 starts"), ("raft", "No such file"), ("dinov3", "HF_HUB_OFFLINE")):
         with pytest.raises(UserError, match=rf"cannot fetch .*{reason}.*--weights {name}=PATH"):
             weights.download(name)
         assert weights.find(name, {}) is None
@@ -210,7 +225,7 @@ def test_a_bad_file_is_one_clear_line(load, network: str, file: str, random_weig
 
 def test_fetch_names_the_licence_before_the_download(monkeypatch, capsys) -> None:
     announced = []
-    monkeypatch.setattr(weights, "download", lambda _: announced.append(capsys.readouterr().err))
+    monkeypatch.setattr(weights, "download", lambda *_: announced.append(capsys.readouterr().err))
     weights.find("dinov3", {}, fetch=True)
     assert "DINOv3 License" in announced[0]
 
@@ -218,9 +233,9 @@ def test_fetch_names_the_licence_before_the_download(monkeypatch, capsys) -> Non
 def test_fetch_names_all_sizes_first_and_only_needs_the_papers_networks(released, monkeypatch, capsys) -> None:
     announced, download = [], weights.download
 
-    def noting(name: str) -> Path:
+    def noting(name: str, source: weights.WeightsSource) -> Path:
         announced.append(capsys.readouterr().err)
-        return download(name)
+        return download(name, source)
 
     monkeypatch.setattr(weights, "download", noting)
     fetched = weights.fetch_missing(["qwen_vl", "lpips_trunk"], {})
@@ -233,3 +248,78 @@ def test_fetch_names_all_sizes_first_and_only_needs_the_papers_networks(released
     assert weights.fetch_missing(["lpips_trunk"], {}) == {}
     with pytest.raises(UserError, match="cannot fetch the RAFT-large weights"):
         weights.fetch_missing(["raft"], {})
+
+
+def test_a_failed_download_does_not_stop_the_others(released, capsys) -> None:
+    """Only AlexNet is on a server. It comes after two networks that fail."""
+    with pytest.raises(UserError, match=r"^--fetch: cannot fetch the RAFT-large .*cannot fetch the DINOv3") as error:
+        weights.fetch_missing(["raft", "dinov3", "lpips_trunk", "dinov2"], {})
+    assert "AlexNet" not in str(error.value)
+    assert weights.find("lpips_trunk", {})
+    assert "warning: cannot fetch the DINOv2" in capsys.readouterr().err
+
+
+def test_the_doctor_fetches_the_others_too(released, cli, capfd) -> None:
+    assert cli("doctor", "--fetch=raft", "--fetch=lpips_trunk", "--fetch=dinov2") == 2
+    out, err = capfd.readouterr()
+    assert out.splitlines() == [str(weights.find("lpips_trunk", {}))]
+    assert "--weights raft=PATH" in err.splitlines()[-1]
+    assert "--weights dinov2=PATH" in err.splitlines()[-1]
+
+
+@pytest.mark.integration
+def test_the_networks_of_a_later_suite_are_fetched_too(cli, monkeypatch, capfd) -> None:
+    asked = []
+
+    def download(name: str, source: weights.WeightsSource) -> Path:
+        asked.append(name)
+        raise weights.FetchError(f"no {name}", [name])
+
+    skip_without("dinov3")
+    monkeypatch.setattr(weights, "download", download)
+    assert cli("bench", "--suite=all", "--model=sprites", "--limit=1", "--fetch") == 2
+    assert sorted(asked) == ["dinov2", "dinov3", "lpips_trunk", "raft"]
+    printed = capfd.readouterr().err
+    assert all(f"no {name}" in printed for name in asked)
+
+
+def test_vgg_is_offered_if_alexnet_cannot_be_downloaded_but_never_taken(released, tmp_path) -> None:
+    released.unlink()
+    hub_cache(tmp_path / "hf", weights.VGG_REPOSITORY, {"a": torch.zeros(3)})
+    assert weights.find("lpips_trunk", {}) is None
+    with pytest.raises(UserError, match=r"smaller losses: --weights lpips_trunk=timm/vgg16\.tv_in1k --fetch"):
+        weights.find("lpips_trunk", {}, fetch=True)
+
+
+def test_a_repositorys_name_is_downloaded_only_with_fetch(tmp_path, monkeypatch, capsys) -> None:
+    monkeypatch.chdir(tmp_path)
+    named = {"lpips_trunk": Path("timm/vgg16.tv_in1k")}
+    Path("files").mkdir()
+    save_file({"a": torch.arange(100.0)}, "files/model.safetensors")
+    with serving(tmp_path / "cache") as hub:
+        hub.publish("timm/vgg16.tv_in1k", Path("files"))
+        weights.check_paths(named)
+        with pytest.raises(UserError, match=r"nor in the cache; add --fetch to download it \(553 MB\)"):
+            weights.find("lpips_trunk", named)
+        assert not hub.requests
+
+        file = weights.fetch_missing(["lpips_trunk"], named)["lpips_trunk"]
+        assert "downloading VGG-16 (553 MB)" in capsys.readouterr().err
+        hub.requests.clear()
+        assert weights.find("lpips_trunk", named) == weights.find("lpips_trunk", named, fetch=True) == file
+        assert not hub.requests
+
+        file.write_bytes(file.read_bytes()[:-1])
+        with pytest.raises(UserError, match=r"fetch it again: --weights lpips_trunk=timm/vgg16\.tv_in1k --fetch$"):
+            weights_file.read(file, "lpips_trunk")
+
+        named["lpips_trunk"].mkdir(parents=True)  # a local folder of that name wins
+        assert weights.find("lpips_trunk", named, fetch=True) == named["lpips_trunk"]
+
+
+def test_a_repositorys_name_needs_the_hubs_library(monkeypatch) -> None:
+    """The light install measures LPIPS without it."""
+    for module in "pdmd.benchmark.features.weights", "pdmd.libraries.requirements":
+        monkeypatch.setattr(f"{module}.version_of", lambda package: None)
+    with pytest.raises(UserError, match=r"needs huggingface-hub, which is not installed; run: pip install"):
+        weights.download("lpips_trunk", weights.VGG)

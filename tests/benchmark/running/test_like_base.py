@@ -19,6 +19,7 @@ from pdmd.benchmark.results.result import load
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.suites import get_suite
 from pdmd.errors import UserError
+from pdmd.io.checksums import sha256
 from tests.support.renderer import Renderer
 
 DIS, RAFT = "dis-1", "raft_large"
@@ -30,7 +31,7 @@ def cached(monkeypatch, random_weights, tmp_path) -> Callable[..., None]:
     """A function that leaves the weights of just these networks in the caches. RAFT finds no flow, at once."""
     files = {"raft": random_weights("raft"), "lpips_trunk": random_weights("alexnet")}
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(weights, "download", lambda name: pytest.fail(f"{name} was downloaded"))
+    monkeypatch.setattr(weights, "download", lambda name, _: pytest.fail(f"{name} was downloaded"))
 
     def no_flow(self, frames, interval=1):
         for before, _ in zip(clip := list(frames), clip[1:], strict=False):
@@ -169,3 +170,32 @@ def test_a_model_hears_at_its_start_which_metrics_will_not_run(tmp_path, capfd) 
         pdmd.bench("diversity", [stop_at_once], out=tmp_path, limit=1)
     (line,) = [line for line in capfd.readouterr().out.splitlines() if "will not run" in line]
     assert line.startswith("the paper's DINOv3 similarity and LPIPS will not run; add --fetch to download")
+
+
+def test_both_published_files_of_vgg_are_the_same_weights() -> None:
+    of_torchvision, of_timm, alexnet = {"sha256": "397923af00"}, {"sha256": "57b0269100"}, {"sha256": "7be5be7900"}
+    assert weights_of(of_torchvision) == weights_of(of_timm) != weights_of(alexnet)
+
+
+@pytest.mark.integration
+def test_a_base_that_vgg_has_measured_asks_for_vgg(cached, random_weights, monkeypatch) -> None:
+    """--fetch alone would get AlexNet, whose values are not comparable. Either copy of VGG-16 will do."""
+    first, second = random_weights("vgg16"), Path("copy.pth")
+    torch.save(torch.load(first) | {"head.fc.bias": torch.zeros(3)}, second)
+    for file in first, second:
+        monkeypatch.setitem(weights.RELEASED_TRUNKS, sha256(file)[:8], "vgg")
+    base = bench(Renderer("base"), "out", "diversity", seeds=2, weights={"lpips_trunk": first})
+    for in_cache in (), ("lpips_trunk",):
+        cached(*in_cache)
+        with pytest.raises(UserError, match=r"with VGG-16 .* --weights lpips_trunk=timm/vgg16\.tv_in1k --fetch$"):
+            bench(Renderer(), "out", "diversity", seeds=2, base=base)
+    student = bench(Renderer(), "out", "diversity", seeds=2, base=base, weights={"lpips_trunk": second})
+    assert "lpips" in [change.metric for change in pdmd.compare(base, student, quiet=True).changes]
+
+
+@pytest.mark.integration
+def test_a_baseline_of_the_same_model_is_called_by_its_folder(cached) -> None:
+    """In CI both sides have one name, and "mine against mine" would say nothing."""
+    student = bench(Renderer("mine", 2), "out")
+    shutil.copytree(student, "baseline")
+    assert pdmd.compare("baseline", student, quiet=True).summary[0].startswith("motion: mine against baseline: ")

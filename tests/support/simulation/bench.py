@@ -25,7 +25,7 @@ from torchvision.models.optical_flow import raft_large
 
 from pdmd.benchmark.features import dino, lpips, musiq, raft
 from pdmd.benchmark.features.qwen_vl import QwenVL
-from pdmd.benchmark.features.weights import WeightsFile
+from pdmd.benchmark.features.weights_file import WeightsFile
 from pdmd.benchmark.running.batch_size import default_batch_size
 from pdmd.benchmark.suites import get_suite
 from pdmd.config import make_config
