@@ -2,7 +2,7 @@
 
 import re
 
-__version__ = "0.13.0"
+__version__ = "0.14.0"
 
 
 def is_newer(version: str) -> bool:
