@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 CHECKPOINT = re.compile(r"(?P<run>.+)-step-0*(?P<updates>[1-9]\d*)")  # as pdmd bench names a run's checkpoints
+SAVED_STUDENT = re.compile(r"(student|best)-(?P<updates>\d{6,})")  # a student that a run has kept on its way
 NUMBER = re.compile(r"\d+")
 #: How the name of a finished student ends, if it is not the name of its run: runs/wan/student, or checkpoint-final.
 FINISHED = re.compile(r"(^|[-_])(student|final|last)$")
@@ -50,6 +51,11 @@ def _of_pdmd(names: Sequence[str]) -> dict[str, Checkpoint]:
         if results > 1 and results == len(set(steps.values())):
             for name, step in steps.items():
                 checkpoints[name] = Checkpoint(run, step, f"update {step}" if len(by_run) == 1 else name)
+    if checkpoints and len(by_run) == 1:  # the name of a saved student does not say which run it is from
+        (run,) = by_run
+        for name in names:
+            if match := SAVED_STUDENT.fullmatch(name):
+                checkpoints[name] = Checkpoint(run, int(match["updates"]), name)
     return checkpoints
 
 

@@ -137,3 +137,8 @@ def test_the_command_writes_a_page_and_a_picture(cli, tmp_path, capsys) -> None:
     assert "<b>x" not in page
     assert cli("history", tmp_path / "out") == 2
     assert "there is no result.json" in capsys.readouterr().err
+
+
+def test_a_student_that_a_run_has_kept_stands_between_its_checkpoints(tmp_path) -> None:
+    points = history_of(tmp_path, ["run-step-000012", "student-000010", "run-step-000005", "base"])
+    assert [point.model for point in points] == ["base", "run-step-000005", "student-000010", "run-step-000012"]
