@@ -12,6 +12,7 @@ from pdmd.io.python_imports import (
     folders_among,
     imports_in,
     package_root,
+    source_of,
     syntax_tree,
     users_imports,
     without_main_block,
@@ -43,7 +44,19 @@ def reached_modules(file: Path, folders: Sequence[Path], called: Sequence[str]) 
 
     own_packages = file.relative_to(package_root(file)).parts[:-1]  # a relative import runs them without naming them
     reached = without_unused(defined, [*own_packages, *(called or words_in(statements))], words_in)
+    reached = _without_type_checking(reached)
     return {*own_packages, *(parts[0] for parts, level in imports_in(reached) if not level)}
+
+
+def _without_type_checking(statements: Sequence[ast.stmt]) -> list[ast.stmt]:
+    """Return the statements without those under `if TYPE_CHECKING`, which only a type checker reads."""
+    running = []
+    for statement in statements:
+        if isinstance(statement, ast.If) and source_of(statement.test) in ("TYPE_CHECKING", "typing.TYPE_CHECKING"):
+            running += statement.orelse
+        else:
+            running.append(statement)
+    return running
 
 
 def _by_name(statements: Sequence[ast.stmt], module_names: set[str]) -> dict[ast.stmt, set[str]]:

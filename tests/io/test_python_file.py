@@ -166,6 +166,7 @@ NETWORKS = {
     "method": ("class Head:\n    def fit(self):\n        import {name}", False),
     "unused_module": ("class Head:\n    def fit(self):\n        import {name}_training", False),
     "main_block": ("class Head: pass\nif __name__ == '__main__':\n    import {name}", False),
+    "type_checking": ("TYPE_CHECKING = False\nif TYPE_CHECKING:\n    import {name}\nclass Head: pass", False),
     "called_method": ("class Head:\n    def predict(self):\n        import {name}", True),
     "used_module": ("class Head:\n    def predict(self):\n        import {name}_training", True),
     "indirect": ("def fit():\n    import {name}\nclass Head:\n    def predict(self): fit()", True),
