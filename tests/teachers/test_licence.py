@@ -41,3 +41,12 @@ def test_a_folder_of_settings_may_state_the_licence(wan_folder, tmp_path):
     (teacher / "pdmd.json").write_text(json.dumps({"base": str(wan_folder)}))
     (teacher / "README.md").write_text("---\nlicense: cc-by-nc-4.0\n---\n")
     assert licence_of(write_student(teacher, 1, tmp_path / "student", kind="full")) == {"license": "cc-by-nc-4.0"}
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"), [("For research only.", "other"), ("\n  Apache License\n  Version 2.0, 2004", "apache-2.0")]
+)
+def test_a_licence_file_counts_if_the_card_states_nothing(wan_folder, tmp_path, text, expected):
+    teacher = shutil.copytree(wan_folder, tmp_path / "teacher")
+    (teacher / "LICENSE").write_text(text)
+    assert licence_of(write_student(teacher, 1, tmp_path / "student")) == {"license": expected}

@@ -151,10 +151,10 @@ class PipelineTeacher(Runner):
         """The licence that its students inherit. A fine-tune may allow less than the family's published weights, so a
         model card that states another licence counts first."""
         for licence in map(licence_in, self.card_folders):
-            if licence.is_stated and licence.identifier != self.licence:
+            if licence.stated_in and licence.identifier != self.licence:
                 return licence
         own_card = licence_in(self.folder)
-        return own_card if own_card.is_stated else Licence(self.licence)
+        return own_card if own_card.stated_in else Licence(self.licence)
 
     @property
     def tokenizer(self) -> Any:

@@ -6,7 +6,7 @@ download.py         the small files of a model on the hub
 pipeline_folder.py  diffusers' files in a model's folder: which are loaded, and their checksums
 model_files.py      pdmd's own files in that folder: student.json and pdmd.json
 kinds.py            what kind of model a pipeline is, by the names of its classes
-licence.py          reads a model's licence from its model card
+licence.py          reads the licence that a model's folder states
 single_file.py      a checkpoint in one file, converted to a folder; checkpoint_sampling.py reads how it is sampled
 headers.py          what a .safetensors file says about its scales and its training
 quantised.py        applies the scales of weights in eight bits

@@ -1,8 +1,9 @@
-"""Reads the licence of a model from its model card."""
+"""Reads the licence of a model from its model card, or else from its licence file."""
 
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -12,18 +13,20 @@ from pdmd.teachers.sources.model_files import CARD
 UNKNOWN, OTHER = "unknown", "other"
 #: The keys of a card's front matter that name the licence. The second is for licences that the hub calls "other".
 LICENCE, LICENCE_NAME = "license", "license_name"
+#: The usual names of a file with the text of a licence.
+LICENCE_FILES = ("LICENSE", "LICENSE.md", "LICENSE.txt")
 #: The hub's identifiers of licences, such as cc-by-nc-4.0. Only these are copied into a student's card.
 IDENTIFIER = re.compile(r"[\w.+-]+")
 
 
 @dataclass(frozen=True)
 class Licence:
-    """A licence by the hub's `identifier`, with its `name` if that identifier is "other". It `is_stated` if it comes
-    from a model card, and not from what pdmd knows of the model's family."""
+    """A licence by the hub's `identifier`, with its `name` if that identifier is "other". `stated_in` is the model's
+    file that states it, in words. That is empty if the licence is only what pdmd knows of the model's family."""
 
     identifier: str
     name: str = UNKNOWN
-    is_stated: bool = False
+    stated_in: str = ""
 
     @property
     def front_matter(self) -> str:
@@ -33,12 +36,18 @@ class Licence:
 
 
 def licence_in(folder: Path) -> Licence:
-    """Return the licence that the folder's model card states. Its identifier is UNKNOWN if the card states none."""
+    """Return the licence that a model's folder states. Its identifier is UNKNOWN if the folder states none."""
     identifier = stated_licence(folder)
     if identifier != UNKNOWN:
-        return Licence(identifier, stated_licence(folder, LICENCE_NAME), is_stated=True)
-    in_own_words = _stated_value(folder, LICENCE) not in ("", UNKNOWN)
-    return Licence(OTHER, is_stated=True) if in_own_words else Licence(UNKNOWN)
+        return Licence(identifier, stated_licence(folder, LICENCE_NAME), "model card")
+    if _stated_value(folder, LICENCE) not in ("", UNKNOWN):  # in its own words, or several licences
+        return Licence(OTHER, stated_in="model card")
+    for name in LICENCE_FILES:
+        with suppress(OSError):
+            text = (folder / name).read_text(encoding="utf-8-sig", errors="replace")
+            is_apache = re.match(r"\s*Apache License\s+Version 2\.0", text)
+            return Licence("apache-2.0" if is_apache else OTHER, stated_in=f"file {name}")
+    return Licence(UNKNOWN)
 
 
 def stated_licence(folder: Path, key: str = LICENCE) -> str:

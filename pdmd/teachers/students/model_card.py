@@ -184,12 +184,15 @@ def as_arguments(arguments: Mapping[str, Any]) -> str:
 def _licence(teacher: PipelineTeacher) -> dict[str, str]:
     """The licence that a student inherits: for the front matter, and in words."""
     licence = teacher.students_licence
-    if licence.is_stated:
-        words = f"{licence.identifier if licence.name == UNKNOWN else licence.name}, as the base's model card states"
+    if licence.stated_in:
+        name = licence.identifier if licence.name == UNKNOWN else licence.name
+        words = f"{name}, as the base's {licence.stated_in} states"
     elif licence.identifier == UNKNOWN:
         words = "unknown: the base model has no model card that states one. Find out before you publish this student"
     else:
         words = f"{licence.identifier}, that of the family's published weights"
+    if teacher.fine_tune:
+        words += ". The student includes the teacher's own LoRA, whose licence applies too"
     return {"licence": licence.front_matter, "licence_in_words": words}
 
 
@@ -245,7 +248,7 @@ def unconditional_card(student: StudentFile, shape: Sequence[int], folders: Sequ
     name, steps = stated_name(student.teacher), len(student.experts)
     usage = ONE_UNET if student.expert_count == 1 else SEVERAL_UNETS
     return UNCONDITIONAL.format(
-        licence=licence.front_matter if licence.is_stated else "",
+        licence=licence.front_matter if licence.stated_in else "",
         base=f'base_model: "{name}"\n' if HUB_ID.fullmatch(name) else "",
         name=name,
         steps=steps,
