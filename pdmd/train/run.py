@@ -369,9 +369,18 @@ def is_same_teacher(
         identity = current | keys
         if not begun_with.get("with_configuration"):  # earlier versions did not identify a teacher's configuration
             identity.pop(CONFIGURATION, None)
-        if identity == begun_with.get("teacher"):
+        if _without_lora_names(identity) == _without_lora_names(begun_with.get("teacher")):
             return True
     return False
+
+
+def _without_lora_names(identity: Any) -> Any:
+    """Return a teacher's identity with only the checksums of its LoRA files, since a renamed file is the same file."""
+    try:
+        fine_tune = identity["fine_tune"]
+        return identity | {"fine_tune": fine_tune | {"files": list(fine_tune["files"].values())}}
+    except (KeyError, TypeError, AttributeError):  # it has no LoRA, or the record is damaged
+        return identity
 
 
 def new_folder(config: Config) -> Path:

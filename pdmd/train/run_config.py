@@ -84,7 +84,8 @@ def check_fine_tune_is_there(folder: Path, config: Config) -> None:
     for file in config.lora_files:
         if is_on_disk(file) and not os.path.exists(with_home(file)):
             raise UserError(
-                f"cannot find {file}, the teacher_lora that {folder} was trained with; copy that file into {folder}"
+                f"cannot find {file}, the teacher_lora that {folder} was trained with; copy that file, unchanged and "
+                f"under the same name, into {folder}"
             )
 
 

@@ -28,6 +28,8 @@ def read_teacher_option(teacher: FlowModel | str | None) -> tuple[ModelSource | 
         source = find_model(teacher)
     except UserError as error:
         raise type(error)(f"--teacher {teacher}: {error}") from error
+    if source.kind == PIPELINE and not (source.files.index or (source.alias_of or source).student):
+        raise UserError(f"--teacher {teacher} has no model_index.json; name the folder of the model itself")
     if source.kind == PIPELINE:
         return None, MovedTeacher(source, source.may_have_weights)
     if source.kind == UNCONDITIONAL:

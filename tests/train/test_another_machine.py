@@ -110,7 +110,8 @@ def test_a_finished_run_records_the_new_place_without_its_gpu_and_prompts(expect
     content = json.loads(file.read_text())
     content["config"]["device"] = "cuda:7"
     file.write_text(json.dumps(content))
-    resume = "train", "--resume", "--out", RUN, "--set=teacher_lora=disk/expert_1.safetensors", "--teacher"
+    renamed = Path("disk/expert_1.safetensors").rename("disk/style.safetensors")
+    resume = "train", "--resume", "--out", RUN, f"--set=teacher_lora={renamed}", "--teacher"
 
     assert "same teacher" in refused(*resume, with_other_weights(Path(TEACHER), Path("other")))
     assert json.loads(file.read_text()) == content
@@ -134,6 +135,7 @@ def test_the_option_is_never_ignored(wan_folder, tmp_path, refused):
     other = with_other_weights(wan_folder, tmp_path / "other")
     assert "checksum" in refused("sample", student, "--prompt", PROMPT, "--teacher", other)
     assert "no student" in refused("sample", wan_folder, "--prompt", PROMPT, "--teacher", wan_folder)
+    assert "model_index.json" in refused("sample", student, "--prompt", PROMPT, "--teacher", tmp_path)
     assert "built in" in refused("sample", student, "--prompt", PROMPT, "--teacher", "pans")
 
 

@@ -357,8 +357,12 @@ def find_teacher(name: str, recorded: Mapping[str, Any], student: object, moved:
     except LibraryError:
         raise
     except UserError as error:
-        is_gone = not (name in BUILT_IN or os.path.exists(name) or isinstance(error, hub.HubError))
-        problem = f"there is no {name}" if is_gone else str(error)
+        if name in BUILT_IN or os.path.exists(name) or recorded.get(PIN):
+            problem = str(error)
+        elif isinstance(error, hub.HubError):  # a relative path may look like a hub id
+            problem = f"there is no folder {name}, and pdmd {error}"
+        else:
+            problem = f"there is no {name}"
         if moved:
             advice = f"--teacher {moved.source.name} is another model, since the checksum of its weights differs"
         else:
