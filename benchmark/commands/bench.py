@@ -7,6 +7,7 @@ import json
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from itertools import cycle, islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -171,9 +172,9 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
         file = prompt_file(call.prompts, options.out or Path("bench", options.suite or ""))
         checked = [replace(request, prompts=file) for request in checked]
     paths = []
-    for index, request in enumerate(checked):
-        with fetching_the_rest(checked[index:]):
-            paths += _run(request, sources) if call.shows_results else _run_silently(request)
+    run_suite = partial(_run, sources=sources) if call.shows_results else _run_silently
+    for index in range(len(checked)):
+        paths += fetching_the_rest(checked[index:], run_suite)
     return Measured({str(path): parse_json(path.read_bytes()) for path in paths}, paths)
 
 

@@ -35,7 +35,7 @@ class Options:
     teacher: Annotated[
         str | None,
         typer.Option(
-            metavar="FOLDER",
+            metavar="MODEL",
             help=f"{shared.MOVED_TEACHER} {shared.OWN_TEACHER} Its prompts then replace the suite's.",
         ),
     ] = None

@@ -105,8 +105,8 @@ def compare(
         Path | None,
         typer.Option(
             metavar="FILE",
-            help="Write a page that contains its samples, so you can send it. The default page only links to large "
-            "samples.  [compare-BASE-STUDENT.html in --out]",
+            help="Write a page that contains its samples, so you can send it. Without this option, the page only links "
+            "to large samples.  [compare-BASE-STUDENT.html in --out]",
         ),
     ] = None,
     blind: Annotated[Path | None, typer.Option(metavar="FILE", help="Write a page for a blind vote.")] = None,

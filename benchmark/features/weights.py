@@ -82,7 +82,7 @@ VGG = WeightsSource(
     repositories=(VGG_REPOSITORY,),
     size="553 MB",
     required=True,
-    drawback="shows smaller losses",
+    drawback="is less sensitive to a loss of diversity",
 )
 
 #: By the name that `--weights` uses.

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -72,25 +71,27 @@ def load_networks(
     return networks | load_shipped(needed, device)
 
 
-@contextmanager
-def fetching_the_rest(requests: Sequence[Request]) -> Iterator[None]:
-    """If a failed download ends the block, still download the other networks of these requests, such as those of a
-    later suite. The user then has to copy only the missing file by hand."""
+def fetching_the_rest(requests: Sequence[Request], run: Callable[[Request], list[Path]]) -> list[Path]:
+    """Return what `run` gives for the first request. If a download fails in it, still download the other networks of
+    all requests, such as those of a later suite. The user then has to copy only the missing file by hand."""
     try:
-        yield
+        return run(requests[0])
     except FetchError as error:
-        needed: set[str | None] = set()
-        for request in requests:
-            needed |= _needed_networks(request, request.match_media()) if request.shard.rank == 0 else set()
-        untried = [name for name in SOURCES if name in needed and name not in error.tried]
-        try:
-            outcomes = list(fetch_missing(untried, requests[0].weights).values())
-        except UserError as later_error:
-            outcomes = [later_error]
-        for outcome in outcomes:
-            if isinstance(outcome, UserError):
-                warn(str(outcome))
-        raise
+        failure = error
+    # This runs outside the handler. Otherwise later errors would carry this one, and be taken for the same kind.
+    needed: set[str | None] = set()
+    for request in requests:
+        if request.shard.rank == 0:
+            needed |= _needed_networks(request, request.match_media())
+    untried = [name for name in SOURCES if name in needed and name not in failure.tried]
+    try:
+        outcomes = list(fetch_missing(untried, requests[0].weights).values())
+    except UserError as later_error:
+        outcomes = [later_error]
+    for outcome in outcomes:
+        if isinstance(outcome, UserError):
+            warn(str(outcome))
+    raise failure
 
 
 def _needed_networks(request: Request, matched: Sequence[SampleFolder]) -> set[str | None]:

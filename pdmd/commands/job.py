@@ -85,10 +85,11 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
         is_finished = has_student(run.student) and config.generator_steps == run.config.generator_steps
         preflight.check_changes_are_used(folder, config, changes, is_finished)
         if is_finished:
-            if job.module:  # the caller would take the student for that of another teacher
+            has_moved = bool(changes.keys() & {"teacher", "teacher_lora"})
+            if job.module or {"teacher", "prompts"} <= changes.keys():  # or the caller would get another run's student
                 task = _load(job, config, teacher_of_run(job, run, config), run, checkpointed=step > 0)
                 check_same_teacher(run, task)
-            elif changes.keys() & {"teacher", "teacher_lora"}:
+            if has_moved and not job.module:
                 record_moved_teacher(job, run, config)
             job.log(f"{folder} is finished: its student is {run.student}")
             return run, None

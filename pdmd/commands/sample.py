@@ -64,7 +64,7 @@ def sample(
         str | None, typer.Option(help="The precision: float32 or bfloat16.  [bfloat16; on a CPU float32]")
     ] = None,
     teacher: Annotated[
-        str | None, typer.Option(metavar="FOLDER", help=f"{shared.MOVED_TEACHER} {shared.OWN_TEACHER}")
+        str | None, typer.Option(metavar="MODEL", help=f"{shared.MOVED_TEACHER} {shared.OWN_TEACHER}")
     ] = None,
 ) -> None:
     """Make clips or images from a prompt.

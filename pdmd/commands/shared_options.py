@@ -8,7 +8,7 @@ from typer import Option
 Device = Annotated[str, Option(help="The torch device: cpu, cuda, cuda:1.")]
 
 # Where a student's teacher is, in `pdmd sample`, `pdmd bench` and `pdmd export`.
-MOVED_TEACHER = "Where the student's teacher is now, if it has moved. Its weights must be those of the training."
+MOVED_TEACHER = "The new folder of the student's teacher, if it has moved. Its weights must be those of the training."
 OWN_TEACHER = "For a student of your own module, give FILE.py:FUNCTION, which returns its FlowModel."
 
 # How a pipeline is sampled, in `pdmd sample` and `pdmd bench`.

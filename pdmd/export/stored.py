@@ -17,7 +17,7 @@ from pdmd.teachers.load_pipeline import family_of
 from pdmd.teachers.runtime.lora import FineTune
 from pdmd.teachers.sources.model_files import recorded_overrides
 from pdmd.teachers.sources.names import ModelSource
-from pdmd.teachers.students.pipeline_students import check_base, read_lora
+from pdmd.teachers.students.pipeline_students import check_base, read_lora, warn_of_other_configuration
 
 #: What reading a damaged file raises.
 ERRORS = (SafetensorError, KeyError, ValueError, TypeError, RuntimeError)
@@ -41,6 +41,7 @@ def base_of(source: ModelSource, whole: bool = True) -> PipelineTeacher:
     teacher = without_weights(source.base, whole, recorded_overrides(student))
     if whole:
         check_base(teacher, source.folder, student)
+        warn_of_other_configuration(teacher, source.folder, student)
     teacher.card_folders.append(source.folder)  # this copy of the base may lack the card that it had in training
     teacher.fine_tune = student.teacher.get("fine_tune")
     teacher.restore_from_student(student, source.folder)

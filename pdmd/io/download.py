@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import zipfile
+from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 
@@ -15,6 +16,8 @@ from pdmd.io.retries import is_transient, with_retries
 #: The seconds for which a server may stay silent. The whole download may take any time.
 TIMEOUT = 30
 MEGABYTE = 10**6
+#: What torch's own downloader sends. torch's server has refused Python's default in the past.
+USER_AGENT = "torch.hub"
 
 
 class DownloadError(UserError):
@@ -37,30 +40,43 @@ def download_file(url: str, path: Path, sha256_prefix: str = "") -> None:
 
 def _write_checked(url: str, sha256_prefix: str, part: Path) -> None:
     """Write the server's file to `part`. Raises DownloadError if it does not arrive, or has another hash."""
+
+    def is_whole() -> bool:
+        file.flush()
+        if sha256_prefix:
+            return sha256(part).startswith(sha256_prefix)
+        return zipfile.is_zipfile(part)  # the only weights without a hash are a zip archive, whose index comes last
+
     with part.open("wb") as file, progress_bars() as bars:
         update = add_bar(bars, f"downloading {url.rpartition('/')[2]}, MB")
-        for chunk in _chunks(url, update):
+        for chunk in _chunks(url, update, is_whole):
             file.write(chunk)
     checksum = sha256(part)
     if not checksum.startswith(sha256_prefix):
         raise DownloadError(f"{url} sent another file: its sha256 starts {checksum[:8]}, not {sha256_prefix}")
 
 
-def _chunks(url: str, update: Update) -> Iterator[bytes]:
+def _chunks(url: str, update: Update, is_whole: Callable[[], bool]) -> Iterator[bytes]:
     """Yield the file's content, and move the progress bar. Raises DownloadError for every error of the connection, so
-    that none of them is taken for an error of the disk."""
+    that none of them is taken for an error of the disk.
+
+    If the server states no length, a broken connection looks like the end of the file, and `is_whole` has to tell.
+    """
     from http.client import HTTPException  # these two are slow to import
-    from urllib.request import urlopen
+    from urllib.request import Request, urlopen
 
     try:
-        with urlopen(url, timeout=TIMEOUT) as response:
+        with urlopen(Request(url, headers={"User-Agent": USER_AGENT}), timeout=TIMEOUT) as response:
             size, received = int(response.headers.get("Content-Length", 0)), 0
             while chunk := response.read(MEGABYTE):
                 yield chunk
                 received += len(chunk)
                 if size >= MEGABYTE:
                     update(received // MEGABYTE, size // MEGABYTE)
+            states_length = size > 0 or response.chunked
         if received < size:  # http.client reports no error for that
             raise ConnectionResetError(f"the connection broke after {received} of {size} bytes")
+        if not states_length and not is_whole():
+            raise ConnectionResetError(f"the connection broke after {received} bytes")
     except (OSError, HTTPException, ValueError) as error:
         raise DownloadError(f"cannot get {url}: {first_line(error)}") from error

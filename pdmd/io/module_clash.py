@@ -89,8 +89,8 @@ def _refuse_or_warn(file: UserFile, clashes: Mapping[str, Path]) -> None:
                 "or for two models, run one pdmd bench for each model, into the same --out"
             )
         warn_once(
-            f"two modules are called {name}: code that {path} does not seem to run imports {needed}, and would get "
-            f"{wrong}; if that code does run, rename one of them"
+            f"two modules are called {name}: an import of {needed} would get {wrong} instead. {path} does not "
+            "seem to reach that import; if it does, rename one of them"
         )
 
 

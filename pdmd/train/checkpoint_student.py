@@ -110,14 +110,19 @@ def _load_teacher(
     begun_with = content.get("made_of") or {}
     own_module = find_module(module) if trains_module(content) else None
     source = own_module or find_teacher(config.teacher, recorded_teacher(content), run, moved)
+    has_moved = moved is not None and source.name == moved.source.name
+    if has_moved:  # the run may have had a folder of settings on top of that model
+        source = replace(source, overrides={**source.overrides, **recorded_teacher(content).get("settings", {})})
     check_fine_tune_is_there(run, config)
     try:
         teacher = teacher_for_inference(config, teacher_as_begun(source, begun_with.get("teacher")), device)
     except UserError as error:
         raise UserError(f"the checkpoints of {run} need its teacher: {error}") from error
     if not is_same_teacher(begun_with, teacher.identity(), teacher.earlier_identities()):
-        name = config.teacher if own_module else source.name
-        raise UserError(f"the checkpoints of {run} need its teacher, but {name} has changed; restore it")
+        problem = f"{config.teacher} has changed; restore it"
+        if has_moved:
+            problem = f"{source.name} has another configuration; compare its .json files with those of the original"
+        raise UserError(f"the checkpoints of {run} need its teacher, but {problem}")
     return teacher
 
 

@@ -19,7 +19,7 @@ from tests.support.hub import CUT, SILENCE, Hub, serving
 
 CONTENT = b"weights" * 100
 HASH = hashlib.sha256(CONTENT).hexdigest()[:8]
-HANG_UP, CUT_CHUNK = "hang up", "cut chunk"
+HANG_UP, CUT_CHUNK, CUT_WITHOUT_LENGTH = "hang up", "cut chunk", "cut without length"
 ATTEMPTS = len(PAUSES) + 1
 SHORT_TIMEOUT = 0.2  # seconds
 MODEL = "maker/model"
@@ -45,6 +45,8 @@ class FileHandler(BaseHTTPRequestHandler):
             self.rfile.read()  # until the client gives up
         elif fault == CUT_CHUNK:
             self.wfile.write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nff\r\nwei")
+        elif fault == CUT_WITHOUT_LENGTH:
+            self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\nwei")
         elif isinstance(fault, int):
             self.send_error(fault)
         elif fault != HANG_UP:
@@ -74,7 +76,7 @@ def server(monkeypatch, pauses) -> Iterator[FileServer]:
         server.shutdown()
 
 
-@pytest.mark.parametrize("fault", [408, 429, 500, 503, CUT, CUT_CHUNK, HANG_UP, SILENCE])
+@pytest.mark.parametrize("fault", [408, 429, 500, 503, CUT, CUT_CHUNK, CUT_WITHOUT_LENGTH, HANG_UP, SILENCE])
 def test_a_transient_error_is_retried(server, fault, tmp_path, monkeypatch, capsys) -> None:
     """HF_HUB_OFFLINE is set in all tests, and does not stop a download from another server."""
     if fault == SILENCE:
@@ -90,6 +92,13 @@ def test_the_retries_end_and_leave_no_file(server, pauses, tmp_path) -> None:
     with pytest.raises(DownloadError, match=r"net\.pth: the connection broke after 10 of 700 bytes; try again later$"):
         download_file(server.url, tmp_path / "net.pth")
     assert (server.requests, tuple(pauses)) == (ATTEMPTS, PAUSES)
+    assert not list(tmp_path.iterdir())
+
+
+def test_a_file_without_a_hash_and_a_length_is_not_kept_if_it_is_cut(server, tmp_path) -> None:
+    server.faults = [CUT_WITHOUT_LENGTH] * 99
+    with pytest.raises(DownloadError, match="after 3 bytes"):
+        download_file(server.url, tmp_path / "net.npz")
     assert not list(tmp_path.iterdir())
 
 

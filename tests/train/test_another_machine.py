@@ -12,7 +12,7 @@ import pdmd
 from pdmd.errors import UserError
 from pdmd.io.checksums import check_student
 from pdmd.sample import load_model
-from tests.support import tiny_pipelines
+from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.random_students import write_fine_tune, write_student
 
 pytestmark = pytest.mark.integration
@@ -160,3 +160,49 @@ def test_the_moved_teacher_of_a_unet_is_verified_too(tmp_path):
     save_file({name: x + 1 for name, x in load_file(file).items()}, file)
     with pytest.raises(UserError, match="checksum"):
         pdmd.load_student(tmp_path / "run", moved)
+
+
+def with_other_configuration(teacher: Path, to: Path) -> Path:
+    shutil.copytree(teacher, to)
+    config = json.loads((to / "vae/config.json").read_text())
+    config["latents_std"] = [2 * x for x in config["latents_std"]]
+    (to / "vae/config.json").write_text(json.dumps(config))
+    return to
+
+
+def test_the_right_weights_with_another_configuration_get_a_warning(expected, cli, capfd):
+    other = with_other_configuration(Path(TEACHER), Path("other"))
+    for teacher, should_warn in (TEACHER, False), (other, True):
+        for command in ("sample", RUN, "--prompt", PROMPT), ("export", RUN, f"out-{should_warn}"):
+            assert cli(*command, "--teacher", teacher) == 0
+        assert ("another configuration" in capfd.readouterr().err) == should_warn
+
+
+@pytest.mark.parametrize("family", ["sd2", "flux1"])
+def test_a_moved_stock_pipeline_gets_no_false_warning(family, tmp_path, cli, capfd):
+    """Such a teacher learns its size only from its pipeline."""
+    stock_pipelines.save(stock_pipelines.BUILDERS[family], tmp_path / "stock")
+    pdmd.distill(tmp_path / "stock", "trajectory", out=tmp_path / "run", quiet=True, **SHORT | {"generator_steps": 1})
+    (tmp_path / "stock").rename(tmp_path / "renamed")
+    for command in ("sample", "run", "--prompt", PROMPT), ("export", "run", "out"):
+        assert cli(*command, "--teacher", "renamed") == 0
+    assert "another configuration" not in capfd.readouterr().err
+
+
+def test_a_folder_with_the_teachers_name_does_not_replace_a_teacher_that_is_there(wan_folder, tmp_path, monkeypatch):
+    shutil.copytree(wan_folder, tmp_path / "project/wan")
+    monkeypatch.chdir(tmp_path / "project")
+    pdmd.distill("wan", out="run", quiet=True, **SHORT)
+    monkeypatch.chdir(tmp_path)
+    with_other_configuration(wan_folder, Path("wan"))
+    assert load_model("project/run").teacher.folder.resolve() == (tmp_path / "project/wan").resolve()
+
+
+def test_a_checkpoint_takes_the_moved_base_of_its_folder_of_settings(wan_folder, tmp_path):
+    base, settings = shutil.copytree(wan_folder, tmp_path / "base"), tmp_path / "wide"
+    settings.mkdir()
+    (settings / "pdmd.json").write_text(json.dumps({"base": "../base", "height": 32, "width": 64}))
+    before = latents_of(pdmd.distill(settings, out=tmp_path / "run", quiet=True, **SHORT))
+    shutil.rmtree(settings)
+    moved = base.rename(tmp_path / "renamed")
+    assert torch.equal(latents_of(pdmd.load_student(tmp_path / "run/checkpoints/step-000002", moved)), before)

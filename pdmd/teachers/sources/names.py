@@ -155,28 +155,25 @@ class ModelSource:
         assert self.student.lora
         if self.spec in self.needed_by:
             raise UserError(f"{self.folder / STUDENT_FILE} is damaged: the student is its own base")
-        name = self._base_in_run() or relocated(self.student.lora.base, self.folder)
+        name = self._place_of_base(relocated(self.student.lora.base, self.folder))
         base = find_teacher(name, self.student.teacher, self.name, self.moved_teacher)
         return replace(base, needed_by=(*self.needed_by, self.spec))
 
-    def _base_in_run(self) -> str:
-        """Return where a LoRA student's base is now, if `pdmd train --resume --teacher` has told the student's run.
-        Returns an empty string otherwise, and if that place does not have the right weights."""
+    def _place_of_base(self, recorded: str) -> str:
+        """Return the name of a LoRA student's base. That is the `recorded` name, unless the weights are gone from
+        there, and `pdmd train --resume --teacher` has told the student's run their new place."""
         assert self.student
-        assert self.student.lora
-        name, recorded = teacher_in_run(self.folder.parent), self.student.lora.base
-        is_elsewhere = name and recorded not in (hub.split(name)[0], os.path.realpath(name))
-        if not is_elsewhere or not (os.path.exists(name) or (HUB_ID.fullmatch(name) and hub.in_cache(name))):
-            return ""
-        with suppress(UserError):  # the place in student.json may still work
-            teacher = find_model(name)
-            if not teacher.needs_download and teacher.may_have_weights(self.student.teacher.get("sha256")):
-                return (teacher.alias_of or teacher).name  # the student has recorded the settings
-        return ""
+        in_run = teacher_in_run(self.folder.parent)
+        if not in_run or recorded in (hub.split(in_run)[0], os.path.realpath(in_run)):
+            return recorded
+        for name in recorded, in_run:
+            if model := _local_model_with(self.student.teacher, name):
+                return model.name
+        return recorded
 
     def may_have_weights(self, sha256: object) -> bool:
-        """Return whether a pipeline's weights have this checksum. Weights that are not downloaded yet pass, because
-        they are checked when they are loaded."""
+        """Return whether a pipeline's weights have this checksum. Weights that are not downloaded yet pass for now,
+        and are checked if they are ever loaded."""
         model = self.alias_of or self
         return model.needs_download or model.downloaded().files.has_sha256(sha256)
 
@@ -368,6 +365,19 @@ def find_teacher(name: str, recorded: Mapping[str, Any], student: object, moved:
         else:
             advice = "if the teacher is somewhere else now, add --teacher FOLDER"
         raise type(error)(f"cannot load the teacher of {student}: {problem}; {advice}") from error
+
+
+def _local_model_with(recorded: Mapping[str, Any], name: str) -> ModelSource | None:
+    """Return the model `name` if it is on this machine, and has the weights of a student's `recorded` teacher. For a
+    folder of settings, that model is its base."""
+    pin = str(recorded.get(PIN, ""))
+    if not (os.path.exists(name) or (HUB_ID.fullmatch(name) and hub.in_cache(hub.pinned(name, pin)))):
+        return None
+    with suppress(UserError):  # a damaged model does not have those weights
+        model = find_model(name, pin)
+        if not model.needs_download and model.may_have_weights(recorded.get("sha256")):
+            return model.alias_of or model
+    return None
 
 
 def _require_libraries(source: ModelSource) -> None:

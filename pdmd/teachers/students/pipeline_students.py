@@ -11,6 +11,7 @@ import re
 import shutil
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -19,12 +20,12 @@ import torch
 from safetensors.torch import load_file, save_file
 from torch import Tensor, nn
 
-from pdmd.errors import UserError, explained
+from pdmd.errors import UserError, explained, warn_once
 from pdmd.flow import shift_of
 from pdmd.io.files import without_path
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.fine_tune import merge_file
-from pdmd.teachers.interface import Lora
+from pdmd.teachers.interface import CONFIGURATION, Lora
 from pdmd.teachers.runtime.embeddings import load_encoder
 from pdmd.teachers.runtime.lora import Adapted, FineTune, adapt, change_encoder, padded, product
 from pdmd.teachers.sources.headers import has_scales
@@ -244,6 +245,20 @@ def check_base(base: PipelineTeacher, folder: Path, student: StudentFile) -> Non
         raise UserError(
             f"{folder} is a LoRA for a different base: the weights of {base.spec} are not those of its training; name "
             "the right model with --teacher FOLDER"
+        )
+
+
+def warn_of_other_configuration(base: PipelineTeacher, folder: Path, student: StudentFile) -> None:
+    """Warn if a LoRA student's base has moved, and its configuration is not that of the training. The checksum also
+    covers the size of the samples, which the user may have changed on purpose, so this is not an error."""
+    assert student.lora
+    recorded = student.teacher.get(CONFIGURATION)
+    if base.spec == student.lora.base or recorded is None or (folder / SETTINGS_FILE).exists():
+        return
+    if all(identity.get(CONFIGURATION) != recorded for identity in chain([base.identity()], base.earlier_identities())):
+        warn_once(
+            f"{base.spec} has the weights of the student's teacher, but another configuration or size, so the samples "
+            "may differ; compare its .json files with those of the original"
         )
 
 

@@ -287,7 +287,7 @@ def test_vgg_is_offered_if_alexnet_cannot_be_downloaded_but_never_taken(released
     released.unlink()
     hub_cache(tmp_path / "hf", weights.VGG_REPOSITORY, {"a": torch.zeros(3)})
     assert weights.find("lpips_trunk", {}) is None
-    with pytest.raises(UserError, match=r"smaller losses: --weights lpips_trunk=timm/vgg16\.tv_in1k --fetch"):
+    with pytest.raises(UserError, match=r"less sensitive.*: --weights lpips_trunk=timm/vgg16\.tv_in1k --fetch"):
         weights.find("lpips_trunk", {}, fetch=True)
 
 

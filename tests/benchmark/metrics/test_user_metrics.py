@@ -420,16 +420,18 @@ def test_a_file_may_change_the_directory_and_import_from_its_package() -> None:
         compared("loose.py:WHITE")
 
 
-@pytest.mark.parametrize(("scorer", "weight"), [("../scorer", 7), ("scorer", 3)])
-def test_only_a_scorer_beside_the_job_runs_in_the_directory_that_it_has_chosen(scorer, weight, monkeypatch) -> None:
-    """The job's paths are relative, so no other thread may open a sample during a call."""
+@pytest.mark.parametrize(("scorer", "weight"), [("../scorer", 7), ("../scorer", 3), ("scorer", 3)])
+def test_a_scorer_runs_in_the_directory_that_it_has_chosen_if_it_fails_in_the_job(scorer, weight, monkeypatch) -> None:
+    """Only the job's folder can give the weight 3. The job's paths are relative, so no other thread may open a
+    sample during a call."""
     monkeypatch.setattr("pdmd.benchmark.scoring.passes.cores", lambda: 4)
     job = Path("job").absolute()
     shutil.copytree("base", job / "clips")
     monkeypatch.chdir(job)
     Path(scorer).mkdir()
     Path(scorer, "weight.txt").write_text("7")
-    Path("weight.txt").write_text("3")
+    if weight == 3:
+        Path("weight.txt").write_text("3")
     lines = [
         f"import os, pathlib, time; os.chdir('{scorer}')",
         "def weighted(sample):",
