@@ -137,10 +137,14 @@ def pytest_terminal_summary(terminalreporter):
 @pytest.fixture(scope="session")
 def tiny(tmp_path_factory) -> Callable[[str], Path]:
     """A function that returns the folder of a tiny pipeline by its name in `tiny_pipelines.MODELS`, and builds it only
-    once. Tests must not change it."""
+    once. Its samples are wider than high. Tests must not change it."""
     from tests.support import tiny_pipelines
 
-    return functools.cache(lambda name: tiny_pipelines.MODELS[name](tmp_path_factory.mktemp("teacher") / name))
+    @functools.cache
+    def folder(name: str) -> Path:
+        return tiny_pipelines.MODELS[name](tmp_path_factory.mktemp("teacher") / name, **tiny_pipelines.size_of(name))
+
+    return folder
 
 
 @pytest.fixture(scope="session")

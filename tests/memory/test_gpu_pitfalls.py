@@ -109,5 +109,5 @@ def test_validation_clips_become_pixels_one_by_one(wan_folder, monkeypatch):
     monkeypatch.setattr(pipeline, "PIXELS_AT_ONCE", 1)
     decode = teacher._decode
     monkeypatch.setattr(teacher, "_decode", lambda x: sizes.append(len(x)) or decode(x))
-    assert teacher.decode(noise(teacher, [0, 1, 2], 5)).shape == (3, 5, 32, 32, 3)
+    assert teacher.decode(noise(teacher, [0, 1, 2], 5)).shape == (3, 5, 32, 48, 3)
     assert sizes == [1, 1, 1]

@@ -29,7 +29,7 @@ def write_fine_tune(folder: Path, to: Path) -> list[Path]:
     """A fine-tune of the teacher as one file for each of its transformers, in diffusers' names; ComfyUI's is beside."""
     teacher, g = load_teacher(str(folder)), torch.Generator().manual_seed(0)
     count = len(teacher.experts)
-    nets = [teacher.network(1.0 - k, Lora(f"own_{k}", 3, 3, 0)) for k in range(count)]
+    nets = [teacher.network(1.0 - k, Lora(f"own_{k}", 3, 4, 0)) for k in range(count)]
     for p in (p for net in nets for p in net.parameters()):
         p.data.copy_(0.2 * torch.randn(p.shape, generator=g))
     to.mkdir(parents=True)
@@ -39,5 +39,5 @@ def write_fine_tune(folder: Path, to: Path) -> list[Path]:
 
 def student_of(teacher, to: Path) -> Path:
     to.mkdir()
-    save_student(teacher, [teacher.network(1.0, Lora("expert_0", 2, 2, 0))], teacher.student_grid((1, 0)), [0], to)
+    save_student(teacher, [teacher.network(1.0, Lora("expert_0", 2, 3, 0))], teacher.student_grid((1, 0)), [0], to)
     return to

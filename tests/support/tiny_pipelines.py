@@ -55,6 +55,7 @@ def build_tokenizer() -> PreTrainedTokenizerFast:
     return PreTrainedTokenizerFast.from_pretrained(Path(sprites.__file__).parent / "teacher" / "tokenizer")
 
 
+#: The builders' default, which the records in tests/released depend on. The fixture `tiny` uses `size_of` instead.
 SIZE = {"height": 32, "width": 32}
 CLIP = {"domain": "sprites", "frames": 5, "fps": 8, "steps": 6, **SIZE}
 IMAGE = {"domain": "sprites", "frames": 1, "fps": 1, "steps": 6, **SIZE}
@@ -173,14 +174,14 @@ def wan22_i2v(folder: Path, **options) -> Path:
     return with_unipc(wan_i2v(folder, **options))
 
 
-def wan_5b(folder: Path) -> Path:
+def wan_5b(folder: Path, **options) -> Path:
     pixels = {"in_channels": 12, "out_channels": 12, "patch_size": 2, "scale_factor_spatial": 16, "is_residual": True}
-    return wan21(folder, vae_config=pixels)
+    return wan21(folder, vae_config=pixels, **options)
 
 
-def wan_5b_i2v(folder: Path) -> Path:
+def wan_5b_i2v(folder: Path, **options) -> Path:
     """Wan2.2-TI2V-5B for clips that start from an image: the same folder, with the other pipeline's name."""
-    index = wan_5b(folder) / "model_index.json"
+    index = wan_5b(folder, **options) / "model_index.json"
     index.write_text(index.read_text().replace("WanPipeline", "WanImageToVideoPipeline"))
     return folder
 
@@ -290,7 +291,7 @@ def ltx(folder: Path) -> Path:
             T5Config(vocab_size=len(tokenizer), d_model=16, d_kv=8, d_ff=16, num_layers=1, num_heads=2)
         )
     pipeline = LTXPipeline(FlowMatchEulerDiscreteScheduler(shift=3.0), vae, text, tokenizer, transformer)
-    return _save(folder, pipeline, **CLIP | {"frames": 9, "height": 64, "width": 64, "guidance": 3.0})
+    return _save(folder, pipeline, **CLIP | {"frames": 9, "height": 64, "width": 96, "guidance": 3.0})
 
 
 #: The families under test, by name.
@@ -300,6 +301,12 @@ FAMILIES = {
 }  # fmt: skip
 #: With their relatives.
 MODELS = FAMILIES | {"wan2.2-5b": wan_5b, "wan2.2-5b-i2v": wan_5b_i2v, "wan2.2-i2v": wan22_i2v}
+
+
+def size_of(name: str) -> dict[str, int]:
+    """The size of one of the MODELS in the fixture `tiny`. It is not square, so that a test fails if height and width
+    are mixed up. A token of TI2V-5B is 32 pixels wide."""
+    return {"height": 32, "width": 64 if "5b" in name else 48}
 
 
 def stock_noise(teacher: PipelineTeacher, x: torch.Tensor) -> torch.Tensor:
@@ -315,8 +322,8 @@ def stock_latents(teacher: PipelineTeacher, x: torch.Tensor) -> torch.Tensor:
 
 
 def images(texts: Sequence[str]) -> list[np.ndarray]:
-    """A first frame for each prompt, which only image-to-video teachers look at."""
-    return [np.random.default_rng(len(text)).integers(0, 256, (32, 32, 3), np.uint8) for text in texts]
+    """A first frame for each prompt, which only image-to-video teachers look at. They have to resize it."""
+    return [np.random.default_rng(len(text)).integers(0, 256, (40, 60, 3), np.uint8) for text in texts]
 
 
 def unconditional(

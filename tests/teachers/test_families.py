@@ -1,13 +1,13 @@
 """Every family on the real classes at tiny sizes: like the stock pipeline, through training, and back.
 
-To test a new family, add a tiny model to FAMILIES in tests/support/tiny_pipelines.py, and the call of its pipeline to
+To test a new family, add a tiny model to FAMILIES in tests/support/tiny_pipelines.py, and its pipeline's guidance to
 STOCK. Give the model an Euler scheduler. If it packs its latents, extend `stock_noise` too.
 """
 
 import json
 import re
 import shutil
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
 
@@ -39,70 +39,73 @@ from tests.support.trainers import trainer_at
 
 PROMPTS = ["a red circle", "two small blue squares moving left"]
 IMAGES = tiny_pipelines.images(PROMPTS)
-
-
-def stock_wan(folder: Path, z: torch.Tensor, grid: tuple[float, ...], prompt=PROMPTS, **given) -> torch.Tensor:
-    pipeline = DiffusionPipeline.from_pretrained(folder)
-    pipeline.set_progress_bar_config(disable=True)
-    pipeline.scheduler = FlowMatchEulerDiscreteScheduler()
-
-    def set_timesteps(steps: int, device: object = None) -> None:
-        # The stock scheduler's own grid ends elsewhere; over ours the latents must agree.
-        pipeline.scheduler.sigmas = torch.tensor(grid)
-        pipeline.scheduler.timesteps = 1000 * pipeline.scheduler.sigmas[:-1]
-        pipeline.scheduler._step_index = None
-
-    pipeline.scheduler.set_timesteps = set_timesteps
-    return pipeline(
-        prompt=prompt, height=32, width=32, num_frames=5, latents=z.clone(), output_type="latent",
-        max_sequence_length=16, num_inference_steps=len(grid) - 1, **given,
-    ).frames  # fmt: skip
-
-
-def stock_image(folder: Path, z: torch.Tensor, grid: tuple[float, ...], **guidance: object) -> torch.Tensor:
-    """Stock in all: the grid is its scheduler's own."""
-    pipeline = DiffusionPipeline.from_pretrained(folder)
-    pipeline.set_progress_bar_config(disable=True)
-    return pipeline(
-        prompt=list(PROMPTS), height=32, width=32, latents=z, output_type="latent", num_inference_steps=len(grid) - 1,
-        **guidance,
-    ).images  # fmt: skip
-
-
-def stock_wan_i2v(folder: Path, z: torch.Tensor, grid: tuple[float, ...], **guidance: float) -> torch.Tensor:
-    """One at a time: the pipeline takes one image a call."""
-    made = []
-    for prompt, image, latent in zip(PROMPTS, IMAGES, z, strict=True):
-        made.append(stock_wan(folder, latent[None], grid, prompt, image=Image.fromarray(image), **guidance))
-    return torch.cat(made)
-
-
-STOCK: dict[str, tuple[Callable[..., torch.Tensor], dict[str, object]]] = {
-    "wan2.1": (stock_wan, {"guidance_scale": 3.0}),
-    "wan2.2": (stock_wan, {"guidance_scale": 4.0, "guidance_scale_2": 2.0}),
-    "wan2.2-5b": (stock_wan, {"guidance_scale": 3.0}),
-    "wan2.2-5b-i2v": (stock_wan_i2v, {"guidance_scale": 3.0}),
-    "wan2.2-i2v": (stock_wan_i2v, {"guidance_scale": 4.0, "guidance_scale_2": 2.0}),
-    "qwen-image": (stock_image, {"true_cfg_scale": 4.0, "negative_prompt": [" "] * len(PROMPTS)}),
-    "z-image": (stock_image, {"guidance_scale": 3.0}),  # one less than guidance
-    "flux2-klein": (stock_image, {"guidance_scale": 4.0, "max_sequence_length": 16}),
+STEPS = 5
+#: The arguments with which each stock pipeline guides as the tiny model's pdmd.json says.
+STOCK: dict[str, dict[str, object]] = {
+    "wan2.1": {"guidance_scale": 3.0},
+    "wan2.2": {"guidance_scale": 4.0, "guidance_scale_2": 2.0},
+    "wan2.2-5b": {"guidance_scale": 3.0},
+    "wan2.2-5b-i2v": {"guidance_scale": 3.0},
+    "wan2.2-i2v": {"guidance_scale": 4.0, "guidance_scale_2": 2.0},
+    "qwen-image": {"true_cfg_scale": 4.0, "negative_prompt": " "},
+    "z-image": {"guidance_scale": 3.0},  # one less than guidance
+    "flux2-klein": {"guidance_scale": 4.0},
 }
 
 
-@pytest.mark.integration
+def stock_pipeline(folder: Path) -> DiffusionPipeline:
+    """The pipeline as diffusers loads it. Wan's own scheduler is UniPC, so Wan gets Euler steps of the same shift."""
+    pipeline = DiffusionPipeline.from_pretrained(folder)
+    pipeline.set_progress_bar_config(disable=True)
+    if isinstance(pipeline.scheduler, UniPCMultistepScheduler):
+        euler = FlowMatchEulerDiscreteScheduler(shift=pipeline.scheduler.config.flow_shift)
+        set_timesteps = euler.set_timesteps
+        euler.set_timesteps = lambda steps, device: set_timesteps(sigmas=np.linspace(1, 1 / steps, steps))
+        pipeline.scheduler = euler
+    return pipeline
+
+
+def stock_sample(
+    pipeline: DiffusionPipeline, name: str, row: int, z: torch.Tensor, output_type: str, **arguments: object
+) -> torch.Tensor:
+    """What a stock pipeline makes of one of the PROMPTS. It gets one at a time, because Wan takes only one image."""
+    arguments = tiny_pipelines.size_of(name) | STOCK[name] | arguments
+    if name.startswith("wan"):
+        arguments["num_frames"] = 5
+    if name.endswith("i2v"):
+        arguments["image"] = Image.fromarray(IMAGES[row])
+    return pipeline(
+        prompt=PROMPTS[row], latents=z[row : row + 1].clone(), num_inference_steps=STEPS, max_sequence_length=16,
+        output_type=output_type, **arguments,
+    )[0]  # fmt: skip
+
+
 @pytest.mark.parametrize("name", STOCK)
-def test_guided_latents_equal_the_stock_pipelines(name, tiny):
-    """Same noise, prompts of unlike length, steps and guidance. Wan2.2's grid lies on both sides of its boundary. A
-    sample does not depend on the others in its batch."""
-    teacher = load_teacher(str(tiny(name)))
-    model = Guided(teacher, steps=5)
-    latents = model.latents(PROMPTS, [3, 4], None, IMAGES)
-    sample, guidance = STOCK[name]
+def test_guided_samples_equal_the_stock_pipelines(name, tiny):
+    """In latents and in pixels, at a size that is not square, for prompts of different lengths in one batch. Wan2.2's
+    steps lie on both sides of its boundary."""
+    teacher, pipeline = load_teacher(str(tiny(name))), stock_pipeline(tiny(name))
     z = tiny_pipelines.stock_noise(teacher, noise(teacher, [3, 4], teacher.frames))
-    expected = sample(tiny(name), z, teacher.grid(5), **guidance)
+    latents = Guided(teacher, STEPS).latents(PROMPTS, [3, 4], None, IMAGES)
+    expected = torch.cat([stock_sample(pipeline, name, row, z, "latent") for row in (0, 1)])
     torch.testing.assert_close(tiny_pipelines.stock_latents(teacher, latents), expected, rtol=0, atol=1e-4)
-    alone = model.latents(PROMPTS[:1], [3], None, IMAGES[:1])
-    torch.testing.assert_close(alone, latents[:1], rtol=0, atol=1e-4)
+
+    pixels = teacher.decode(latents)
+    assert pixels.shape == (2, teacher.frames, *tiny_pipelines.size_of(name).values(), 3)
+    expected_pixels = 255 * stock_sample(pipeline, name, 1, z, "np").reshape(pixels[1].shape)
+    assert np.abs(pixels[1] - expected_pixels).max() < 0.55  # rounded to the nearest level
+
+
+@pytest.mark.parametrize("name", ["wan2.1", "wan2.2-i2v", "z-image"])
+def test_a_new_negative_prompt_guides_as_in_the_stock_pipeline(name, tiny):
+    """The teacher has already encoded its first negative prompt, and must not go on using that."""
+    teacher = load_teacher(str(tiny(name)))
+    z = tiny_pipelines.stock_noise(teacher, noise(teacher, [3], teacher.frames))
+    Guided(teacher, 1).latents(PROMPTS[:1], [3], None, IMAGES[:1])
+    teacher.set_negative_prompt("a large green cross")
+    latents = Guided(teacher, STEPS).latents(PROMPTS[:1], [3], None, IMAGES[:1])
+    expected = stock_sample(stock_pipeline(tiny(name)), name, 0, z, "latent", negative_prompt="a large green cross")
+    torch.testing.assert_close(tiny_pipelines.stock_latents(teacher, latents), expected, rtol=0, atol=1e-4)
 
 
 def test_the_example_in_the_manual_is_a_whole_family(tmp_path, monkeypatch):
@@ -112,12 +115,12 @@ def test_the_example_in_the_manual_is_a_whole_family(tmp_path, monkeypatch):
     pipeline, z = DiffusionPipeline.from_pretrained(folder), noise(model.teacher, [3, 4], 9)
     pipeline.set_progress_bar_config(disable=True)
     packed = pipeline(
-        prompt=list(PROMPTS), height=64, width=64, num_frames=9, frame_rate=8, latents=z.flatten(2).transpose(1, 2),
+        prompt=list(PROMPTS), height=64, width=96, num_frames=9, frame_rate=8, latents=z.flatten(2).transpose(1, 2),
         output_type="latent", num_inference_steps=3, max_sequence_length=16,
     ).frames  # fmt: skip
     expected = packed.transpose(1, 2).unflatten(2, z.shape[2:])
     torch.testing.assert_close(model.latents(PROMPTS, [3, 4]), expected, rtol=0, atol=1e-4)
-    assert model.generate(PROMPTS[:1], [0]).shape == (1, 9, 64, 64, 3)
+    assert model.generate(PROMPTS[:1], [0]).shape == (1, 9, 64, 96, 3)
 
 
 METHODS = [("dmd", ()), ("few-step", ()), ("sgts", ()), ("tdm", ()), ("trajectory", ()), ("phased", ("phases=4",))]
@@ -153,7 +156,7 @@ def test_a_family_trains_samples_exports_and_reloads(tiny, tmp_path, name, metho
     exported = load_model(str(export(str(run.folder), tmp_path / "exported")))
     torch.testing.assert_close(exported.latents(PROMPTS, [0, 1], None, IMAGES), latents, rtol=0, atol=1e-4)
     for frames in {model.frames} if model.first_frames else {1, model.frames}:
-        assert model.generate(PROMPTS[:1], [0], frames, IMAGES[:1]).shape == (1, frames, 32, 32, 3)
+        assert model.generate(PROMPTS[:1], [0], frames, IMAGES[:1]).shape == (1, frames, 32, 48, 3)
 
 
 def test_each_sample_goes_to_its_own_expert(tiny):
@@ -304,7 +307,7 @@ BAD = {
     "no boundary": ("wan2.2", INDEX, {"boundary_ratio": None}, "together with boundary_ratio"),
     "setting": ("wan2.1", OWN, {"hight": 32}, "unknown key 'hight'; did you mean 'height'"),
     "kind": ("wan2.1", OWN, {"frames": "five"}, "frames = 'five' is not a whole number"),
-    "size": ("wan2.1", OWN, {"height": 40}, "40 x 32 pixels are not multiples of 16"),
+    "size": ("wan2.1", OWN, {"height": 40}, "40 x 48 pixels are not multiples of 16"),
     "image size": ("qwen-image", OWN, {"width": 24}, "32 x 24 pixels are not multiples of 16"),
 }
 
@@ -376,11 +379,11 @@ def test_sample_writes_a_clip_an_image_and_a_sheet(tiny, tmp_path, cli):
         assert cli("sample", tiny(name), "--prompt", "a cross", "--steps", 1, *words) == 0
 
     sample("--out", tmp_path / "clip.mp4")
-    assert read_video(tmp_path / "clip.mp4").frames.shape == (5, 32, 32, 3)
+    assert read_video(tmp_path / "clip.mp4").frames.shape == (5, 32, 48, 3)
     sample("--seed", 0, "--seed", 1, "--out", tmp_path / "sheet.png")
-    assert cv2.imread(str(tmp_path / "sheet.png")).shape == (2 * 128 + 2, 5 * 128 + 4 * 2, 3)
+    assert cv2.imread(str(tmp_path / "sheet.png")).shape == (2 * 128 + 2, 5 * 192 + 4 * 2, 3)
     sample(name="qwen-image")
-    assert cv2.imread(str(tmp_path / "sample.png")).shape == (32, 32, 3)
+    assert cv2.imread(str(tmp_path / "sample.png")).shape == (32, 48, 3)
 
 
 def test_a_text_encoder_with_one_table_of_words_loads_whatever_its_configuration_says(tiny, tmp_path):

@@ -135,7 +135,7 @@ def test_a_student_has_every_change_of_its_teacher(wan_folder, tmp_path):
     tables = {f"{name}.diff": x for name, x in changes.items() if name not in new}
     save_file(new | tables, tmp_path / "my.safetensors")
     teacher = load_teacher(str(folder), lora=[str(tmp_path / "my.safetensors")])
-    net = teacher.network(1.0, Lora("expert_0", 2, 2, 0))
+    net = teacher.network(1.0, Lora("expert_0", 2, 3, 0))
     for p in net.parameters():
         p.data.copy_(0.2 * torch.randn(p.shape, generator=g))
     (tmp_path / "student").mkdir()

@@ -94,7 +94,7 @@ def test_a_model_that_makes_nan_says_so_instead_of_black():
 def test_pixels_that_are_not_finite_are_an_error(wan_folder, monkeypatch):
     teacher = load_teacher(str(wan_folder))
     monkeypatch.setattr(
-        teacher.pipeline.vae, "decode", lambda x, return_dict: (torch.full((1, 3, 5, 32, 32), math.nan),)
+        teacher.pipeline.vae, "decode", lambda x, return_dict: (torch.full((1, 3, 5, 32, 48), math.nan),)
     )
     with pytest.raises(UserError, match="autoencoder made pixels that are not finite"):
         teacher.decode(torch.zeros(1, *teacher.shape(5)))
