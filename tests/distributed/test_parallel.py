@@ -1,4 +1,4 @@
-"""Two processes train as one does: the same losses, checkpoints for any number of processes, and one that is killed."""
+"""Several processes train as one does: the same losses, checkpoints for any number of them, and one that is killed."""
 
 import itertools
 import json
@@ -35,9 +35,9 @@ from pdmd.train.run import Run
 from pdmd.train.run_trainer import RunTrainer
 from pdmd.train.training_prompts import EncodedPrompts
 from tests.support import tiny_pipelines
-from tests.support.forks import DONE, KILLED
+from tests.support.forks import DONE, KILLED, Process, train_together
 from tests.support.hostile_inputs import flipped
-from tests.support.parallel_runs import CUT, RUNS, SMALL, finish, same_losses, start, two_train
+from tests.support.parallel_runs import CUT, LORA, RUNS, SMALL, finish, same_losses, start, two_train
 from tests.support.trainers import trainer_at
 
 
@@ -165,6 +165,23 @@ def test_two_processes_train_two_networks_or_several_sizes_as_one_does(tmp_path,
     finish(start(tmp_path, "one", run))
     same_losses(tmp_path / f"two-{run}", tmp_path / "one", within=1e-3)
     same_student(tmp_path / f"two-{run}", tmp_path / "one")
+
+
+@pytest.mark.long
+def test_four_processes_in_groups_of_two_train_as_one_does(tmp_path):
+    """With `context=2`, each group has its own rows, and splits their tokens. The second phase starts from a pool that
+    the groups sample together."""
+    folder = tiny_pipelines.wan_two(tmp_path / "wan", height=32, width=48)
+    settings = *SMALL, *LORA, "fake=full", "pool=5", "ema=0.5"
+
+    def train(name: str, context: int) -> None:
+        config = make_config("phased", str(folder), None, (*settings, f"context={context}"))
+        finish(Run.create(tmp_path / name, config))
+
+    assert Process(lambda: train_together(4, lambda: train("four", context=2))).end() == DONE
+    train("one", context=1)
+    same_losses(tmp_path / "four", tmp_path / "one", within=1e-3)
+    same_student(tmp_path / "four", tmp_path / "one")
 
 
 @pytest.mark.integration
