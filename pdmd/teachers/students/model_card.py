@@ -238,7 +238,8 @@ def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: st
     }
     if teacher.fine_tune:
         files, strength = ", ".join(teacher.fine_tune["files"]), teacher.fine_tune["strength"]
-        values["fine_tune"] = f"| the teacher's own LoRA | {files}, strength {strength:g} |\n"
+        strengths = ", ".join(f"{x:g}" for x in (strength if isinstance(strength, Sequence) else [strength]))
+        values["fine_tune"] = f"| the teacher's own LoRA | {files}, strength {strengths} |\n"
     return (HEAD + {"pipeline": PIPELINE, "beside": BESIDE, "lora": LORA}[kind]).format(**values)
 
 
