@@ -32,6 +32,7 @@ class Flux2Klein(ImageTeacher):
     )
     comfyui_prefix = "transformer."
     template_tokens = 12
+    embeddings_tag = "flux2-klein "  # Z-Image has the same text encoder, and reads another layer
     noise_order = AS_PIXELS
     stock_dtype = "torch.bfloat16"  # the stock pipeline does not convert latents for its autoencoder
 

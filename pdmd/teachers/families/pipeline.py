@@ -79,6 +79,9 @@ class PipelineTeacher(Runner):
     #: The other parts of the pipeline that cached conditions depend on, and the parts that are not loaded.
     conditioning_parts: ClassVar[tuple[str, ...]] = ()
     unused_parts: ClassVar[tuple[str, ...]] = ()
+    #: Marks the family's entries in the cache of embeddings. A family needs it if another family has the same text
+    #: encoder, and makes other embeddings with it.
+    embeddings_tag: ClassVar[str] = ""
     #: The key in the transformer's config for the width of the prompt embeddings.
     text_width: ClassVar[str]
     #: How many of the text encoder's tokens the family's prompt template uses up.
@@ -301,7 +304,7 @@ class PipelineTeacher(Runner):
     def store(self, prompts: Sequence[str], images: Images, progress: Update | None) -> bool:
         if self.embeddings is None:
             return False
-        changes = self.tuned_encoders_sha256
+        changes = self.embeddings_tag + self.tuned_encoders_sha256
         self.embeddings.add([*prompts, self.negative_prompt_text], self._embed_alone, self.device, progress, changes)
         self._check_width(*self.embeddings.rows([self.negative_prompt_text], self._embed_alone, self.device, changes))
         return True
@@ -311,7 +314,7 @@ class PipelineTeacher(Runner):
         """The conditions of the prompts, read from the disk cache if there is one. Otherwise the text encoder stays in
         memory, and encodes every batch that `encode_ahead` has not encoded."""
         if self.embeddings is not None:
-            changes = self.tuned_encoders_sha256
+            changes = self.embeddings_tag + self.tuned_encoders_sha256
             rows = self.embeddings.rows([*prompts, self.negative_prompt_text], self._embed_alone, self.device, changes)[
                 :-1
             ]
