@@ -1,6 +1,7 @@
 """pdmd's tests. Most folders mirror pdmd/ and benchmark/. The others:
 
 method/      the core, against closed forms
+caches/      every cache, against an empty cache
 acceptance/  the manual's commands, typed into a terminal
 released/    what earlier releases offered and stored
 docs/        the manual's links, commands and tables, and the examples
