@@ -31,9 +31,9 @@ from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.model_files import BOUNDARY_MARGIN, StudentFile, read_student
 from pdmd.teachers.sources.names import find_model
 from pdmd.teachers.students import pipeline_students
-from pdmd.teachers.students.other_programs import workflow
+from pdmd.teachers.students.other_programs import other_programs, workflow
 from tests.support import tiny_pipelines
-from tests.support.random_students import write_student
+from tests.support.random_students import trained_adapter, write_student
 from tests.support.simulation.meter import Meter
 from tests.support.tiny_pipelines import stock_latents, stock_noise
 
@@ -57,15 +57,42 @@ def ours(spec: Path) -> tuple[Tensor, object]:
     return stock_latents(model.teacher, model.latents(PROMPTS, [3, 4], None)), model.teacher
 
 
-def by_its_card(folder: Path, base: Path, teacher) -> Tensor:
-    """Latents by the example in a model card, on the CPU, in float32, from the noise of pdmd's own."""
+def by_its_card(folder: Path, base: Path, teacher, count: int = 2) -> Tensor:
+    """Latents of the first `count` PROMPTS by the example in a model card, on the CPU, in float32, from the noise of
+    pdmd's own."""
     code = (folder / "README.md").read_text().partition("or newer:\n")[2]
     code = textwrap.dedent(re.split("###|The scheduler", code)[0])
-    code = re.sub(r"\n.*(pipe\()(prompt.*\))\.(frames|images)\[0\].*", r"\nmade = \1**MORE, \2", code)
-    noised = {"latents": stock_noise(teacher, noise(teacher, [3, 4], teacher.frames)), "output_type": "latent"}
-    made = {"BASE": base, "FOLDER": folder, "PROMPT": PROMPTS, "MORE": noised}
+    code = re.sub(r"\n.*(pipe\()((?:image|prompt).*\))\.(frames|images)\[0\].*", r"\nmade = \1**MORE, \2", code)
+    noised = {"latents": stock_noise(teacher, noise(teacher, [3, 4][:count], teacher.frames)), "output_type": "latent"}
+    made = {"BASE": base, "FOLDER": folder, "PROMPT": PROMPTS[:count], "MORE": noised}
+    made["IMAGE"] = Image.fromarray(tiny_pipelines.images(PROMPTS)[0])
     exec(code.replace("cuda", "cpu").replace("bfloat16", "float32"), made)
     return made["made"][0]
+
+
+@pytest.mark.parametrize(
+    ("name", "expert_of_step"),
+    [
+        ("wan2.1", [0, 0, 1]),
+        ("wan2.2-i2v", [0, 1, 1]),
+        ("wan2.2-5b-i2v", [0, 0, 0]),
+        ("qwen-image", [0, 0, 0]),
+        ("z-image", [0, 0, 0]),
+        ("flux2-klein", [0, 0, 0]),
+    ],
+)
+def test_stock_diffusers_samples_a_saved_adapter_as_it_was_in_training(tiny, tmp_path, name, expert_of_step):
+    """Loading the file with pdmd again would hide a mistake in saving it, such as a lost alpha / rank."""
+    teacher, grid = load_teacher(str(tiny(name))), time_grid(3, 5.0)
+    experts = [trained_adapter(teacher, k, level=1.0 - k) for k in range(max(expert_of_step) + 1)]
+    x, cond = noise(teacher, [3], teacher.frames), teacher.encode(PROMPTS[:1], tiny_pipelines.images(PROMPTS[:1]))
+    with torch.no_grad():
+        for step, expert in enumerate(expert_of_step):
+            v = teacher.velocity(experts[expert], x, torch.tensor([grid[step]]), cond)
+            x = x + (grid[step + 1] - grid[step]) * v
+    teacher.write_student(experts, grid, expert_of_step, tmp_path / "student")
+    stock = by_its_card(tmp_path / "student", tiny(name), teacher, count=1)
+    torch.testing.assert_close(stock, stock_latents(teacher, x), rtol=0, atol=1e-4)
 
 
 @pytest.mark.integration
@@ -136,6 +163,30 @@ def test_in_comfyui_the_second_expert_gets_the_first_frame_again(tiny):
     again = nodes[second["latent_image"][0]]["inputs"]
     assert nodes[again["source"][0]]["inputs"]["samples"] == first["latent_image"]
     assert nodes[again["destination"][0]]["inputs"] == first
+
+
+@pytest.mark.parametrize("name", ["wan2.2", "wan2.2-i2v", "wan2.2-5b-i2v", "qwen-image"])
+def test_other_programs_get_the_students_size_and_transformers(tiny, name):
+    """ComfyUI and LightX2V would sample any size without a word."""
+    teacher, size = load_teacher(str(tiny(name))), tiny_pipelines.size_of(name)
+    on = [0, len(teacher.experts) - 1]
+    files, _ = other_programs(teacher, StudentFile(list(time_grid(4, 5.0)), [0, 1, 1, 1], {"name": "base"}), on)
+    nodes = files["comfyui.json"]
+    by_title = {node["_meta"]["title"]: node["inputs"] for node in nodes.values()}
+    assert {key: by_title["Size"][key] for key in size} == size
+    assert ("start_image" in by_title["Size"]) == name.endswith("i2v")
+    if name.startswith("wan"):
+        assert (by_title["Size"]["length"], by_title["Frames to video"]["fps"]) == (5, 8)
+    for expert, base in enumerate(on, start=1):
+        loader = by_title[f"Expert {expert}"]
+        assert loader["strength_model"] == 1
+        assert nodes[loader["model"][0]]["inputs"]["unet_name"] == f"base_{base + 1}.safetensors"
+    assert ("lightx2v.json" in files) == (on == [0, 1])
+    if config := files.get("lightx2v.json"):
+        assert (config["target_video_length"], config["target_height"], config["target_width"]) == (5, 32, 48)
+        assert (config["infer_steps"], config["boundary_step_index"], config["enable_cfg"]) == (4, 1, False)
+        loras = [(lora["path"], lora["strength"]) for lora in config["lora_configs"]]
+        assert loras == [("expert_1_comfyui.safetensors", 1), ("expert_2_comfyui.safetensors", 1)]
 
 
 def test_a_comfyui_file_says_what_it_is_for(student):

@@ -9,6 +9,20 @@ from pdmd.teachers import Lora
 from pdmd.teachers.load import load_teacher, save_student
 from tests.support.trainers import trainer_at
 
+#: Of a `trained_adapter`. Its scale alpha / rank is none of the numbers that a mistake would give.
+RANK, ALPHA = 2, 5.0
+
+
+def trained_adapter(teacher, expert: int = 0, level: float = 1.0, spread: float = 0.05) -> torch.nn.Module:
+    """A student's expert as it is in training: an adapter on the teacher's network for this noise level. Its B is
+    random, with the standard deviation `spread`."""
+    net, rng = teacher.network(level, Lora(f"expert_{expert}", RANK, ALPHA, expert)), torch.Generator()
+    rng.manual_seed(expert)
+    for name, parameter in net.named_parameters():
+        if "lora_B" in name:
+            parameter.data.normal_(std=spread, generator=rng)
+    return net
+
 
 def write_student(folder: Path, phases: int, to: Path, kind: str = "lora", change: float = 0.1) -> Path:
     """A student's folder as a finished run writes it: adapters of another random B each, or full networks."""

@@ -40,6 +40,8 @@ from tests.support.trainers import trainer_at
 PROMPTS = ["a red circle", "two small blue squares moving left"]
 IMAGES = tiny_pipelines.images(PROMPTS)
 STEPS = 5
+#: A short prompt, and one that is cut at the 16 tokens that the tiny text encoders read.
+SHORT_AND_LONG = [PROMPTS[0], " and ".join([PROMPTS[1], "a large green cross on sand"] * 2)]
 #: The arguments with which each stock pipeline guides as the tiny model's pdmd.json says.
 STOCK: dict[str, dict[str, object]] = {
     "wan2.1": {"guidance_scale": 3.0},
@@ -68,15 +70,15 @@ def stock_pipeline(folder: Path) -> DiffusionPipeline:
 def stock_sample(
     pipeline: DiffusionPipeline, name: str, row: int, z: torch.Tensor, output_type: str, **arguments: object
 ) -> torch.Tensor:
-    """What a stock pipeline makes of one of the PROMPTS. It gets one at a time, because Wan takes only one image."""
+    """What a stock pipeline makes of one of SHORT_AND_LONG. It gets one at a time, as Wan takes only one image."""
     arguments = tiny_pipelines.size_of(name) | STOCK[name] | arguments
     if name.startswith("wan"):
         arguments["num_frames"] = 5
     if name.endswith("i2v"):
         arguments["image"] = Image.fromarray(IMAGES[row])
     return pipeline(
-        prompt=PROMPTS[row], latents=z[row : row + 1].clone(), num_inference_steps=STEPS, max_sequence_length=16,
-        output_type=output_type, **arguments,
+        prompt=SHORT_AND_LONG[row], latents=z[row : row + 1].clone(), num_inference_steps=STEPS,
+        max_sequence_length=16, output_type=output_type, **arguments,
     )[0]  # fmt: skip
 
 
@@ -86,7 +88,7 @@ def test_guided_samples_equal_the_stock_pipelines(name, tiny):
     steps lie on both sides of its boundary."""
     teacher, pipeline = load_teacher(str(tiny(name))), stock_pipeline(tiny(name))
     z = tiny_pipelines.stock_noise(teacher, noise(teacher, [3, 4], teacher.frames))
-    latents = Guided(teacher, STEPS).latents(PROMPTS, [3, 4], None, IMAGES)
+    latents = Guided(teacher, STEPS).latents(SHORT_AND_LONG, [3, 4], None, IMAGES)
     expected = torch.cat([stock_sample(pipeline, name, row, z, "latent") for row in (0, 1)])
     torch.testing.assert_close(tiny_pipelines.stock_latents(teacher, latents), expected, rtol=0, atol=1e-4)
 

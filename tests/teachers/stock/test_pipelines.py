@@ -31,8 +31,12 @@ def test_a_pipeline_makes_the_round_trip(stock, tmp_path, name):
     assert trip.untrained > 1e-3, "the student is too close to its teacher to show anything"
 
 
-@pytest.mark.integration
-@pytest.mark.parametrize("name", ["sdxl", "cogvideox", "kontext", "hunyuan_video15", "ltx_i2v"])
+SLOWER = [
+    pytest.param(name, marks=pytest.mark.integration) for name in ("sdxl", "kontext", "hunyuan_video15", "ltx_i2v")
+]
+
+
+@pytest.mark.parametrize("name", ["cogvideox", *SLOWER])
 def test_the_guided_teacher_samples_as_its_pipeline_does(stock, name):
     """With the real network, which the proof leaves out."""
     teacher = load_teacher(str(stock(name)))
