@@ -268,7 +268,7 @@ class Case:
 
     def worst_row(self, metric: str) -> Row:
         def badness(row: Row) -> tuple[int, float]:
-            status = ["passed", "undecided", "failed"].index(row.status("not-worse"))
+            status = ["", "passed", "undecided", "failed"].index(row.status("not-worse"))
             return status, SUITE[metric].sign * row.change
 
         return max(self.rows_of(metric), key=badness)
@@ -316,10 +316,12 @@ def test_the_json_has_the_same_numbers_unrounded(case):
         assert not stated_rows
         (plain,) = [row for row in case.rows_of(metric) if row.name in ("", "typical")]
         assert change["change"] == pytest.approx(plain.change)
-        if SUITE[metric].direction == "higher":
-            assert change["kept"]["share"] == pytest.approx(student.mean() / base.mean())
-        else:
+        if SUITE[metric].direction == "lower":
             assert change["kept"] is None
+        elif base.min() > 0:  # or some subsets have no ratio
+            tails = gate_tails(case.require)[::-1] if metric == FLOW else ((1 - LEVEL) / 2,) * 2
+            kept = [student.mean() / base.mean(), *subset_ends(student, base, *tails)]
+            assert list(change["kept"].values()) == pytest.approx(kept), metric
 
         losses = SUITE[metric].sign * (np.log(student / base) if SUITE[metric].scale == "ratio" else student - base)
         assert [prompt["loss"] for prompt in change["prompts"]] == pytest.approx(sorted(losses, reverse=True))
@@ -328,6 +330,19 @@ def test_the_json_has_the_same_numbers_unrounded(case):
             assert [prompt["old"], prompt["new"]] == pytest.approx([base[index], student[index]])
         signs = np.array(list(product([-1, 1], repeat=PROMPTS)))
         assert change["test"]["p"] == pytest.approx(np.mean(abs(signs @ losses) >= abs(losses.sum()) - 1e-9)), metric
+
+
+def test_a_change_is_called_better_or_worse_by_its_interval_and_its_direction(case):
+    """If the whole interval lies within the margin on both sides, the models count as the same."""
+    for change in case.comparison.changes:
+        row = case.worst_row(change.metric)
+        least, most = row.losses
+        if row.allowed and max(-least, most) < abs(row.allowed):
+            expected = "same within margin"
+        else:
+            expected = "worse" if least > 0 else "better" if most < 0 else "undecided"
+        assert change.verdict == expected, change.metric
+        assert change.losses == pytest.approx((least, most))
 
 
 def test_every_cell_of_the_table_of_gates_follows_from_the_items(case):
@@ -426,6 +441,19 @@ def test_still_clips_count_in_the_flow_only_as_far_as_they_can_be_seen(tmp_path)
     assert [*of_means.means, of_means.change] == pytest.approx([15 / 6, 9.7 / 6, 9.7 / 15 - 1])
     assert typical.change == pytest.approx(np.prod([0.1, 0.75, 1.1, 0.8, 0.9]) ** (1 / 5) - 1)
     assert (comparison.changes[0].judged.n, comparison.changes[0].judged.stopped) == (5, 1)
+
+
+@pytest.mark.parametrize(("size", "allowed"), [((127, 192), -0.15), ((192, 127), -0.15), ((128, 192), -0.35)])
+def test_frames_with_one_short_side_get_the_margin_for_small_frames(size, allowed, tmp_path):
+    """A viewer sees each of their pixels."""
+
+    def resize(rows: list[list]) -> None:
+        for row in rows:
+            row[5:7] = size
+
+    folders = [write(tmp_path / name, {"sharpness": np.arange(10.0, 16)}, rows=resize) for name in ("base", "new")]
+    gates = parse_gates("[gate.sharpness]\nmargin = 0.35\nsmall_frames_margin = 0.15", "mine.toml")
+    assert [row.allowed for row in tables.table_rows(judge(align(*folders), gates))] == [allowed]
 
 
 @pytest.mark.parametrize(("high", "printed"), [(0.0304, 0.0304), (0.0296, 0.0296), (0.0456, 0.046)])

@@ -11,6 +11,7 @@ import pytest
 import torch
 from safetensors.torch import save_file
 
+from pdmd.benchmark.judging.align import equal_noise
 from pdmd.benchmark.render.exhibits import PageMedia
 from pdmd.benchmark.samples.manifest import Sample
 from pdmd.benchmark.samples.preview import preview_of
@@ -167,3 +168,19 @@ def test_frames_that_are_kept_while_scoring_are_those_in_the_file(as_clips, tmp_
         np.testing.assert_array_equal(preview.strip, frames[[0, 1, 3, 4, 6, 7]])
     spool().clear()
     np.testing.assert_equal(asdict(preview), asdict(preview_of(tmp_path / "clip.mkv")))
+
+
+def test_the_flow_with_added_noise_is_that_of_an_empty_cache(tmp_path, monkeypatch):
+    """A comparison measures it if one side is noisier. It depends on the clip, the clip's size, the noise and the
+    estimator."""
+    flows, whole = set(), (48, 32)
+    inputs = [(0, whole, 1.0, 0), (1, whole, 1.0, 0), (1, (24, 16), 1.0, 0), (1, whole, 1.1, 0), (1, whole, 1.0, 1)]
+    for number, (clip, size, noise, weights) in enumerate(inputs):
+        write_clip(tmp_path / "clip.mkv", clip)
+        measured, estimators = [], [Network(weights) for _ in range(3)]
+        for cache, estimator in zip(["cache", "cache", f"empty-{number}"], estimators, strict=True):
+            monkeypatch.setenv("PDMD_CACHE", str(tmp_path / cache))
+            measured.append(equal_noise._flow(tmp_path / "clip.mkv", size, noise, estimator))
+        assert (measured, estimators[1].calls) == ([measured[2]] * 3, 0)
+        flows.add(measured[2])
+    assert len(flows) == len(inputs)

@@ -5,6 +5,7 @@ import json
 import shutil
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -13,6 +14,8 @@ from safetensors.torch import save_file
 
 from pdmd.benchmark.generate import generate
 from pdmd.benchmark.generating.generation import Generation
+from pdmd.benchmark.generating.shard import ALONE
+from pdmd.benchmark.running.timed import generate_and_time
 from pdmd.benchmark.suites import Suite
 from pdmd.benchmark.unpaired import images
 from pdmd.config import make_config
@@ -22,11 +25,12 @@ from pdmd.io.progress import no_progress
 from pdmd.media import CODEC, Codec, write_png
 from pdmd.prompt_files.prompt_set import FirstFrame, Prompt, PromptSet
 from pdmd.sample import load_model
-from pdmd.teachers import Compute
+from pdmd.teachers import Compute, Prompts
 from pdmd.teachers.fine_tune import identity_of
 from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.load import load_teacher
 from pdmd.train.batches import Batches
+from pdmd.train.training_prompts import checksum
 from tests.support.edited_models import change_json, change_weights
 from tests.support.fingerprints import Network, fingerprint, picture
 from tests.support.random_students import write_student
@@ -119,6 +123,47 @@ def test_a_used_folder_gets_the_samples_of_a_new_one(first, change, is_set_aside
     again, sampled = generate_into(tmp_path / "used", first)
     assert again == before
     assert sampled == 0 or not is_set_aside
+
+
+ONE_PROMPT = PromptSet("mine.jsonl", "open", 0, "0" * 64, (Prompt("a", "a dog", (), 0),))
+
+
+@pytest.mark.parametrize(
+    ("frames", "size", "sampled"), [(2, (16, 32), 0), (3, (16, 32), 1), (2, (32, 16), 1), (2, (16, 16), 1)]
+)
+def test_samples_of_an_earlier_version_are_reused_only_at_the_models_size(frames, size, sampled, tmp_path):
+    """Their identity had no configuration, and so did not say how large they are."""
+    suite = Suite("one", {}, ())
+    generate(Generation(suite, ONE_PROMPT, Model(), batch_size=1), tmp_path)
+    model = Model(Model().identity | {CONFIGURATION: "0"})
+    model.frames, model.teacher, model.earlier_identities = frames, SimpleNamespace(size=size), list
+    generate(Generation(suite, ONE_PROMPT, model, batch_size=1), tmp_path)
+    assert model.sampled == sampled
+
+
+@pytest.mark.parametrize("change", [{}, {"first_sample": "another"}, {"hardware": "another"}, {"denoising_seconds": 1}])
+def test_a_slow_model_keeps_its_earlier_speed_only_for_the_same_samples_and_machine(change, tmp_path, monkeypatch):
+    """All samples are there, so timing the model again would cost a batch."""
+    generation = Generation(Suite("one", {}, (), frames=1), ONE_PROMPT, load_model("mixture", steps=1), batch_size=1)
+    monkeypatch.setattr(type(generation.model.teacher), "pixels", lambda *_: picture(0)[None, None])
+    first = generate_and_time(generation, tmp_path, no_progress, ALONE)
+    earlier = replace(first, **{"denoising_seconds": 1000, "measured": "earlier"} | change)
+    assert (generate_and_time(generation, tmp_path, no_progress, ALONE, earlier) == earlier) == (not change)
+
+
+def test_a_run_notices_any_change_of_its_prompts_and_first_frames():
+    """A run is resumed, with its pool, only if this checksum is the same."""
+    texts, images = ["a cat", "a dog"], [picture(0), picture(1)]
+    prompt_sets = [
+        [Prompts(texts)],
+        [Prompts(texts), Prompts(["a cow"])],
+        [Prompts(texts[::-1])],
+        [Prompts(["a cata", " dog"])],
+        [Prompts(texts, images)],
+        [Prompts(texts, [images[0], picture(2)])],
+        [Prompts(texts, [images[0], (images[1], picture(2))])],
+    ]
+    assert len(set(map(checksum, prompt_sets))) == len(prompt_sets)
 
 
 def write_lora(file: Path, value: float, prefix: str = "transformer") -> str:

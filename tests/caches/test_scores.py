@@ -4,10 +4,12 @@ import os
 import shutil
 from dataclasses import dataclass, replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 
+from pdmd.benchmark.features import estimators
 from pdmd.benchmark.features.optional import NetworkError
 from pdmd.benchmark.results import provenance
 from pdmd.benchmark.running.user_metrics import load_metrics
@@ -270,3 +272,11 @@ def test_scores_in_memory_are_not_changed_by_those_who_use_them(tmp_path, use_ca
     from_disk: cache.Rows = {}
     cache.ScoreCache({}, in_memory=from_disk).complete(folder, [folder.samples], measure, no_progress)
     assert from_disk == in_memory != {}
+
+
+@pytest.mark.parametrize("change", [{"digest": "1" * 64}, {"device": "cuda"}])
+def test_a_networks_provenance_has_its_weights_and_its_device(change):
+    """The cache knows a network only by its provenance, and other weights may have the same path."""
+    network = SimpleNamespace(path=Path("weights.pth"), digest="0" * 64, device="cpu")
+    changed = SimpleNamespace(**vars(network) | change)
+    assert estimators.Network.record(changed, "name") != estimators.Network.record(network, "name")

@@ -1,6 +1,7 @@
 """Wherever an adapter goes, it means W + (alpha / rank) B A: in its files, in exports, loaded again, and at the start
 of another run. The expected weights are computed here, from the base's files and the adapter's parameters."""
 
+import json
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -9,6 +10,7 @@ import torch
 from diffusers import WanPipeline, WanTransformer3DModel
 from peft import PeftModel
 from safetensors.torch import load_file, save_file
+from tokenizers import Tokenizer
 from torch import Tensor, nn
 
 from pdmd.config import make_config
@@ -126,6 +128,47 @@ def test_adapters_in_training_compute_with_their_merged_weights(tuned):
         assert_velocity(tuned.teacher, net, weights)
 
 
+@pytest.mark.parametrize("keep_attention", [False, True])
+def test_an_adapter_gets_the_gradient_of_its_merged_weights_under_checkpointing(wan_folder, keep_attention):
+    """The backward pass recomputes the blocks after the critic has run on the same base. By the chain rule,
+    dB = s dW A^T and dA = s B^T dW."""
+    teacher = load_teacher(str(wan_folder), compute=Compute(checkpointing=True, keep_attention=keep_attention))
+    student, critic = trained_adapter(teacher, 0), trained_adapter(teacher, 1)
+    x, t, cond = noise(teacher, [0], 5), torch.tensor([0.6]), teacher.encode(["a cross"])
+    loss = teacher.velocity(student, x, t, cond).square().mean()
+    teacher.velocity(critic, x, t, cond)
+    loss.backward()
+
+    stock = WanTransformer3DModel.from_config(teacher.pipeline.transformer.config)
+    stock.load_state_dict(added(stored_weights(wan_folder / "transformer"), change_of(student)))
+    stock(x, 1000 * t, cond).sample.square().mean().backward()
+    for layer, (a, b) in student.parts().items():
+        dw = ALPHA / RANK * stock.get_parameter(f"{layer}.weight").grad
+        torch.testing.assert_close(
+            (a.weight.grad, b.weight.grad), (b.weight.T @ dw, dw @ a.weight.T), rtol=1e-3, atol=1e-7
+        )
+    assert all(parameter.grad is None for parameter in critic.parameters())
+
+
+def test_the_graphs_for_onnx_compute_what_the_stock_pipeline_does(simple, tiny, tmp_path, monkeypatch):
+    """Tracing them takes a minute, so here the modules are run that would be traced."""
+    graphs = {}
+    monkeypatch.setattr("pdmd.export.onnx_graphs.save", lambda net, inputs, file: graphs.update({file.stem: net}))
+    out, stock = export(str(simple.folder), tmp_path / "out", "onnx"), WanPipeline.from_pretrained(tiny("wan2.2"))
+    description = json.loads((out / "model.json").read_text())
+    assert [description[key] for key in ("experts", "latent", "fps", "guidance")] == [[1, 1, 2, 2], [4, 2, 4, 6], 8, 1]
+    assert description["grid"] == pytest.approx(GRID)
+    for expert, weights in enumerate(simple.weights, start=1):
+        assert_weights(graphs[f"expert_{expert}"].net.state_dict(), weights)
+
+    tokens = torch.tensor([Tokenizer.from_file(str(out / "tokenizer.json")).encode("a cross").ids])
+    embeds, _ = stock.encode_prompt("a cross", do_classifier_free_guidance=False, max_sequence_length=16)
+    torch.testing.assert_close(graphs["prompt"](tokens), embeds)
+    x = torch.randn(1, 4, 1, 4, 6, generator=torch.Generator().manual_seed(0))
+    pixels = stock.vae.decode(x * stock.vae.config.latents_std[0] + stock.vae.config.latents_mean[0]).sample
+    torch.testing.assert_close(graphs["pixels"](x), pixels, rtol=0, atol=1e-4)
+
+
 def test_a_student_comes_back_with_its_weights_for_sampling_and_as_a_teacher(tuned, tmp_path):
     """Its files hold the teacher's LoRA too, in layers of different ranks, and so do those of an export."""
     student = load_model(str(export(str(tuned.folder), tmp_path / "lora", "lora")))
@@ -135,6 +178,7 @@ def test_a_student_comes_back_with_its_weights_for_sampling_and_as_a_teacher(tun
         assert_weights(as_teacher.experts[expert].state_dict(), weights)
     assert (as_teacher.size, as_teacher.weights) == ((32, 48), [1.0] * 3)
     assert as_teacher.grid(as_teacher.steps) == pytest.approx(GRID)
+    assert "load_lora_weights" not in (tmp_path / "lora" / "README.md").read_text(encoding="utf-8")
     assert not list((tmp_path / "lora").glob("*_peft")), "PEFT would leave out the change of a bias"
 
 
@@ -179,6 +223,13 @@ def test_a_fully_fine_tuned_student_keeps_its_experts_apart(tiny, tmp_path):
     pipeline.scheduler.set_timesteps(4)
     assert pipeline.scheduler.sigmas.tolist() == pytest.approx(GRID)
     assert GRID[0] > pipeline.config.boundary_ratio > GRID[1]
+
+
+def test_a_student_of_ti2v_5b_keeps_the_timesteps_for_each_token(tiny, tmp_path):
+    """Without them, the stock pipeline would hand the first frame to the transformer as extra channels."""
+    teacher = load_teacher(str(tiny("wan2.2-5b-i2v")))
+    teacher.write_student(teacher.experts, (1.0, 0.0), [0], tmp_path / "student")
+    assert json.loads((tmp_path / "student" / "model_index.json").read_text())["expand_timesteps"] is True
 
 
 def test_peft_and_comfyuis_names_give_the_weights_of_a_student_with_a_teachers_lora(wan_folder, tmp_path):
