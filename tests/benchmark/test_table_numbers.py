@@ -366,6 +366,19 @@ def test_every_cell_of_the_table_of_gates_follows_from_the_items(case):
             assert_printed(catches, in_unit(name, caught), digits=3)
 
 
+def test_the_tables_of_prompts_have_the_greatest_losses_and_gains(case):
+    """Up to five of each, with the base's value before the student's."""
+    sections = ComparisonReporter(case.comparison).findings(Medium.MARKDOWN).folded
+    for metric in "fidelity", "sprites_similarity":
+        base, student = (prompt_means(folder, metric) for folder in case.folders)
+        losses = SUITE[metric].sign * (student - base)
+        order = np.argsort(-losses)
+        shown = [*order[losses[order] > 0][:5], *order[losses[order] < 0][-5:]]
+        (table,) = [body for heading, body in sections if metric in heading]
+        for line, prompt in zip(table.splitlines()[2:], shown, strict=True):
+            assert_printed(line, [prompt, prompt, base[prompt], student[prompt]], digits=4)  # its id and its text first
+
+
 def test_the_legend_has_the_level_and_the_tails_of_the_intervals(case):
     """The tail on the good side is the one that can fail a gate."""
     below, above = gate_tails(case.require)
@@ -441,6 +454,33 @@ def test_still_clips_count_in_the_flow_only_as_far_as_they_can_be_seen(tmp_path)
     assert [*of_means.means, of_means.change] == pytest.approx([15 / 6, 9.7 / 6, 9.7 / 15 - 1])
     assert typical.change == pytest.approx(np.prod([0.1, 0.75, 1.1, 0.8, 0.9]) ** (1 / 5) - 1)
     assert (comparison.changes[0].judged.n, comparison.changes[0].judged.stopped) == (5, 1)
+
+
+def test_each_row_of_the_flow_has_its_own_verdict(tmp_path):
+    """One fast clip has lost most of its motion. The mean may have lost too much, and the typical prompt has not."""
+    base = np.array([20.0, *np.linspace(2, 3, 11)])
+    student = np.array([10.0, *1.01 * base[1:]])
+    folders = write(tmp_path / "base", {FLOW: base}), write(tmp_path / "new", {FLOW: student})
+    of_means, typical = tables.table_rows(
+        judge(align(*folders), parse_gates(f"[gate.{FLOW}]\nmargin = 0.2", "mine.toml"))
+    )
+    assert of_means.interval.low < -0.2 < typical.interval.low
+    assert (of_means.status, typical.status) == ("undecided", "passed")
+
+
+@pytest.mark.parametrize(
+    ("sharpness", "contrast", "changes"),
+    [(1.0, 1.5, [0, 1 / 1.5**2 - 1]), (0.5, 0.75, [-0.5, -1 / 9]), (0.5, 1.0, [-0.5])],
+)
+def test_sharpness_has_both_rows_if_the_contrast_hides_or_explains_a_loss(sharpness, contrast, changes, tmp_path):
+    """The parameters are the student's values over the base's."""
+    levels, folders = np.linspace(20, 40, 8), []
+    for name, factors in {"base": (1, 1), "new": (sharpness, contrast)}.items():
+        columns = {"sharpness": factors[0] * levels, TONE["contrast"]: factors[1] * levels}
+        folders.append(write(tmp_path / name, columns, change=lambda result: result["metrics"].pop()))
+    comparison = judge(align(*folders), parse_gates("[gate.sharpness]\nmargin = 0.35", "mine.toml"))
+    rows = [row for row in tables.table_rows(comparison) if row.title.startswith("sharpness")]
+    assert [row.change for row in rows] == pytest.approx(changes)
 
 
 @pytest.mark.parametrize(("size", "allowed"), [((127, 192), -0.15), ((192, 127), -0.15), ((128, 192), -0.35)])

@@ -77,8 +77,9 @@ def test_other_files_of_a_model_give_the_conditions_of_no_cache(edit, filled, ti
 
 def test_other_prompts_images_and_sizes_give_the_conditions_of_no_cache(tiny, tmp_path):
     """One teacher answers all requests, so its cache in memory is warm too."""
-    cached = load_teacher(str(tiny("wan2.2-i2v")), embeddings=tmp_path)
-    uncached, before = load_teacher(str(tiny("wan2.2-i2v"))), conditions(cached)
+    small = {"height": 16, "width": 32}
+    cached = load_teacher(str(tiny("wan2.2-i2v")), embeddings=tmp_path, settings=small)
+    uncached, before = load_teacher(str(tiny("wan2.2-i2v")), settings=small), conditions(cached)
 
     def check(with_cache, without_cache, **inputs: list) -> None:
         expected = conditions(without_cache, **inputs)
@@ -91,7 +92,7 @@ def test_other_prompts_images_and_sizes_give_the_conditions_of_no_cache(tiny, tm
     retouched[-1, -1] += 128
     for images in IMAGES[::-1], [IMAGES[1]] * 2, [IMAGES[0], retouched], [IMAGES[0], IMAGES[1].reshape(48, 32, 3)]:
         check(cached, uncached, images=images)
-    for size in (16, 48), (32, 32), (48, 32):
+    for size in (16, 16), (32, 32), (32, 16):
         check(cached.at_size(*size), uncached.at_size(*size))
     for teacher in cached, uncached:
         teacher.resize({"frames": 9})
@@ -264,10 +265,8 @@ def recordings(teacher, prompts=stock_pipelines.PROMPTS[:2], images=IMAGES) -> l
 
 def test_a_stock_pipelines_cached_conditions_are_those_of_no_cache(tmp_path):
     """They depend on the whole call, since pdmd does not know which of its arguments the encoders get."""
-    model, cache = (
-        stock_pipelines.save(stock_pipelines.instruct_pix2pix, tmp_path / "model", steps=2),
-        tmp_path / "cache",
-    )
+    cache, quick = tmp_path / "cache", {"steps": 2, "guidance": 1, "height": 16, "width": 24}
+    model = stock_pipelines.save(stock_pipelines.instruct_pix2pix, tmp_path / "model", **quick)
     cached = load_teacher(str(model), embeddings=cache)
     before = recordings(cached)
 
@@ -293,7 +292,7 @@ def test_a_stock_pipelines_cached_conditions_are_those_of_no_cache(tmp_path):
 
 def test_a_stock_pipelines_call_is_part_of_its_cached_conditions(tmp_path):
     """With a clip skip, the same encoder gives another embedding of the same prompt."""
-    model = stock_pipelines.save(stock_pipelines.sd15, tmp_path / "model", steps=2)
+    model = stock_pipelines.save(stock_pipelines.sd15, tmp_path / "model", steps=2, guidance=1)
     before = recordings(load_teacher(str(model), embeddings=tmp_path / "cache"))
     teacher = load_teacher(str(model), embeddings=tmp_path / "cache", settings={"call": {"clip_skip": 1}})
     warm = recordings(teacher)

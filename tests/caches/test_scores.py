@@ -186,7 +186,7 @@ def what_was_seen(folder: SampleFolder) -> list:
     def note_inputs(samples: list[Sample], task: object) -> PromptScore:
         items = []
         for sample in samples:
-            inputs = [folder.suite, sample.seed, Path(sample.file).suffix, folder.sizes.get(sample.file)]
+            inputs = [folder.suite, folder.domain, sample.seed, Path(sample.file).suffix, folder.sizes.get(sample.file)]
             program = [cache.STATISTICS_VERSION, provenance.packages()]
             items.append(replace(Item.of(sample), frames=1, facts={"seen": repr([inputs, program])}))
         return PromptScore(items)
@@ -196,7 +196,7 @@ def what_was_seen(folder: SampleFolder) -> list:
 
 
 @pytest.mark.parametrize(
-    "change", ["suite", "seed", "suffix", "resized sample", "statistics", "av", "opencv", "pillow"]
+    "change", ["suite", "domain", "seed", "suffix", "resized sample", "statistics", "av", "opencv", "pillow"]
 )
 def test_a_score_depends_on_how_its_files_are_read(change, tmp_path, monkeypatch, use_cache):
     """These inputs change a value only now and then: another decoder may round one pixel differently."""
@@ -205,6 +205,7 @@ def test_a_score_depends_on_how_its_files_are_read(change, tmp_path, monkeypatch
     shutil.copy(folder.path / "1.png", folder.path / "1.gif")
     changed_folders = {
         "suite": replace(folder, suite="another"),
+        "domain": replace(folder, domain="none"),
         "seed": replace(folder, samples=[first, replace(second, seed=2)]),
         "suffix": replace(folder, samples=[first, replace(second, file="1.gif")]),
         "resized sample": replace(folder, sizes={"1.png": (16, 24)}),

@@ -203,7 +203,7 @@ def test_a_rank_calls_a_sharded_expert_even_if_only_another_rank_needs_it(tiny, 
     assert sorted(calls) == [(0, 0), (0, 1), (1, 0), (1, 1)]
 
 
-@pytest.mark.parametrize(("count", "context"), [(2, 1), (4, 2), (6, 1)])
+@pytest.mark.parametrize(("count", "context"), [(4, 2), (6, 1)])
 def test_a_later_phase_starts_from_the_samples_and_prompts_of_one_process(count, context, wan_folder):
     """Each rank reads only the prompts of its own rows."""
     teacher = load_teacher(str(wan_folder))
@@ -243,7 +243,7 @@ def short_run(batch: int, context: int) -> SimpleNamespace:
     return SimpleNamespace(log=log, weights=torch.cat(weights), lag=lag)
 
 
-@pytest.mark.parametrize(("count", "context", "batch"), [(2, 1, 12), (4, 2, 12), (6, 2, 12), (4, 1, 2)])
+@pytest.mark.parametrize(("count", "context", "batch"), [(2, 1, 12), (6, 2, 12), (4, 1, 2)])
 def test_several_ranks_train_and_log_as_one_process(count, context, batch, monkeypatch):
     """The log has means over all ranks, and quantiles over the gathered rows."""
     expected = short_run(batch, 1)

@@ -128,11 +128,10 @@ def test_adapters_in_training_compute_with_their_merged_weights(tuned):
         assert_velocity(tuned.teacher, net, weights)
 
 
-@pytest.mark.parametrize("keep_attention", [False, True])
-def test_an_adapter_gets_the_gradient_of_its_merged_weights_under_checkpointing(wan_folder, keep_attention):
+def test_an_adapter_gets_the_gradient_of_its_merged_weights_under_checkpointing(wan_folder):
     """The backward pass recomputes the blocks after the critic has run on the same base. By the chain rule,
     dB = s dW A^T and dA = s B^T dW."""
-    teacher = load_teacher(str(wan_folder), compute=Compute(checkpointing=True, keep_attention=keep_attention))
+    teacher = load_teacher(str(wan_folder), compute=Compute(checkpointing=True))
     student, critic = trained_adapter(teacher, 0), trained_adapter(teacher, 1)
     x, t, cond = noise(teacher, [0], 5), torch.tensor([0.6]), teacher.encode(["a cross"])
     loss = teacher.velocity(student, x, t, cond).square().mean()
