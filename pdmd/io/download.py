@@ -73,7 +73,7 @@ def _chunks(url: str, update: Update, is_whole: Callable[[], bool]) -> Iterator[
                 received += len(chunk)
                 if size >= MEGABYTE:
                     update(received // MEGABYTE, size // MEGABYTE)
-            states_length = size > 0 or response.chunked
+            states_length = size > 0 or "chunked" in response.headers.get("Transfer-Encoding", "")
         if received < size:  # http.client reports no error for that
             raise ConnectionResetError(f"the connection broke after {received} of {size} bytes")
         if not states_length and not is_whole():
