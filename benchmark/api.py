@@ -69,7 +69,7 @@ def compare(
     """
     from .compare.pairs_or_sets import as_pairs_or_sets
     from .judging.comparison import Comparison
-    from .render.comparison_page import shown
+    from .render.comparison_report.comparison_page import shown
 
     sides, gates_file = (as_path("base", base), as_path("student", student)), optional(as_path, "gates", gates)
     same_noise, settings = as_flag("same_noise", same_noise), _settings("pdmd.compare", settings, COMPARISON_SETTINGS)

@@ -20,6 +20,43 @@ if TYPE_CHECKING:
 MOVED_MODULES = {
     "pdmd.benchmark.measuring": "pdmd.benchmark.result",
     "pdmd.benchmark.metric_table": "pdmd.benchmark.metrics.table",
+    "pdmd.benchmark.render.answer": "pdmd.benchmark.render.verdict.shares_kept",
+    "pdmd.benchmark.render.artefact_table": "pdmd.benchmark.render.comparison_report.artefact_table",
+    "pdmd.benchmark.render.base_ids": "pdmd.benchmark.render.comparison_report.base_ids",
+    "pdmd.benchmark.render.blind_page": "pdmd.benchmark.render.comparison_report.blind_page",
+    "pdmd.benchmark.render.causes": "pdmd.benchmark.render.verdict.causes",
+    "pdmd.benchmark.render.charts": "pdmd.benchmark.render.formats.charts",
+    "pdmd.benchmark.render.comparison_page": "pdmd.benchmark.render.comparison_report.comparison_page",
+    "pdmd.benchmark.render.comparison_reporter": "pdmd.benchmark.render.comparison_report.comparison_reporter",
+    "pdmd.benchmark.render.decay_plot": "pdmd.benchmark.render.comparison_report.decay_plot",
+    "pdmd.benchmark.render.exhibits": "pdmd.benchmark.render.formats.embedded_media",
+    "pdmd.benchmark.render.figures": "pdmd.benchmark.render.verdict.key_numbers",
+    "pdmd.benchmark.render.findings": "pdmd.benchmark.render.formats.findings",
+    "pdmd.benchmark.render.flow_plot": "pdmd.benchmark.render.formats.flow_plot",
+    "pdmd.benchmark.render.headline": "pdmd.benchmark.render.verdict.headline",
+    "pdmd.benchmark.render.history": "pdmd.benchmark.render.result_report.history",
+    "pdmd.benchmark.render.junit": "pdmd.benchmark.render.formats.junit",
+    "pdmd.benchmark.render.markdown": "pdmd.benchmark.render.result_report.markdown",
+    "pdmd.benchmark.render.markup": "pdmd.benchmark.render.formats.markup",
+    "pdmd.benchmark.render.more_seeds": "pdmd.benchmark.render.verdict.more_seeds",
+    "pdmd.benchmark.render.next_step": "pdmd.benchmark.render.verdict.next_step",
+    "pdmd.benchmark.render.opening": "pdmd.benchmark.render.result_report.featured_samples",
+    "pdmd.benchmark.render.overview": "pdmd.benchmark.render.result_report.overview",
+    "pdmd.benchmark.render.overview_notes": "pdmd.benchmark.render.comparison_report.overview_notes",
+    "pdmd.benchmark.render.overview_rows": "pdmd.benchmark.render.comparison_report.overview_rows",
+    "pdmd.benchmark.render.paper": "pdmd.benchmark.render.result_report.paper",
+    "pdmd.benchmark.render.pictures": "pdmd.benchmark.render.result_report.contact_sheet",
+    "pdmd.benchmark.render.remedies": "pdmd.benchmark.render.verdict.remedies",
+    "pdmd.benchmark.render.reporter": "pdmd.benchmark.render.formats.reporter",
+    "pdmd.benchmark.render.results_page": "pdmd.benchmark.render.result_report.results_page",
+    "pdmd.benchmark.render.sampling": "pdmd.benchmark.render.verdict.sampler_notes",
+    "pdmd.benchmark.render.summary": "pdmd.benchmark.render.result_report.summary",
+    "pdmd.benchmark.render.tables": "pdmd.benchmark.render.verdict.tables",
+    "pdmd.benchmark.render.terminal": "pdmd.benchmark.render.result_report.terminal",
+    "pdmd.benchmark.render.time_plot": "pdmd.benchmark.render.formats.time_plot",
+    "pdmd.benchmark.render.tradeoff": "pdmd.benchmark.render.result_report.tradeoff_plot",
+    "pdmd.benchmark.render.visible_artefacts": "pdmd.benchmark.render.result_report.visible_artefacts",
+    "pdmd.benchmark.render.words": "pdmd.benchmark.render.verdict.words",
     "pdmd.benchmark.studies": "pdmd.gpu_test",
     "pdmd.benchmark.studies.gpu": "pdmd.gpu_test",
 }
@@ -74,6 +111,9 @@ MOVED_NAMES = {
         "share": "pdmd.benchmark.metrics.common.spec:share",
         "yes_or_no": "pdmd.benchmark.metrics.common.spec:yes_or_no",
     },
+    "pdmd.benchmark.render.result_report.markdown": {
+        "AUTOLINK": "pdmd.benchmark.render.formats.markdown_text:AUTOLINK",
+    },
     "pdmd.benchmark.run": {"sampling_modes": "pdmd.io.modes:sampling_modes"},
 }
 
@@ -85,7 +125,7 @@ def compare(
     from .judge import judge
     from .judging.align.values import align
     from .judging.gate_files import read_gates
-    from .render.headline import with_summary
+    from .render.verdict.headline import with_summary
 
     gates = read_gates(gates_file) if gates_file else None
     return with_summary(judge(align(baseline, new, same_noise), gates))

@@ -19,13 +19,13 @@ from pdmd.io.markers import COMPARISON
 from pdmd.io.outputs import write_output
 
 from .judge import Verdict
-from .render.markdown import joint, markdown
-from .render.overview import ModelRow, Overview
-from .render.overview_notes import warn_of_fast_base
-from .render.overview_rows import model_rows, overview_with_sentences
-from .render.pictures import write_picture
-from .render.reporter import Reporter
-from .render.results_page import results_page
+from .render.comparison_report.overview_notes import warn_of_fast_base
+from .render.comparison_report.overview_rows import model_rows, overview_with_sentences
+from .render.formats.reporter import Reporter
+from .render.result_report.contact_sheet import write_picture
+from .render.result_report.markdown import joint, markdown
+from .render.result_report.overview import ModelRow, Overview
+from .render.result_report.results_page import results_page
 from .results.result import Result
 from .results.saved import SavedResult, with_rows
 from .same_seed.check import Rule
@@ -56,7 +56,7 @@ def write_comparison(
     reporter: Reporter[Any], markdown: Path | None, junit: Path | None, write_json: Callable[[str], None]
 ) -> None:
     """Print a comparison, and write it in the formats for CI that were asked for. There is a `reporter` for each kind
-    of comparison: of prompts (render/comparison_reporter.py), of samples from the same seed, and of unpaired sets."""
+    of comparison: of prompts (render/comparison_report/), of samples from the same seed, and of unpaired sets."""
     reporter.show()
     if markdown:
         write_output(markdown, reporter.markdown(), COMPARISON)

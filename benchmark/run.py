@@ -26,7 +26,7 @@ from pdmd.io.terminal import log
 from .judge import judge_all
 from .judging.base import with_base_first
 from .judging.gate_files import Gates, read_gates
-from .render.overview import Overview
+from .render.result_report.overview import Overview
 from .report import overview_of, write_joint_report, write_report
 from .result import make_result, write_result
 from .results.stale import delete_reports

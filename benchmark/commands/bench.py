@@ -357,7 +357,7 @@ def _run_silently(request: Request) -> list[Path]:
 def _run(request: Request, sources: Sequence[ModelSource]) -> list[Path]:
     """Run one suite. Print the answer, the numbers, what is missing, and where the reports are. Returns the paths of
     the results."""
-    from ..render.terminal import show_results
+    from ..render.result_report.terminal import show_results
     from ..results.result import load
     from ..run import run_benchmark
     from .models import how_to_compare

@@ -21,7 +21,7 @@ from .earlier_answers import SETS_PAGE, remove_answers, removing_pages_on_error,
 
 if TYPE_CHECKING:
     from ..judging.comparison import Comparison
-    from ..render.reporter import Reporter
+    from ..render.formats.reporter import Reporter
     from ..same_seed.result import SameSeedComparison
     from ..unpaired.result import SetComparison
 
@@ -222,7 +222,7 @@ def _warn_of_shared_files(files: dict[str, Path | None]) -> None:
 
 def _accept(baseline: Path, new: Path, reason: str, outputs: Outputs, **options: Any) -> None:
     from ..compare.accept import accept
-    from ..render.comparison_reporter import ComparisonReporter
+    from ..render.comparison_report.comparison_reporter import ComparisonReporter
 
     accepted = accept(baseline, new, reason, **options)
     if accepted.comparison is not None:
@@ -237,9 +237,9 @@ def _accept(baseline: Path, new: Path, reason: str, outputs: Outputs, **options:
 def _report_prompts(comparison: Comparison, outputs: Outputs, sides: Sequence[Path], question: str | None) -> None:
     """If a side was measured just now, a page goes beside its result even if none was asked for."""
     from ..judging.blind_pairs import QUESTION, blind_pairs
-    from ..render.blind_page import write_blind_page
-    from ..render.comparison_page import paths_in
-    from ..render.comparison_reporter import ComparisonReporter
+    from ..render.comparison_report.blind_page import write_blind_page
+    from ..render.comparison_report.comparison_page import paths_in
+    from ..render.comparison_report.comparison_reporter import ComparisonReporter
     from ..report import write_page
 
     if outputs.blind:

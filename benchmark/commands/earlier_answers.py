@@ -26,7 +26,7 @@ def remove_answers(paths: Sequence[Path | None]) -> None:
 def same_seed_page(sides: Sequence[Path], out: Path | None) -> Path:
     """Where the check of samples from the same seed writes its page without --html."""
     from ..compare.same_seed import FOLDER, names_of
-    from ..render.comparison_page import file_name
+    from ..render.comparison_report.comparison_page import file_name
 
     names = names_of(sides)
     return out / file_name([FOLDER.name, *names]) if out else FOLDER / file_name(names)
@@ -64,7 +64,7 @@ def _result_folders(sides: Sequence[Path], out: Path | None, suite: str | None) 
 
 def _pages_of(sides: Sequence[Path], folder: Path) -> list[Path]:
     """The pages in a folder of results that show this pair."""
-    from ..render.comparison_page import LATEST_PAGE, file_name
+    from ..render.comparison_report.comparison_page import LATEST_PAGE, file_name
     from ..results.compat import is_page_of_sets
     from ..running.request import distinct_names
     from ..unpaired.report import sides_id

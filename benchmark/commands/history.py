@@ -27,7 +27,7 @@ def history(
     """Show how a model's numbers changed over time, or by checkpoint."""
     check_results_exist(results)
 
-    from ..render.history import histories, write
+    from ..render.result_report.history import histories, write
 
     for path in write(histories(results), out, prompt):
         print(visible(path))

@@ -11,7 +11,7 @@ import typer
 from pdmd.errors import UserError, visible
 
 if TYPE_CHECKING:
-    from ..render.overview import Overview
+    from ..render.result_report.overview import Overview
 
 
 def report(
@@ -33,7 +33,7 @@ def report(
     """Put several results into one table and one page."""
     check_results_exist(results)
 
-    from ..render.terminal import show_overview
+    from ..render.result_report.terminal import show_overview
 
     paths, overview = report_on(results, out, base)
     if overview:

@@ -24,8 +24,8 @@ from ..judge import judge
 from ..judging.align.values import align, first_of
 from ..judging.comparison import Comparison
 from ..judging.gate_files import Gates, read_gates
-from ..render.headline import with_summary
-from ..render.history import summary
+from ..render.result_report.history import summary
+from ..render.verdict.headline import with_summary
 from ..results import result
 from ..results.provenance import without_folders
 from ..results.saved import (

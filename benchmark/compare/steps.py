@@ -18,7 +18,7 @@ from ..judging.comparison import Comparison
 from ..judging.gate_files import Gates
 from ..judging.votes import Ballots
 from ..metrics.table import DIS
-from ..render.headline import with_summary
+from ..render.verdict.headline import with_summary
 from ..results.causes import causes_of
 from ..results.saved import SavedResult, is_result, locate, read_saved
 from ..results.stale import STALE, why_stale

@@ -16,7 +16,7 @@ from ..features.weights import SOURCES, absence, alternative_option, fetch_comma
 from ..judging.align.estimators import RAFT, alternative_in, flow_of, networks_behind, networks_to_match, weights_of
 from ..judging.gate_files import Gates
 from ..metrics.table import DIS, spec, title
-from ..render.paper import STAND_INS
+from ..render.result_report.paper import STAND_INS
 from ..results.saved import SavedResult, read_saved
 from ..samples.sample_folder import SampleFolder
 from .networks import networks_of_metrics

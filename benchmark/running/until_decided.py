@@ -16,8 +16,8 @@ from ..judge import TOO_EARLY, judge
 from ..judging.align.values import align
 from ..judging.comparison import Comparison
 from ..judging.gate_files import Gates
-from ..render.headline import headline_of
-from ..render.words import check_title, with_and
+from ..render.verdict.headline import headline_of
+from ..render.verdict.words import check_title, with_and
 from ..report import write_report
 from ..results.result import STOPPED, Result, save
 from ..samples.rounds import MIN_PROMPTS_TO_PASS, Round, rounds_of

@@ -1,4 +1,4 @@
-"""Reports a comparison of sets in the five formats of render/reporter.py, with sheets of samples."""
+"""Reports a comparison of sets in the five formats of render/formats/reporter.py, with sheets of samples."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ from pdmd.io.outputs import keeping_earlier, write_output
 from pdmd.media import image_grid, write_png
 
 from ..judging.checks import Check
-from ..render import markup
-from ..render.findings import Findings
-from ..render.markdown import escape
-from ..render.reporter import Medium, Reporter
+from ..render.formats import markup
+from ..render.formats.findings import Findings
+from ..render.formats.markdown_text import escape
+from ..render.formats.reporter import Medium, Reporter
 from ..results import provenance
 from ..results.saved import SETS_FILE
 from .result import LEGEND, SCHEMA_VERSION, SET_METRICS, SetComparison, SetScores

@@ -43,7 +43,7 @@ def export(
     compute = compute_in(device, dtype)
     announce(f"exporting {model}")
 
-    from pdmd.benchmark.render.markdown import table
+    from pdmd.benchmark.render.result_report.markdown import table
     from pdmd.benchmark.results.result import load_all
     from pdmd.benchmark.results.saved import locate
 

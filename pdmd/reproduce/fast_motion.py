@@ -12,7 +12,7 @@ from pathlib import Path
 import numpy as np
 
 from pdmd.benchmark import features, stats
-from pdmd.benchmark.render.markdown import grid
+from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.benchmark.suites import MOTION, load_prompts
 from pdmd.io.outputs import write_output
 from pdmd.pans.world import speed_and_blur

@@ -12,7 +12,7 @@ from matplotlib.figure import Figure
 
 from pdmd.benchmark.metrics.world.frechet_sprites import MIN_PROMPTS
 from pdmd.benchmark.metrics.world.frechet_sprites import NAME as FRECHET
-from pdmd.benchmark.render.markdown import grid
+from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.benchmark.results.saved import SavedResult, read_saved
 from pdmd.errors import UserError
 from pdmd.io.outputs import write_output, write_plot

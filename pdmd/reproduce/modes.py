@@ -12,7 +12,7 @@ from pathlib import Path
 import numpy as np
 from matplotlib.figure import Figure
 
-from pdmd.benchmark.render.markdown import grid
+from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.io.outputs import write_plot
 from pdmd.sample import Guided, load_model
 from pdmd.sample.modes import SAMPLES, measure

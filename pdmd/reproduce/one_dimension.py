@@ -16,7 +16,7 @@ from matplotlib.figure import Figure
 from torch import Tensor, nn
 
 from pdmd import flow
-from pdmd.benchmark.render.markdown import grid
+from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.io.outputs import write_plot
 from pdmd.teachers.families.mixture import MLP, Mixture
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from pdmd.benchmark.judging.paired_tests import FLOW_FLOOR
 from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.metrics.world.frechet_sprites import NAME as FRECHET
-from pdmd.benchmark.render.markdown import grid
+from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.benchmark.results import provenance
 from pdmd.benchmark.results.saved import SavedResult
 from pdmd.io.files import write_text

@@ -15,7 +15,7 @@ import numpy as np
 from matplotlib.figure import Figure
 
 from pdmd.benchmark import stats
-from pdmd.benchmark.render.markdown import grid
+from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.io.outputs import write_output, write_plot
 
 from .paper_page import origin

@@ -11,7 +11,7 @@ import pandas as pd
 import pytest
 
 from pdmd.benchmark.features.dis import Dis
-from pdmd.benchmark.render import markdown
+from pdmd.benchmark.render.result_report import markdown
 from pdmd.benchmark.results import result
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.running import networks as scorers

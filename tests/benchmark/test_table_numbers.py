@@ -20,9 +20,9 @@ from pdmd.benchmark.judging.align.values import align
 from pdmd.benchmark.judging.gate_files import parse_gates
 from pdmd.benchmark.metrics.common.spec import MetricSpec
 from pdmd.benchmark.metrics.table import METRICS, title
-from pdmd.benchmark.render import tables
-from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.reporter import Medium
+from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.formats.reporter import Medium
+from pdmd.benchmark.render.verdict import tables
 from pdmd.benchmark.report import overview_of
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.samples.speed import Speed

@@ -12,7 +12,7 @@ import torch
 from safetensors.torch import save_file
 
 from pdmd.benchmark.judging.align import equal_noise
-from pdmd.benchmark.render.exhibits import PageMedia
+from pdmd.benchmark.render.formats.embedded_media import PageMedia
 from pdmd.benchmark.samples.manifest import Sample
 from pdmd.benchmark.samples.preview import preview_of
 from pdmd.benchmark.samples.sample_folder import SampleFolder

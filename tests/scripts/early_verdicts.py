@@ -28,7 +28,7 @@ from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED, worst
 from pdmd.benchmark.judging.gate_files import Gates, default_gates
 from pdmd.benchmark.judging.gates import ALLOWED_RISE, decide_artefacts
 from pdmd.benchmark.judging.paired_tests import PairedCounts, PairedValues
-from pdmd.benchmark.render.markdown import grid
+from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.benchmark.results.provenance import commit_text
 from pdmd.benchmark.results.saved import SavedResult, read_saved
 from pdmd.benchmark.samples.rounds import PLANNED, Round, rounds_of

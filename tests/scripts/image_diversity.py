@@ -17,7 +17,7 @@ import torch
 import pdmd
 from pdmd.benchmark import features
 from pdmd.benchmark.metrics.common.arithmetic import pair_mean
-from pdmd.benchmark.render.markdown import grid
+from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.benchmark.results import provenance
 from pdmd.errors import UserError
 from pdmd.pans.world import path_and_blur

@@ -14,7 +14,7 @@ from itertools import chain, product
 from pathlib import Path
 
 from pdmd.benchmark import features
-from pdmd.benchmark.render.markdown import grid
+from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.errors import UserError
 from pdmd.io.files import named_files
 from pdmd.io.outputs import write_output

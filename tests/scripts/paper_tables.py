@@ -12,8 +12,8 @@ from pathlib import Path
 
 import numpy as np
 
-from pdmd.benchmark.render.markdown import grid
-from pdmd.benchmark.render.paper import PAPER, PHASED, SGTS
+from pdmd.benchmark.render.formats.markdown_text import grid
+from pdmd.benchmark.render.result_report.paper import PAPER, PHASED, SGTS
 from pdmd.reproduce import pans_protocol as pans
 from pdmd.reproduce.pans_trials import RAFT, Subject, Teacher, column, saved_line
 from pdmd.reproduce.pans_worlds import PANS

@@ -24,8 +24,8 @@ from pdmd.benchmark.judging.align.values import align
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.gates import rows_of
 from pdmd.benchmark.judging.paired_tests import PairedValues
-from pdmd.benchmark.render import tables
-from pdmd.benchmark.render.headline import headline_of
+from pdmd.benchmark.render.verdict import tables
+from pdmd.benchmark.render.verdict.headline import headline_of
 from pdmd.media import read_video
 
 REPORT = Path(__file__).parents[2] / "reports" / "real"

@@ -8,8 +8,8 @@ from pathlib import Path
 from rich.console import Console
 
 from pdmd.benchmark.commands.report import report_on
-from pdmd.benchmark.render.overview import Overview
-from pdmd.benchmark.render.terminal import show_overview
+from pdmd.benchmark.render.result_report.overview import Overview
+from pdmd.benchmark.render.result_report.terminal import show_overview
 
 
 def overview_of(*paths: Path) -> Overview:

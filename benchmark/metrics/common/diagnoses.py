@@ -1,4 +1,4 @@
-"""What a failed gate says about a student. render/remedies.py knows what to try for each diagnosis."""
+"""What a failed gate says about a student. render/verdict/remedies.py knows what to try for each diagnosis."""
 
 STILL = "the student moves too little"
 ALIKE = "the samples are too much alike"

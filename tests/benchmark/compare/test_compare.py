@@ -25,8 +25,8 @@ from pdmd.benchmark.judging.base import with_base_first
 from pdmd.benchmark.judging.checks import FAILED, NOT_MEASURED
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.paired_tests import FLOW_FLOOR
-from pdmd.benchmark.render import more_seeds, words
-from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.verdict import more_seeds, words
 from pdmd.benchmark.report import overview_of
 from pdmd.benchmark.results import result
 from pdmd.errors import UserError

@@ -12,8 +12,8 @@ import numpy as np
 import pytest
 
 import pdmd
-from pdmd.benchmark.render.markup import COMMAND
-from pdmd.benchmark.render.next_step import next_step
+from pdmd.benchmark.render.formats.markup import COMMAND
+from pdmd.benchmark.render.verdict.next_step import next_step
 from pdmd.benchmark.samples import manifest
 from pdmd.benchmark.samples.frame_format import frame_format, how_to_match
 from pdmd.errors import UserError

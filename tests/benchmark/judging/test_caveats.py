@@ -18,9 +18,9 @@ from pdmd.benchmark.artefacts.faults import FAULTS
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.metrics.common.spec import MetricSpec, bounded
 from pdmd.benchmark.metrics.table import METRICS
-from pdmd.benchmark.render import words
-from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.reporter import Medium
+from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.formats.reporter import Medium
+from pdmd.benchmark.render.verdict import words
 from pdmd.benchmark.results import embeddings
 from pdmd.benchmark.samples.not_samples import sample_files
 from pdmd.media import read_video, write_png

@@ -17,8 +17,8 @@ from pdmd.benchmark.artefacts.detectors import Detector, Samples
 from pdmd.benchmark.artefacts.faults import FAULTS, TITLES, Fault
 from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.metrics.common.diagnoses import UNFINISHED
-from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.reporter import Medium
+from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.formats.reporter import Medium
 from tests.support import scrambled, wording
 from tests.support.film_clips import folder, swapped
 from tests.support.result_folders import flow, write

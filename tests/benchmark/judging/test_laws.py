@@ -26,9 +26,10 @@ from pdmd.benchmark.judging.gate_files import NON_INFERIOR, default_gates
 from pdmd.benchmark.judging.gates import decide_artefacts
 from pdmd.benchmark.judging.paired_tests import PairedCounts, PairedValues
 from pdmd.benchmark.metrics.table import title
-from pdmd.benchmark.render import comparison_page, tables
-from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.figures import plain_title
+from pdmd.benchmark.render.comparison_report import comparison_page
+from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.verdict import tables
+from pdmd.benchmark.render.verdict.key_numbers import plain_title
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.media import write_png
 from tests.support import wording

@@ -17,9 +17,9 @@ from pdmd.benchmark.judging.gates import TYPICAL
 from pdmd.benchmark.judging.paired_tests import PairedValues
 from pdmd.benchmark.metrics.quality.sharpness import frame_sharpness
 from pdmd.benchmark.metrics.table import spec
-from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.flow_plot import flow_plot
-from pdmd.benchmark.render.words import ROW_WORDS
+from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.formats.flow_plot import flow_plot
+from pdmd.benchmark.render.verdict.words import ROW_WORDS
 from pdmd.benchmark.results import embeddings
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.media import write_png, write_video

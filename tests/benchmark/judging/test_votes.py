@@ -26,8 +26,8 @@ from pdmd.benchmark.compare.steps import compare_sides
 from pdmd.benchmark.judging.align.aligned_results import AlignedResults
 from pdmd.benchmark.judging.blind_pairs import QUESTION, blind_pairs
 from pdmd.benchmark.judging.votes import Ballot, Preference, Vote, count_votes, preference, read_ballots
-from pdmd.benchmark.render import blind_page as blind
-from pdmd.benchmark.render.blind_page import write_blind_page
+from pdmd.benchmark.render.comparison_report import blind_page as blind
+from pdmd.benchmark.render.comparison_report.blind_page import write_blind_page
 from pdmd.errors import UserError
 from tests.support import wording
 from tests.support.browser import BROWSER, needs_browser

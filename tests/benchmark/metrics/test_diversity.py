@@ -19,7 +19,7 @@ from pdmd.benchmark.features.sprites import SpritesEncoder
 from pdmd.benchmark.metrics.common.arithmetic import pair_mean
 from pdmd.benchmark.metrics.common.similarity import cosines
 from pdmd.benchmark.metrics.world.factor_diversity import factor_entropies
-from pdmd.benchmark.render import markdown
+from pdmd.benchmark.render.result_report import markdown
 from pdmd.benchmark.results import result
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.sample_folder import read_media

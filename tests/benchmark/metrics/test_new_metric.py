@@ -18,7 +18,7 @@ from pdmd.benchmark.metrics import table
 from pdmd.benchmark.metrics.common.diagnoses import UNFINISHED
 from pdmd.benchmark.metrics.common.inputs import ClipView, PairFlow, SeedsView
 from pdmd.benchmark.metrics.common.spec import MetricSpec, bounded
-from pdmd.benchmark.render.remedies import diagnosis_of, remedy
+from pdmd.benchmark.render.verdict.remedies import diagnosis_of, remedy
 from pdmd.benchmark.results import result
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.sample_folder import read_media

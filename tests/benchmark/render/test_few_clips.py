@@ -18,14 +18,14 @@ from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.gates import AT_EQUAL_CONTRAST
 from pdmd.benchmark.metrics.common.diagnoses import BURNT
 from pdmd.benchmark.metrics.table import title
-from pdmd.benchmark.render import causes, tables
-from pdmd.benchmark.render.comparison_page import opening_evidence
-from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.headline import headline_of
-from pdmd.benchmark.render.next_step import next_step
-from pdmd.benchmark.render.paper import how_to_run
-from pdmd.benchmark.render.reporter import Medium
-from pdmd.benchmark.render.words import STILL_BASE
+from pdmd.benchmark.render.comparison_report.comparison_page import opening_evidence
+from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.formats.reporter import Medium
+from pdmd.benchmark.render.result_report.paper import how_to_run
+from pdmd.benchmark.render.verdict import causes, tables
+from pdmd.benchmark.render.verdict.headline import headline_of
+from pdmd.benchmark.render.verdict.next_step import next_step
+from pdmd.benchmark.render.verdict.words import STILL_BASE
 from pdmd.benchmark.report import overview_of
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.media import write_png, write_video
@@ -152,7 +152,7 @@ def test_two_metrics_of_diversity_do_not_contradict_each_other(monkeypatch) -> N
     comparison = published("img-aa-lcm", "other")
     first, *_ = causes.ranked_estimates(comparison)
     second = replace(first, change=replace(first.change, metric="seeds_alike"), words="its diversity looks fine")
-    monkeypatch.setattr("pdmd.benchmark.render.headline.ranked_estimates", lambda _: [first, second])
+    monkeypatch.setattr("pdmd.benchmark.render.verdict.headline.ranked_estimates", lambda _: [first, second])
     headline = headline_of(comparison)
     assert says(headline.reason, wording.BORDERLINE, topic="diversity")
     assert second.words not in headline.remarks[-1].text

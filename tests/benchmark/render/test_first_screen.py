@@ -18,11 +18,11 @@ from pdmd.benchmark.compare import compare
 from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.judging.gates import TYPICAL
 from pdmd.benchmark.metrics.table import spec
-from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.exhibits import Shown
-from pdmd.benchmark.render.opening import ORDINARY, Opening, opening_scenes
-from pdmd.benchmark.render.terminal import show_overview, show_result
-from pdmd.benchmark.render.words import ROW_WORDS, SAME_FILES
+from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.formats.embedded_media import Shown
+from pdmd.benchmark.render.result_report.featured_samples import ORDINARY, Opening, opening_scenes
+from pdmd.benchmark.render.result_report.terminal import show_overview, show_result
+from pdmd.benchmark.render.verdict.words import ROW_WORDS, SAME_FILES
 from pdmd.benchmark.results.result import load
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.samples.sample_folder import read_media

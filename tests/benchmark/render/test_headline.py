@@ -17,12 +17,13 @@ from pdmd.benchmark.artefacts.faults import FAULTS, TITLES
 from pdmd.benchmark.judging import artefact_counts
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.paired_tests import PairedCounts
-from pdmd.benchmark.render import charts, markup, tables
-from pdmd.benchmark.render.answer import shares_kept
-from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.figures import Concern, _about_share
-from pdmd.benchmark.render.headline import MAX_WORDS, headline_of
-from pdmd.benchmark.render.reporter import Medium
+from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
+from pdmd.benchmark.render.formats import charts, markup
+from pdmd.benchmark.render.formats.reporter import Medium
+from pdmd.benchmark.render.verdict import tables
+from pdmd.benchmark.render.verdict.headline import MAX_WORDS, headline_of
+from pdmd.benchmark.render.verdict.key_numbers import Concern, _about_share
+from pdmd.benchmark.render.verdict.shares_kept import shares_kept
 from pdmd.benchmark.stats import Interval
 from tests.scripts.real_results import ARCHIVE
 from tests.support import wording

@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from pdmd.benchmark.compare.accept import accept
-from pdmd.benchmark.render.history import Point, curves, histories
+from pdmd.benchmark.render.result_report.history import Point, curves, histories
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.media import write_video
 from tests.support.result_folders import N, flow, put, write

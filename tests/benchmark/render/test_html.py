@@ -19,9 +19,9 @@ from pdmd.benchmark.artefacts.faults import FAULTS
 from pdmd.benchmark.commands.report import report_on
 from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.metrics.table import spec
-from pdmd.benchmark.render import charts, exhibits, markup
-from pdmd.benchmark.render import results_page as page
-from pdmd.benchmark.render.opening import ORDINARY
+from pdmd.benchmark.render.formats import charts, embedded_media, markup
+from pdmd.benchmark.render.result_report import results_page as page
+from pdmd.benchmark.render.result_report.featured_samples import ORDINARY
 from pdmd.benchmark.results.saved import labelled, read_saved
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.sample_folder import read_media
@@ -113,8 +113,8 @@ def test_clips_play_in_the_page_beside_frames_and_flow(hostile) -> None:
     strips = [a for _, a in found.tags if a.get("alt") == wording.STRIP_OF_FRAMES]
     assert len({a["src"] for a in strips}) == 1  # of two frames, not as wide as the page
     frames = decoded(strips[0]["src"])
-    assert frames.shape == (32, 6 * 32 + 5 * exhibits.GAP, 3)
-    assert (frames[:, 2 * (32 + exhibits.GAP) :] == 255).all()
+    assert frames.shape == (32, 6 * 32 + 5 * embedded_media.GAP, 3)
+    assert (frames[:, 2 * (32 + embedded_media.GAP) :] == 255).all()
     assert sum(a.get("alt") == wording.STRIP_OF_FLOW for _, a in found.tags) == len(HOSTILE)
     assert "file:" not in found.policy()
 
@@ -123,7 +123,7 @@ def test_media_over_the_limit_are_linked(hostile, monkeypatch, tmp_path) -> None
     size = sum(file.stat().st_size for file in hostile.glob("*.mp4"))
     side = {"x": read_saved(hostile)}
     for limit, linked in ((size, False), (size - 1, True)):
-        monkeypatch.setattr(exhibits, "EMBED_LIMIT", limit)
+        monkeypatch.setattr(embedded_media, "EMBED_LIMIT", limit)
         path = tmp_path / f"{linked}.html"
         path.write_text(page.results_page(side, hostile))
         found = checked(path)
@@ -148,7 +148,7 @@ def test_images_are_sorted_from_least_to_most_diverse(images) -> None:
 
 
 def test_a_page_with_links_names_the_option_that_gives_a_page_to_send(cli, tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr(exhibits, "EMBED_LIMIT", 0)
+    monkeypatch.setattr(embedded_media, "EMBED_LIMIT", 0)
     for seed in range(3):
         picture = np.random.default_rng(seed).integers(0, 256, (4, 4, 3), np.uint8).repeat(8, 0).repeat(8, 1)
         for folder, speed in ("base", 2), ("student", 1):
@@ -166,10 +166,10 @@ def test_a_page_with_links_names_the_option_that_gives_a_page_to_send(cli, tmp_p
 
 def test_large_images_that_are_linked_have_thumbnails(tmp_path) -> None:
     write_png(tmp_path / "a.png", np.zeros((600, 900, 3), np.uint8))
-    shown = exhibits.PageMedia(tmp_path / "pages").show(tmp_path, {"seed": "0", "file": "a.png"})
+    shown = embedded_media.PageMedia(tmp_path / "pages").show(tmp_path, {"seed": "0", "file": "a.png"})
     assert shown.link == "../a.png"
     assert shown.picture.startswith("data:image/jpeg")
-    embedded = exhibits.PageMedia().show(tmp_path, {"seed": "0", "file": "a.png"})
+    embedded = embedded_media.PageMedia().show(tmp_path, {"seed": "0", "file": "a.png"})
     assert (embedded.link, embedded.width, embedded.height) == ("", 900, 600)
 
 
@@ -177,7 +177,7 @@ def test_a_file_outside_the_folder_is_not_shown(tmp_path) -> None:
     write_png(tmp_path / "a.png", np.zeros((8, 8, 3), np.uint8))
     (tmp_path / "in").mkdir()
     for file in ("../a.png", str(tmp_path / "a.png")):
-        shown = exhibits.PageMedia().show(tmp_path / "in", {"seed": "0", "file": file})
+        shown = embedded_media.PageMedia().show(tmp_path / "in", {"seed": "0", "file": file})
         assert shown.problem
         assert not shown.picture
 
@@ -191,28 +191,28 @@ def test_what_no_browser_plays_is_converted(tmp_path) -> None:
         for level in (0, 128):
             container.mux(stream.encode(av.VideoFrame.from_ndarray(np.full((33, 33, 3), level, np.uint8), "rgb24")))
         container.mux(stream.encode())
-    assert exhibits.playable(tmp_path / "a.mkv") == ""
-    shown = exhibits.PageMedia().show(tmp_path, {"seed": "0", "file": "a.mkv"})
+    assert embedded_media.playable(tmp_path / "a.mkv") == ""
+    shown = embedded_media.PageMedia().show(tmp_path, {"seed": "0", "file": "a.mkv"})
     (tmp_path / "b.mp4").write_bytes(base64.b64decode(shown.clip.removeprefix("data:video/mp4;base64,")))
     assert read_video(tmp_path / "b.mp4").frames.shape == (2, 32, 32, 3)
-    linked = exhibits.PageMedia(tmp_path).show(tmp_path, {"seed": "0", "file": "a.mkv"})
+    linked = embedded_media.PageMedia(tmp_path).show(tmp_path, {"seed": "0", "file": "a.mkv"})
     assert (linked.clip, linked.link) == ("", "a.mkv")
 
 
 def test_a_page_to_send_has_small_copies_of_large_clips(tmp_path, monkeypatch) -> None:
     write_video(tmp_path / "a.mp4", np.zeros((3, 500, 900, 3), np.uint8), 8)
-    monkeypatch.setattr(exhibits, "EMBED_LIMIT", 1)
-    shown = exhibits.page_media(None, [(tmp_path, "a.mp4")]).show(tmp_path, {"seed": "0", "file": "a.mp4"})
+    monkeypatch.setattr(embedded_media, "EMBED_LIMIT", 1)
+    shown = embedded_media.page_media(None, [(tmp_path, "a.mp4")]).show(tmp_path, {"seed": "0", "file": "a.mp4"})
     (tmp_path / "b.mp4").write_bytes(base64.b64decode(shown.clip.removeprefix("data:video/mp4;base64,")))
     assert read_video(tmp_path / "b.mp4").frames.shape == (3, 240, 432, 3)
     assert shown.link == ""
-    assert exhibits.page_media(tmp_path, [(tmp_path, "a.mp4")]).folder
+    assert embedded_media.page_media(tmp_path, [(tmp_path, "a.mp4")]).folder
 
 
 def test_flow_is_coloured_by_direction_and_length() -> None:
     flow = np.zeros((64, 64, 2), np.float32)
     flow[:32, :32, 0], flow[:32, 32:, 0], flow[32:, :32, 1] = 2, -1, 50  # right at the full, left at half, down beyond
-    colour = exhibits.flow_colour(flow)
+    colour = embedded_media.flow_colour(flow)
     assert tuple(colour[0, 0]) == (255, 0, 0)
     assert np.allclose(colour[0, 40], (128, 255, 255), atol=2)
     assert colour[40, 0].min() == 0

@@ -12,10 +12,10 @@ import pytest
 from rich.console import Console
 
 import pdmd
-from pdmd.benchmark.render import tradeoff
-from pdmd.benchmark.render.opening import ORDINARY
-from pdmd.benchmark.render.remedies import remedy
-from pdmd.benchmark.render.terminal import show_overview
+from pdmd.benchmark.render.result_report import tradeoff_plot
+from pdmd.benchmark.render.result_report.featured_samples import ORDINARY
+from pdmd.benchmark.render.result_report.terminal import show_overview
+from pdmd.benchmark.render.verdict.remedies import remedy
 from pdmd.benchmark.results.result import load
 from pdmd.benchmark.samples.speed import Speed, Speedup, read_speed, speedup
 from tests.support import wording
@@ -178,7 +178,7 @@ def test_the_command_prints_the_table_that_its_reports_open_with(results, cli, c
 
 
 def test_models_are_plotted_at_their_time_and_share(results) -> None:
-    motion = tradeoff.plots(overview_of(results["teacher"], results["euler-16"], results["student"]))[0]
+    motion = tradeoff_plot.plots(overview_of(results["teacher"], results["euler-16"], results["student"]))[0]
     student, euler, teacher = motion.points
     assert (euler.x - student.x) / (teacher.x - student.x) == pytest.approx(0.463, abs=0.001)  # log 4 over log 20
     assert teacher.y == motion.base_y < student.y < euler.y
@@ -190,7 +190,7 @@ def test_a_time_from_a_busy_machine_is_called_unreliable(results, tmp_path) -> N
     overview = overview_of(results["teacher"], result(tmp_path / "busy", 4, waiting=0.5))
     assert overview.cells(overview.rows[1])[2:4] == ["0.4?", "20x?"]
     assert overview.script_lines == [wording.FEWER_CALLS.format(model="busy", base="sprites", factor=20)]
-    assert tradeoff.plots(overview_of(results["teacher"], result(tmp_path / "slow", 4, 0.5, waiting=0.5))) == []
+    assert tradeoff_plot.plots(overview_of(results["teacher"], result(tmp_path / "slow", 4, 0.5, waiting=0.5))) == []
     assert says(overview.legend[-1], wording.UNRELIABLE_TIME, doubt=overview.rows[1].speed.doubt)
     assert wording.UNEVEN_BATCHES in str(speedup(replace(TEACHER, batch_spread=0.5), TEACHER))
     nearly_idle = speedup(replace(TEACHER, waiting_share=0.02, batch_spread=0.05), TEACHER)

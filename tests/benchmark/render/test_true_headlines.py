@@ -18,10 +18,11 @@ from pdmd.benchmark.artefacts.faults import FAULTS, TITLES
 from pdmd.benchmark.judge import judge_all
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.gates import AT_EQUAL_CONTRAST
-from pdmd.benchmark.render import comparison_page, tables
-from pdmd.benchmark.render.headline import headline_of
-from pdmd.benchmark.render.next_step import next_step
-from pdmd.benchmark.render.words import ROW_WORDS
+from pdmd.benchmark.render.comparison_report import comparison_page
+from pdmd.benchmark.render.verdict import tables
+from pdmd.benchmark.render.verdict.headline import headline_of
+from pdmd.benchmark.render.verdict.next_step import next_step
+from pdmd.benchmark.render.verdict.words import ROW_WORDS
 from pdmd.benchmark.report import overview_of
 from pdmd.benchmark.results.saved import SavedResult, read_saved
 from pdmd.benchmark.stats import Interval

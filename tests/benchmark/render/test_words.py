@@ -20,9 +20,9 @@ from pdmd.benchmark.judging.gates import AT_EQUAL_CONTRAST
 from pdmd.benchmark.judging.paired_tests import PairedValues
 from pdmd.benchmark.metrics.common.diagnoses import BURNT
 from pdmd.benchmark.metrics.table import spec, title
-from pdmd.benchmark.render import words
-from pdmd.benchmark.render.comparison_page import prompts_to_show
-from pdmd.benchmark.render.opening import ORDINARY
+from pdmd.benchmark.render.comparison_report.comparison_page import prompts_to_show
+from pdmd.benchmark.render.result_report.featured_samples import ORDINARY
+from pdmd.benchmark.render.verdict import words
 from pdmd.benchmark.results.user_metrics import NAME_THE_PROMPTS
 from tests.support import wording
 from tests.support.result_folders import write

@@ -13,7 +13,7 @@ import numpy as np
 import pytest
 
 from pdmd.benchmark.features import dino, dis, weights
-from pdmd.benchmark.render.exhibits import render_media
+from pdmd.benchmark.render.formats.embedded_media import render_media
 from pdmd.benchmark.samples import spool as spooling
 from pdmd.benchmark.samples.preview import preview_of
 from pdmd.benchmark.samples.spool import Spool, spool

@@ -9,7 +9,7 @@ import numpy as np
 from matplotlib.figure import Figure
 
 from pdmd.benchmark import stats
-from pdmd.benchmark.render.markdown import grid
+from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.io.outputs import write_plot
 from pdmd.reproduce import pans_protocol
 from pdmd.reproduce.fast_motion import EQUAL_BLUR, TEACHER, with_interval

@@ -1,0 +1,205 @@
+"""Reports a prompt-by-prompt comparison in the five formats of render/formats/reporter.py."""
+
+from __future__ import annotations
+
+from dataclasses import fields, is_dataclass, replace
+from pathlib import Path
+from typing import Any, ClassVar
+
+from ...judging.artefact_counts import ArtefactCount
+from ...judging.checks import FAILED, NOT_MEASURED, Check
+from ...judging.comparison import Change, Comparison, PromptChange
+from ...judging.gates import Outcome
+from ...metrics.table import title
+from ...samples.matching.file_names import listed
+from ...samples.speed import SPEED
+from ..formats.findings import Findings, markdown_list, markdown_table
+from ..formats.markdown_text import escape
+from ..formats.reporter import Medium, Reporter
+from ..verdict import tables, words
+from ..verdict.headline import Headline, failed_gates, headline_of
+from ..verdict.next_step import next_step
+from ..verdict.shares_kept import gained_and_kept
+from . import comparison_page
+
+SHOWN_PROMPTS = 5  # with the greatest losses, and as many with the greatest gains, for each metric in Markdown
+PROMPT_LENGTH = 120  # characters of a prompt in Markdown
+#: The attributes of a comparison that its JSON has, in this order.
+RECORDED = (
+    *("verdict", "passed", "schema_version", "suite", "base", "student", "gates", "level", "changes", "outcomes"),
+    *("notes", "summary", "first", "same_files", "faults", "people", "coverage", "speedup", "distance", "caveats"),
+    *("background", "tone", "follows_its_base", "shares_first_frames"),
+)
+#: The attributes of its parts that only serve the wording.
+NOT_RECORDED = "wording", "joint"
+#: What the JSON calls these attributes. Up to version 0.2.0 they had these names in Python too, and still answer to
+#: them.
+JSON_KEYS = {"base": "old", "student": "new", "base_file": "old_file", "student_file": "new_file", "faults": "odd"}
+
+
+class ComparisonReporter(Reporter[Comparison]):
+    """With `has_page`, the terminal omits details that the HTML page shows and that do not change the answer. A page
+    saved in the results' `folder` may link to large clips; without a folder, the page is self-contained."""
+
+    template = "comparison.html.j2"
+    json_layout: ClassVar = {"indent": 2}
+
+    def __init__(
+        self,
+        comparison: Comparison,
+        fail_if_undecided: bool = False,
+        has_page: bool = False,
+        folder: Path | None = None,
+    ) -> None:
+        super().__init__(comparison, fail_if_undecided)
+        self.has_page, self.folder = has_page, folder
+
+    @property
+    def suite(self) -> str:
+        return self.comparison.suite
+
+    def findings(self, medium: Medium) -> Findings:
+        """A narrow terminal's table lacks the two means."""
+        comparison = self.comparison
+        is_brief = self.has_page and medium in (Medium.TERMINAL, Medium.NARROW_TERMINAL)
+        headline = headline_of(comparison)
+        answers = _answers_beside_the_table(comparison, headline, is_brief or medium == Medium.PAGE)
+        table_rows: list[tables.CheckRow | tables.TableRow] = [
+            *tables.check_rows(comparison),
+            *tables.table_rows(comparison),
+            *tables.speed_rows(comparison),
+        ]
+        cells = [tables.HEAD, *(row.cells for row in table_rows)]
+        head, *rows = [(row[0], *row[3:]) if medium == Medium.NARROW_TERMINAL else row for row in cells]
+        background = [] if is_brief or medium == Medium.MARKDOWN else words.background(comparison)
+        return Findings(
+            headline=headline.in_full(comparison),
+            answers=list(answers),
+            failed_answers=[index for index, has_failed in enumerate(answers.values()) if has_failed],
+            head=head,
+            rows=rows,
+            failed_rows=[index for index, row in enumerate(table_rows) if row.status == FAILED],
+            wrapping_columns=(),
+            legend=tables.legend(comparison, has_means=medium != Medium.NARROW_TERMINAL),
+            notes=[*words.notes(comparison), *background],
+            next_step=next_step(comparison),
+            folded=_folded(comparison) if medium == Medium.MARKDOWN else (),
+        )
+
+    def script_lines(self) -> list[str]:
+        gates = failed_gates(self.comparison)
+        return [f"FAILED: {', '.join(map(words.with_gate, gates))}"] if gates else []
+
+    def cases(self) -> list[Check]:
+        cases, first = _cases(self.comparison), self.comparison.first
+        if first is not None:
+            cases += [replace(case, since_first=True) for case in _cases(first)]
+        return cases
+
+    def record(self) -> dict[str, Any]:
+        """Programs split `failures` at the first colon, so each starts with its gate's name."""
+        comparison = self.comparison
+        return {
+            "failures": [answer.under(answer.name) for answer in words.answers(comparison) if answer.status == FAILED],
+            "next_step": next_step(comparison),
+            "titles": {name: title(name) for name in (*comparison.scales, *comparison.statuses)},
+            "answer": gained_and_kept(comparison),
+            **_plain(comparison),
+            **({"round": _plain(comparison.round)} if comparison.round else {}),
+        }
+
+    def exhibits(self) -> dict[str, Any]:
+        return comparison_page.exhibits(self.comparison, self.folder) | {"headline": headline_of(self.comparison)}
+
+
+def _answers_beside_the_table(comparison: Comparison, headline: Headline, is_brief: bool) -> dict[str, bool]:
+    """The lines below the headline, each mapped to whether it reports a failure. Facts that the headline or the table
+    already shows get no line."""
+    lines = {remark.text: False for remark in headline.remarks if not remark.is_shown_below}
+    in_table = {change.metric for change in comparison.changes if tables.has_row(change)}
+    answers = [answer for answer in words.current_answers(comparison) if not answer.is_repeat]
+    for answer in words.each_count_once(answers):
+        if isinstance(answer.evidence, ArtefactCount):
+            line = _line_of_count(answer, answer.evidence, headline, is_brief)
+        elif answer.name == SPEED and not answer.status:
+            line = comparison.speedup.problem if comparison.speedup else ""
+        else:
+            line = "" if answer.name in in_table else str(answer)
+        if line:
+            lines[line] = answer.status == FAILED
+    for answer in words.answers_since_first(comparison):
+        if not answer.is_repeat:
+            lines[words.line_of(answer)] = answer.status == FAILED
+    return lines
+
+
+def _line_of_count(check: Check, count: ArtefactCount, headline: Headline, is_brief: bool) -> str:
+    """The line for an artefact count: the count and its first prompts, or only the prompts if the headline or table has
+    the count. Empty for a small rise in an artefact that the base has too. With `is_brief`, also empty for new but rare
+    artefacts other than blank samples."""
+    examples = listed(count.as_judged.prompts)
+    row_says_all = check.holds_up and not (count.joint or (check.fault and check.fault.is_suspicion))
+    if count.brief in headline.reason or row_says_all:
+        return f"{count.title}: {examples}"
+    return f"{count.brief}: {examples}" if count.notable or (count.stands_out and not is_brief) else ""
+
+
+def _folded(comparison: Comparison) -> list[tuple[str, str]]:
+    """The sections at the end of the Markdown: each heading, and the Markdown below it."""
+    gates = markdown_table(tables.GATE_HEAD, tables.gate_rows(comparison))
+    sections = [("Gates in numbers", f"{gates}\n\n{escape(tables.gate_legend(comparison))}")]
+    risen = []
+    for check, count in comparison.with_evidence(ArtefactCount):
+        if count.student > count.base and not (count.notable or check.is_repeat):
+            risen.append(check.text)
+    if risen:
+        sections.append(("Artefacts that rose only slightly", markdown_list(risen)))
+    for change in comparison.changes:
+        rows = _changed_most(change)
+        if rows and comparison.has_prompts:
+            heading = f"Prompts that changed most: {words.with_gate(change.metric)}"  # jobs look for the gate here
+            sections.append((heading, markdown_table(["id", "prompt", "base", "student"], rows)))
+    origins = [f"{what}: {origin}" for what, origin in tables.origins(comparison)]
+    sections.append(("What was compared, and how", markdown_list([*words.background(comparison), *origins])))
+    return sections
+
+
+def _changed_most(change: Change) -> list[list[str]]:
+
+    def row(prompt: PromptChange) -> list[str]:
+        text = prompt.prompt if len(prompt.prompt) <= PROMPT_LENGTH else prompt.prompt[: PROMPT_LENGTH - 1] + "…"
+        return [prompt.id, text, f"{prompt.base:.4g}", f"{prompt.student:.4g}"]
+
+    lost = [p for p in change.prompts if p.loss > 0][:SHOWN_PROMPTS]
+    gained = [p for p in change.prompts if p.loss < 0][-SHOWN_PROMPTS:]
+    return [row(prompt) for prompt in (*lost, *gained)]
+
+
+def _cases(comparison: Comparison) -> list[Check]:
+    """A test case for each gate and each count against the base."""
+    texts = {answer.name: answer.text for answer in words.current_answers(comparison) if answer.fault is None}
+    cases, headline = [], headline_of(comparison)
+    for check, evidence in comparison.with_evidence(object):
+        text, details = check.text, ""
+        if isinstance(evidence, Outcome) and check.status != NOT_MEASURED:
+            text, scale = texts[check.name], comparison.scales.get(check.name, "")
+            details = tables.gate_in_words(evidence, scale)
+        if check.would_fail:
+            details = "it would fail, but the gates switch it off"
+        if check.holds_up:
+            details = "; ".join(filter(None, [details, f"overall {headline}"]))
+        text = text if check.status == FAILED else f"{text}: {check.status}"
+        if comparison.round:
+            text += f" (after {comparison.round})"
+        cases.append(replace(check, text=text, details=details))
+    return cases
+
+
+def _plain(part: Any) -> Any:
+    """A comparison or a part of it, in the types and with the keys of JSON."""
+    if isinstance(part, tuple | list):
+        return [_plain(item) for item in part]
+    if not is_dataclass(part):
+        return part
+    names = RECORDED if isinstance(part, Comparison) else [field.name for field in fields(part)]
+    return {JSON_KEYS.get(name, name): _plain(getattr(part, name)) for name in names if name not in NOT_RECORDED}

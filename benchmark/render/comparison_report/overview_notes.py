@@ -1,0 +1,135 @@
+"""The lines around the table of several models: advice, undistilled baselines, and metrics without a column."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping, Sequence
+
+from pdmd.errors import warn
+
+from ...judging.base import nfe_of
+from ...judging.checks import FAILED
+from ...judging.comparison import Comparison
+from ...metrics.table import LIKENESS, SHARPNESS, title
+from ...results.result import is_teacher, is_undistilled
+from ...results.user_metrics import spec_in
+from ...samples.manifest import grouped
+from ...samples.speed import rounded, speedup
+from ..result_report.overview import ModelRow, Overview
+from ..verdict import words
+from ..verdict.more_seeds import command_for_both
+from ..verdict.next_step import advised_seeds, next_step
+from ..verdict.shares_kept import further_changes
+
+NAMED_PROMPTS = 3  # in one line
+#: An undistilled baseline keeps as much as a model if none of its shares is lower by more than this.
+SHARE_TOLERANCE = 0.03
+#: Without their NFE, one model counts as slower than another if it takes this many times as long.
+CLEARLY_SLOWER = 1.5
+
+
+def advice_for(comparisons: Mapping[str, Comparison], command: str, pace: float) -> list[str]:
+    """One thing to do about each model that did not pass. Models that get the same advice share a line. `command` has
+    just made the results, at this `pace`."""
+    labels_by_advice: dict[str, list[str]] = {}
+    covered_by = _covered_by(comparisons, command)
+    for label in comparisons:
+        if advice := next_step(comparisons[covered_by.get(label, label)], command, pace, ways=1):
+            labels_by_advice.setdefault(advice, []).append(label)
+    if len(comparisons) == 1:
+        return [f"What to do: {advice}" for advice in labels_by_advice]
+    return [f"What to do for {', '.join(labels)}: {advice}" for advice, labels in labels_by_advice.items()]
+
+
+def _covered_by(comparisons: Mapping[str, Comparison], command: str) -> dict[str, str]:
+    """One benchmark has one --seeds, so the model that needs the most seeds sets the advice. Returns that model's label
+    for each model of the benchmark that needs more seeds."""
+    seeds = {label: advised_seeds(comparison) for label, comparison in comparisons.items()}
+    undecided = [label for label in seeds if seeds[label]]
+    covered_by: dict[str, str] = {}
+    for labels in grouped(undecided, lambda label: command_for_both(comparisons[label], command)).values():
+        covered_by |= dict.fromkeys(labels, max(labels, key=seeds.__getitem__))
+    return covered_by
+
+
+def against_undistilled(rows: Sequence[ModelRow]) -> list[str]:
+    """What training gained: a sentence for each model against the cheapest undistilled baseline that keeps as much,
+    and one sentence for all models that no baseline matches."""
+    undistilled = [row for row in rows if is_undistilled(row.saved.result)]
+    if not undistilled:
+        return []
+    models = [row for row in rows if not is_undistilled(row.saved.result) and row.status != FAILED]
+    sentences, unmatched = [], []
+    for model in models:
+        equals = [row for row in undistilled if keeps_as_much(row, model)]
+        if equals:
+            cheapest = min(equals, key=_calls)
+            gain = speedup(cheapest.speed, model.speed) or "not timed"
+            rival = f"{cheapest.label}, the cheapest undistilled baseline that keeps as much"
+            rival += "" if any(SHARPNESS in topic for topic in model.kept) else " (but sharpness was not measured)"
+            sentences.append(f"{model.label} against {rival}: {gain}")
+        else:
+            unmatched.append(model.label)
+    if unmatched:
+        most = max(map(_calls, undistilled))
+        sentences.append(f"No undistilled baseline with up to {most} NFE keeps as much as {' or '.join(unmatched)}.")
+    return sentences
+
+
+def keeps_as_much(row: ModelRow, model: ModelRow) -> bool:
+    """Whether `row` has not failed, and keeps as much as `model` in every topic, including sharpness, up to
+    SHARE_TOLERANCE. A share of `model` above 100 % counts as 100 %."""
+    if row.status == FAILED:
+        return False
+    for topic, kept in model.kept.items():
+        if topic not in row.kept or row.kept[topic].share < min(kept.share, 1) - SHARE_TOLERANCE:
+            return False
+    return True
+
+
+def warn_of_fast_base(overview: Overview) -> None:
+    """Warn if the base looks like the faster model, because all shares and verdicts are then reversed."""
+    base, *others = overview.rows
+    for row in others:
+        if not is_undistilled(row.saved.result) and (evidence := _looks_faster(base, row)):
+            warn(
+                f"the base {base.label} looks like the faster model ({evidence}); to judge the others against "
+                f"{row.label}, add --base {shlex.quote(row.label)}"
+            )
+            return
+
+
+def _looks_faster(base: ModelRow, other: ModelRow) -> str:
+    """What suggests that the base is the faster of two models; empty if nothing does."""
+    if _calls(base) and _calls(other):
+        return f"{_calls(base)} NFE against {_calls(other)}" if _calls(base) < _calls(other) else ""
+    if base.speed and other.speed:
+        seconds, other_seconds = base.speed.unbatched().seconds, other.speed.unbatched().seconds
+        if other_seconds > CLEARLY_SLOWER * seconds:
+            return f"{rounded(seconds)} s a sample against {rounded(other_seconds)}"
+        if seconds > CLEARLY_SLOWER * other_seconds:
+            return ""
+    if is_teacher(other.saved.result) and not is_teacher(base.saved.result):
+        return f"only {other.label} is known to be a teacher"
+    return ""
+
+
+def _calls(row: ModelRow) -> int:
+    return nfe_of(row.saved.result)
+
+
+def differences(comparison: Comparison) -> list[str]:
+    """How two results differ in each metric that has no share in the table, a line each."""
+    lines = []
+    for change in map(words.leading, further_changes(comparison)):
+        if not (change.judged.interval or change.judged.stopped > 0):
+            continue
+        line = f"{title(change.metric)}: {words.change_words(change)}"
+        is_guard = spec_in(comparison.results.student.result, change.metric).is_guard
+        if comparison.fails_on_quality and change.losses[1] < 0 and not is_guard:
+            line += f", but {words.ARTEFACT_CAVEAT}"
+        lost = [prompt.id for prompt in change.prompts[:NAMED_PROMPTS] if prompt.loss > 0]
+        if change.metric == LIKENESS and lost:  # the page has no values of this metric, since it belongs to two results
+            line += f"; least in {', '.join(lost)}"
+        lines.append(line)
+    return lines

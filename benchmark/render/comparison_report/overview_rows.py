@@ -1,0 +1,118 @@
+"""Fills the table of several models from their results and verdicts."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from ...judge import Verdict
+from ...judging.checks import word
+from ...judging.comparison import Comparison
+from ...results.result import is_undistilled
+from ...results.saved import SavedResult
+from ..result_report.overview import ABSENT, BASE, Answer, ModelRow, Overview
+from ..result_report.summary import EARLY_STOP
+from ..verdict import words
+from ..verdict.headline import failed_gates, headline_of
+from ..verdict.more_seeds import pace_of
+from ..verdict.sampler_notes import other_sampling
+from ..verdict.shares_kept import beside_the_shares, gained_and_kept, share_columns, shares_kept
+from ..verdict.tables import about_intervals
+from .artefact_table import artefact_table
+from .base_ids import ids_in_base, with_ids_of_base
+from .comparison_page import opening_evidence
+from .overview_notes import advice_for, against_undistilled, differences
+
+
+def model_rows(results: Mapping[str, SavedResult], verdicts: Mapping[str, Verdict]) -> list[ModelRow]:
+    """The row of the base, which is the first result, and a row for each verdict."""
+    base_label, base = next(iter(results.items()))
+    students = [label for label in verdicts if len(verdicts) == 1 or not is_undistilled(results[label].result)]
+    columns = share_columns(verdicts[label].comparison for label in students or verdicts)
+    rows = [ModelRow(base_label, base, BASE)]
+    for label, verdict in verdicts.items():
+        row = _row(label, base, results[label], verdict, has_answer=label in students)
+        rows.append(replace(row, kept=shares_kept(verdict.comparison, columns)))
+    return rows
+
+
+def overview_with_sentences(
+    base_row: ModelRow, rows: list[ModelRow], verdicts: Mapping[str, Verdict], command: str, started: float | None
+) -> Overview:
+    """The rows with the headlines above them, and the notes and the advice below. `command` is the benchmark that has
+    just made the results, and `started` is when it began."""
+    base_label, base = base_row.label, base_row.saved
+    results = [row.saved for row in (base_row, *rows)]
+    comparisons = {label: verdict.comparison for label, verdict in verdicts.items()}
+    side_by_side = {base_label: base}
+    for row in rows:
+        side_by_side[row.label] = with_ids_of_base(row.saved, base, comparisons[row.label])
+
+    subjects = [row for row in rows if row.has_answer]
+    answers, script_lines = [], []
+    for row in subjects:
+        comparison = comparisons[row.label]
+        both = f"{row.label} against {base_label}"
+        answers.append(
+            _answer(row.label, comparison) if row.status else Answer(f"{both}: {gained_and_kept(comparison)}")
+        )
+        if gates := failed_gates(comparison):
+            script_lines.append(f"{row.label}: {row.verdict}: {', '.join(map(words.with_gate, gates))}")
+        if row.status and len(subjects) == 1:
+            calls = comparison.speedup.nfe_in_words("calls") if comparison.speedup else ""
+            script_lines.append(f"{both}: {calls or row.verdict}")
+
+    notes = against_undistilled(rows)
+    if any(saved.result.stopped_early for saved in results):
+        notes.append(f"{EARLY_STOP[0].upper()}{EARLY_STOP[1:]}.")
+    judged = {row.label: comparisons[row.label] for row in subjects or rows if row.status}
+    return Overview(
+        rows=[base_row, *rows],
+        answers=answers,
+        artefacts=artefact_table(side_by_side, comparisons),
+        side_by_side=side_by_side,
+        notes=notes,
+        advice=advice_for(judged, command, pace_of(results, started) if started else 0.0),
+        gates=next((verdict.own_gates for verdict in verdicts.values()), ""),
+        script_lines=script_lines,
+        intervals=list(dict.fromkeys(map(about_intervals, judged.values()))),
+    )
+
+
+def _answer(label: str, comparison: Comparison) -> Answer:
+    headline = headline_of(comparison)
+    return Answer(headline.about(label), [remark.text for remark in headline.remarks])
+
+
+def _row(label: str, base: SavedResult, student: SavedResult, verdict: Verdict, has_answer: bool) -> ModelRow:
+    """A model's row: its verdict, what it keeps of the base, and what else a reader has to know."""
+    comparison, aligned = verdict.comparison, verdict.aligned
+    details = []
+    if not verdict.status:
+        details += [f"no verdict: {verdict.refusal}", *words.artefacts_in_brief(comparison)]
+    elif not has_answer:
+        headline = headline_of(comparison)
+        details += [str(headline), *(remark.text for remark in headline.remarks)]
+    details += beside_the_shares(comparison)
+    caveats = " ".join(comparison.caveats) if verdict.status else ""
+    details += [note for note in aligned.noise_notes if note not in caveats]
+    if aligned.results.unpaired_seeds:
+        details.append("its shares and its verdict rest on the seeds that both sides have")
+    if not is_undistilled(student.result):  # its name has its solver
+        details += other_sampling(base.result, student.result)
+    if comparison.speedup and comparison.speedup.problem:
+        details.append(comparison.speedup.problem)
+    base_ids = ids_in_base(base, comparison)
+    return ModelRow(
+        label,
+        student,
+        word(verdict.status) or ABSENT,
+        speedup=comparison.speedup,
+        details=details,
+        changes=differences(comparison),
+        distance=comparison.distance,
+        fails_on_quality=comparison.fails_on_quality,
+        status=verdict.status,
+        has_answer=has_answer,
+        evidence={base_ids.get(key, key): reason for key, reason in opening_evidence(comparison).items()},
+    )

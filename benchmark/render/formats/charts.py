@@ -1,0 +1,136 @@
+"""What the charts and tables on a page show. Lengths are in percent of a chart's width."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+import numpy as np
+
+from ...results.result import Metric, Result
+
+BINS = 24
+AXIS_STEPS = 4
+ROUND_STEPS = 1, 2, 2.5, 5, 10, 20
+#: The width of a character of a label, in percent of the narrowest plot.
+CHARACTER_WIDTH = 3.6
+TOLERANCE = 1e-9  # relative, for rounding errors
+
+
+@dataclass(frozen=True)
+class Axis:
+    """An axis from `low` to `high`, with ticks."""
+
+    low: float
+    high: float
+    ticks: tuple[float, ...]
+
+    def at(self, value: float) -> float:
+        """Where a value stands, in percent."""
+        return round(100 * (value - self.low) / (self.high - self.low), 3)
+
+
+@dataclass(frozen=True)
+class ChartRow:
+    """One model's metric in a chart. A histogram over prompts has the `edges` of its bins in percent, and their
+    `counts`."""
+
+    model: str
+    metric: Metric
+    edges: tuple[float, ...] = ()
+    counts: tuple[int, ...] = ()
+
+
+@dataclass(frozen=True)
+class Chart:
+    """One metric, with a row for each model that has it."""
+
+    name: str
+    axis: Axis
+    rows: Sequence[ChartRow]
+
+    @property
+    def is_flat(self) -> bool:
+        """Whether several models are all equal, so that one number says as much as the chart."""
+        return len(self.rows) > 1 and len({row.metric.value for row in self.rows}) == 1
+
+
+def axis(low: float, high: float) -> Axis:
+    """An axis with about AXIS_STEPS round steps around a range. If the range is a single value up to rounding errors,
+    the axis starts at zero."""
+    if math.isclose(low, high, rel_tol=TOLERANCE):
+        low, high = min(low, 0), max(high, 0) or float(low == 0)
+    min_step = (high - low) / AXIS_STEPS
+    power = 10.0 ** math.floor(math.log10(min_step))
+    step = next(size * power for size in ROUND_STEPS if size * power >= min_step * (1 - TOLERANCE))
+    first, last = math.floor(low / step + TOLERANCE), math.ceil(high / step - TOLERANCE)
+    ticks = tuple(float(f"{i * step:.12g}") for i in range(first, last + 1))
+    return Axis(ticks[0], ticks[-1], ticks)
+
+
+def without_overlap(ticks: Sequence[tuple[float, str]]) -> list[tuple[float, str]]:
+    """The ticks of a horizontal axis, each a position and a label, without those that would touch their left
+    neighbour."""
+    spaced = list(ticks[:1])
+    for position, label in ticks[1:]:
+        last_position, last_label = spaced[-1]
+        if position - last_position >= CHARACTER_WIDTH * ((len(label) + len(last_label)) / 2 + 1):
+            spaced.append((position, label))
+    return spaced
+
+
+def bars(results: Mapping[str, Result], names: Sequence[str]) -> list[Chart]:
+    """A chart for each metric, whose bars start at zero. `results` are by label."""
+    charts = []
+    for name in names:
+        rows = []
+        for label, result in results.items():
+            if metric := result.metric(name):
+                rows.append(ChartRow(label, metric))
+        intervals = [row.metric.interval for row in rows if row.metric.interval]
+        ends = [row.metric.value for row in rows] + [end for i in intervals for end in (i.low, i.high)]
+        charts.append(Chart(name, axis(min(0, *ends), max(0, *ends)), rows))
+    return charts
+
+
+def histograms(
+    results: Mapping[str, Result], values: Mapping[str, Mapping[str, Mapping[str, float]]], names: Sequence[str]
+) -> list[Chart]:
+    """A chart of the distribution of each metric that has values by prompt, unless several models have the same value
+    in all prompts. `values` are by label, metric and prompt id."""
+    charts = []
+    for name in names:
+        by_label = {label: list(values[label][name].values()) for label in results if values[label].get(name)}
+        all_values = [v for group in by_label.values() for v in group]
+        if not by_label or (len(by_label) > 1 and len(set(all_values)) == 1):
+            continue
+        scale = axis(min(all_values), max(all_values))
+        edges = np.linspace(scale.low, scale.high, BINS + 1)
+        rows = []
+        for label, group in by_label.items():
+            metric = results[label].metric(name)
+            assert metric is not None
+            counts = np.histogram(group, edges)[0]
+            rows.append(ChartRow(label, metric, tuple(map(scale.at, edges)), tuple(map(int, counts))))
+        charts.append(Chart(name, scale, rows))
+    return charts
+
+
+def figure(value: float, unit: str = "", digits: int = 1) -> str:
+    """A number for a table: a share of videos in percent with `digits` decimals, others with about three digits."""
+    if unit.startswith("share of videos"):
+        return f"{100 * value:.{digits}f}\xa0%"
+    size = abs(value)
+    return f"{value:.2f}" if size >= 1 else f"{value:.3f}" if size >= 0.1 or value == 0 else f"{value:.3g}"
+
+
+def answer(value: float, unit: str) -> str:
+    """The value of one prompt. For a share of videos, a prompt with one video is "yes" or "no"."""
+    if unit.startswith("share of videos") and value in (0, 1):
+        return "yes" if value else "no"
+    return figure(value)
+
+
+def tick(value: float, unit: str) -> str:
+    return f"{100 * value:g}\xa0%" if unit.startswith("share of videos") else f"{value:g}"

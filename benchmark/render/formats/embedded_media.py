@@ -1,0 +1,240 @@
+"""Samples as a page shows them: an image, or frames of a clip in a strip, with their motion as colour.
+
+The pictures of a clip are cached, so a later page on the same file does not decode or render it again.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import tempfile
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
+
+import cv2
+import numpy as np
+
+from pdmd.domains import domain_of
+from pdmd.errors import UserError
+from pdmd.io.checksums import digest, json_sha256
+from pdmd.io.files import cache_folder, parse_json, read_cached, write_cached
+from pdmd.media import (
+    CODEC,
+    Clip,
+    Codec,
+    Size,
+    frame_files,
+    opened_video,
+    path_inside,
+    read_through,
+    read_video,
+    write_video,
+)
+
+from ...features.dis import VERSIONS, Dis, dis_version
+from ...features.estimators import FlowEstimator
+from ...results.result import Result
+from ...samples import preview as previews
+from ...samples.preview import SMALL, STRIP, ClipPreview, preview_of, shrunk
+from .markup import data_uri, relative_url
+
+GAP = 2  # pixels between the frames of a strip
+WHEEL = 64  # pixels of the colour wheel's side
+ZOOM = 3  # by which a page enlarges such clips, at most
+FULL_COLOUR = 1 / 32  # of the short side: the flow per frame that gets full colour
+EMBED_LIMIT = 20_000_000  # bytes of all media on a page; if there are more, they are linked, or small copies
+COPY_SIDE = 240  # pixels: largest short side of a small copy
+COPY = Codec(crf=28)
+QUALITY = 85  # of JPEG
+FPS = 8  # for a clip that states no frame rate
+
+IMAGE_TYPES = {b"\x89PNG": "image/png", b"\xff\xd8\xff": "image/jpeg", b"RIFF": "image/webp"}
+
+
+@dataclass(frozen=True)
+class Shown:
+    """A sample on a page, as URLs; an empty one means that there is none.
+
+    `picture` is the image, or the first frame of a clip. `strip` shows frames of the clip, `flow` how they move. `link`
+    leads to the file, unless it is embedded. `read` is the text that a network found in an image. `problem` says why
+    there is nothing to show.
+    """
+
+    seed: str
+    width: int = 0
+    height: int = 0
+    picture: str = ""
+    clip: str = ""
+    strip: str = ""
+    flow: str = ""
+    link: str = ""
+    read: str = ""
+    problem: str = ""
+
+    @property
+    def small(self) -> bool:
+        return 0 < self.height <= SMALL
+
+    @property
+    def zoom(self) -> int:
+        return ZOOM if self.small else 1
+
+
+@dataclass(frozen=True)
+class PageMedia:
+    """How a page gets its media. With a `folder`, the page stays in that folder and links to the files. Otherwise the
+    files are embedded, as downscaled copies if `small` is set."""
+
+    folder: Path | None = None
+    small: bool = False
+
+    def show(self, home: Path, row: Mapping[str, str], estimator: FlowEstimator | None = None) -> Shown:
+        """One sample: a row of items.csv, whose file is in `home`. The `estimator` draws a clip's flow."""
+        estimator = estimator or Dis()
+        try:
+            path = path_inside(home, row["file"])
+            link = relative_url(path, self.folder) if self.folder else ""
+            pictures = cached_pictures(path, estimator)
+            if pictures is None:
+                preview = preview_of(path)
+                if preview.length == 1:
+                    picture = picture_uri(preview.first) if self.folder or self.small else image_uri(path)
+                    return Shown(
+                        row["seed"], preview.width, preview.height, picture, link=link, read=row.get("read", "")
+                    )
+                pictures = render_media(preview, estimator)
+                with contextlib.suppress(UserError, OSError):  # the page does not need the cache
+                    write_cached(_cache_file(path, estimator), json.dumps(asdict(pictures)))
+            return replace(pictures, seed=row["seed"], clip=self._clip(path), link=link)
+        except (UserError, ValueError, cv2.error) as error:
+            return Shown(row["seed"], problem=str(error).replace(f"{home}{os.sep}", ""))
+
+    def _clip(self, path: Path) -> str:
+        mime = playable(path)
+        if self.folder:
+            return relative_url(path, self.folder) if mime else ""
+        if mime and not self.small:
+            return data_uri(path.read_bytes(), mime)
+        with tempfile.TemporaryDirectory() as folder:
+            copy = Path(folder) / "clip.mp4"
+            encode(path, copy, self.small)
+            return data_uri(copy.read_bytes(), "video/mp4")
+
+
+def estimator_for_pictures(result: Result) -> FlowEstimator:
+    """The version of DIS that measured a result's flow. RAFT is too slow for pages, so its results get the DIS of their
+    domain."""
+    name = result.provenance.get("flow", {}).get("name")
+    domain = result.generation.get("model", {}).get("domain", "open")
+    return dis_version(name if name in VERSIONS else domain_of(domain).flow)
+
+
+def page_media(folder: Path | None, samples: Iterable[tuple[Path, str]]) -> PageMedia:
+    """How a page in `folder` includes the `samples`, each a folder and a file: embedded up to EMBED_LIMIT bytes in all,
+    else linked. A page without a folder can be sent to others, so it gets small copies instead of links."""
+    size = 0
+    for home, file in set(samples):
+        with contextlib.suppress(UserError, OSError):
+            path = path_inside(home, file)
+            size += sum(part.stat().st_size for part in frame_files(path) or [path])
+    large = size > EMBED_LIMIT
+    return PageMedia(folder if large else None, small=large and folder is None)
+
+
+def encode(path: Path, copy: Path, small: bool = False, size: Size | None = None) -> None:
+    """Re-encode a clip for browsers, at `size` if given. A `small` copy is downscaled and compressed harder."""
+
+    def frames(clip: Clip) -> Iterator[np.ndarray]:
+        for frame in clip:
+            frame = shrunk(frame, COPY_SIDE) if small else frame
+            height, width = (side // 2 * 2 for side in frame.shape[:2])  # H.264 needs even sides
+            yield frame[:height, :width]
+
+    codec = COPY if small else CODEC
+    read_through(path, lambda clip: write_video(copy, frames(clip), clip.fps or FPS, codec), size=size)
+
+
+def playable(path: Path) -> str:
+    """The media type of a video if browsers play it as it is, else an empty string."""
+    if path.is_dir():
+        return ""
+    with opened_video(path) as (container, stream):
+        context = stream.codec_context
+        kind = container.format.name
+    if kind.startswith("mov,mp4") and context.name in ("h264", "libx264") and context.pix_fmt == "yuv420p":
+        return "video/mp4"
+    return "video/webm" if "webm" in kind and context.name.removeprefix("lib") in ("vp8", "vp9", "av1") else ""
+
+
+def image_uri(path: Path) -> str:
+    """An image file as a URL: as it is if browsers show its format, else as PNG."""
+    content = path.read_bytes()
+    for start, mime in IMAGE_TYPES.items():
+        if content.startswith(start):
+            return data_uri(content, mime)
+    (image,) = read_video(path).frames
+    return data_uri(cv2.imencode(".png", image[..., ::-1])[1].tobytes(), "image/png")
+
+
+def render_media(preview: ClipPreview, estimator: FlowEstimator) -> Shown:
+    """The pictures of a clip: its first frame, frames in a strip, and below each the flow to the next as colour."""
+    colours = [flow_colour(next(estimator.pairs(step)).flow) for step in preview.steps]
+    strip, flow = picture_uri(side_by_side(list(preview.strip))), picture_uri(side_by_side(colours))
+    return Shown("", preview.width, preview.height, picture_uri(preview.first), strip=strip, flow=flow)
+
+
+def _cache_file(path: Path, estimator: FlowEstimator) -> Path:
+    """The cache file of a clip's pictures. Its key covers the clip's bytes and the code that renders them. Raises
+    OSError if the clip cannot be read."""
+    basis = [digest(path), digest(Path(__file__)), digest(Path(previews.__file__)), estimator.provenance()]
+    key = json_sha256(basis)
+    return cache_folder("pictures") / key[:2] / f"{key}.json"
+
+
+def cached_pictures(path: Path, estimator: FlowEstimator) -> Shown | None:
+    """The pictures of a clip from an earlier page. None if there are none, or they are damaged."""
+    try:
+        return Shown(**parse_json(read_cached(_cache_file(path, estimator))))
+    except (OSError, ValueError, TypeError):
+        return None
+
+
+def flow_colour(flow: np.ndarray) -> np.ndarray:
+    """Flow (H, W, 2), in pixels a frame, as an image, uint8 (H, W, 3).
+
+    The hue is the direction: right is red, down green-yellow, left cyan, up violet. The saturation is the length: white
+    for no motion, and full at FULL_COLOUR of the short side.
+    """
+    right, down = cv2.split(flow.astype(np.float32, copy=False))
+    length, degrees = cv2.cartToPolar(right, down, angleInDegrees=True)
+    hue = (degrees / 2).astype(np.uint8)  # OpenCV's hue runs to 180
+    saturation = cv2.convertScaleAbs(length, alpha=255 / (FULL_COLOUR * min(flow.shape[:2])))
+    return cv2.cvtColor(cv2.merge([hue, saturation, np.full_like(hue, 255)]), cv2.COLOR_HSV2RGB)
+
+
+def wheel() -> str:
+    """The legend of `flow_colour` as a URL: a disc where each point has the colour of the flow from the centre to
+    it."""
+    y, x = np.mgrid[-1 : 1 : WHEEL * 1j, -1 : 1 : WHEEL * 1j]
+    flow = np.stack([x, y], axis=-1).astype(np.float32) * (np.hypot(x, y) <= 1)[..., None]
+    return picture_uri(flow_colour(flow * FULL_COLOUR * WHEEL))
+
+
+def side_by_side(images: list[np.ndarray]) -> np.ndarray:
+    """Up to STRIP images (H, W, 3) in a row of STRIP places, with white gaps."""
+    height, width = images[0].shape[:2]
+    row = np.full((height, STRIP * (width + GAP) - GAP, 3), 255, np.uint8)
+    for i, image in enumerate(images):
+        row[:, i * (width + GAP) : i * (width + GAP) + width] = image
+    return row
+
+
+def picture_uri(image: np.ndarray) -> str:
+    """An image, uint8 (H, W, 3), as a data URL: a PNG if it is tiny, else a JPEG. WebP would be smaller, but is much
+    slower to encode."""
+    pixels = cv2.cvtColor(image, cv2.COLOR_RGB2BGR)
+    if len(image) < SMALL:
+        return data_uri(cv2.imencode(".png", pixels)[1].tobytes(), "image/png")
+    return data_uri(cv2.imencode(".jpg", pixels, [cv2.IMWRITE_JPEG_QUALITY, QUALITY])[1].tobytes(), "image/jpeg")

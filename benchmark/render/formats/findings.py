@@ -1,0 +1,126 @@
+"""What people read of a comparison, for the terminal and as Markdown."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+
+from rich import box
+from rich.cells import cell_len
+from rich.console import Group, RenderableType
+from rich.table import Table
+from rich.text import Text
+
+from pdmd.errors import visible
+
+from .markdown_text import escape, folded, grid, with_code
+from .markup import COMMAND
+
+MIN_TITLE_WIDTH = 12  # characters; in a terminal with less room, a table wraps after all
+
+
+@dataclass(frozen=True)
+class Findings:
+    """What every format says, in this order. The table of metrics has a `head` and `rows`; without a `legend`, there
+    is no table. Markdown ends with the `folded` sections, each a heading and its Markdown.
+
+    A terminal shows the answers and rows with the indices `failed_answers` and `failed_rows` in red. It may only wrap
+    the `wrapping_columns`, unless the table is `stacked`, with each interval below its value.
+    """
+
+    headline: str
+    answers: Sequence[str]
+    head: Sequence[str]
+    rows: Sequence[Sequence[str]]
+    legend: str
+    notes: Sequence[str]
+    next_step: str = ""
+    folded: Sequence[tuple[str, str]] = ()
+    failed_answers: Collection[int] = ()
+    failed_rows: Collection[int] = ()
+    wrapping_columns: Collection[int] = (0,)
+    stacked: bool = False
+
+
+def terminal(findings: Findings, width: int) -> Group:
+    """For a terminal of this `width`: the answers in words, the table, the notes, the next step."""
+    answers = []
+    for index, answer in enumerate(findings.answers):
+        answers.append(_plain(answer, "red" if index in findings.failed_answers else ""))
+    parts: list[RenderableType] = [_plain(findings.headline, "bold")]
+    if answers:
+        parts += [Text(), bullets(answers)]
+    if findings.legend:
+        parts += [Text(), _terminal_table(findings, width), Text(), _plain(findings.legend, "dim")]
+    if findings.notes:
+        parts.append(bullets([with_commands(note, wrap=True) for note in findings.notes]))
+    if findings.next_step:
+        parts += [Text(), with_commands(f"What to do: {findings.next_step}")]
+    return Group(*parts)
+
+
+def _terminal_table(findings: Findings, width: int) -> Table:
+    """A table that may not wrap gets narrower gaps if it is too wide, and then shorter titles."""
+    widths = []
+    for column in zip(findings.head, *findings.rows, strict=True):
+        widths.append(max(cell_len(visible(cell)) for cell in column))
+    may_wrap = findings.stacked or bool(findings.wrapping_columns)
+    gap = 2 if may_wrap or sum(widths) + 2 * (len(widths) - 1) <= width else 1
+    room_for_titles = max(MIN_TITLE_WIDTH, width - sum(widths[1:]) - gap * (len(widths) - 1))
+    table = Table(box=box.SIMPLE, padding=(0, gap - 1, 0, 0), show_edge=False, pad_edge=False)
+    for index, name in enumerate(findings.head):
+        if index == 0 and not may_wrap:
+            table.add_column(name, overflow="ellipsis", no_wrap=True, max_width=room_for_titles)
+        else:
+            wraps = findings.stacked or index in findings.wrapping_columns or room_for_titles == MIN_TITLE_WIDTH
+            table.add_column(name, overflow="fold", no_wrap=not wraps)
+    for index, (name, *cells) in enumerate(findings.rows):
+        before_interval = "\n(" if findings.stacked else " ("
+        texts = [Text(visible(cell).replace(" (", before_interval)) for cell in cells]
+        table.add_row(_plain(name), *texts, style="red" if index in findings.failed_rows else "")
+    return table
+
+
+def _plain(text: str, style: str = "") -> Text:
+    """Text with its control characters made visible, so that they have no effect on the terminal."""
+    return Text(visible(text), style)
+
+
+def with_commands(text: str, wrap: bool = False) -> Group:
+    """Plain text with each command on a line of its own. A wrapped command cannot be pasted, so only the cell of a
+    table should `wrap` it."""
+    *parts, rest = COMMAND.split(visible(text))
+    lines = []
+    for words, command in zip(parts[::2], parts[1::2], strict=True):
+        lines += [Text(f"{words}:"), Text(f"  {command}", no_wrap=not wrap, overflow=None if wrap else "ignore")]
+    return Group(*lines, *([Text(rest)] if rest else []))
+
+
+def bullets(lines: Sequence[RenderableType]) -> Table:
+    """A list whose long lines are indented."""
+    table = Table.grid(padding=(0, 1, 0, 0))
+    for line in lines:
+        table.add_row("-", line)
+    return table
+
+
+def markdown(findings: Findings, alert: str = "") -> str:
+    """An `alert` stands in bold below the headline."""
+    paragraphs = [f"## {escape(findings.headline)}", alert and f"**{alert}**"]
+    paragraphs.append(markdown_list(findings.answers))
+    if findings.next_step:
+        paragraphs.append(f"**What to do:** {with_code(findings.next_step)}")
+    if findings.legend:
+        paragraphs += [markdown_table(findings.head, findings.rows), escape(findings.legend)]
+    paragraphs.append(markdown_list(findings.notes))
+    for heading, body in findings.folded:
+        paragraphs.append(folded(heading, body))
+    return "\n\n".join(filter(None, paragraphs)) + "\n"
+
+
+def markdown_list(lines: Sequence[str]) -> str:
+    return "\n".join(f"- {with_code(line)}" for line in lines)
+
+
+def markdown_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+    return grid(head, [list(map(escape, row)) for row in rows])

@@ -1,0 +1,75 @@
+"""The plot of where the motion went: each model's flows against the base's, both sorted from slow to fast.
+
+The clips are matched by rank, because the same noise need not give two models the same speed. Positions are in percent
+of the plot, from its top left.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+import numpy as np
+
+from ...judging.paired_tests import MIN_PROMPTS
+from ...metrics.table import TOPICS
+from ...results.result import is_undistilled
+from ...results.saved import SavedResult
+from ...results.values import without_blank
+from .charts import without_overlap
+
+MAX_POINTS = 50  # of a curve
+TICK_SHARES = 0, 0.04, 0.15, 0.35, 0.65  # of the highest flow; about evenly spaced on the axes
+
+
+@dataclass(frozen=True)
+class FlowCurve:
+    """A model, by its `number` among the results; the base has number 1. `points` are those of an SVG polyline."""
+
+    number: int
+    label: str
+    points: str
+    is_baseline: bool
+
+
+@dataclass(frozen=True)
+class FlowPlot:
+    """Both axes have the same square-root scale, which leaves room for slow clips. A tick is a position and a text."""
+
+    ticks: Sequence[tuple[float, str]]
+    curves: Sequence[FlowCurve]
+
+
+def flow_plot(by_label: Mapping[str, SavedResult]) -> FlowPlot | None:
+    """The plot of these results against the first. None unless they share enough prompts, and differ in flow."""
+    (_, base), *others = by_label.items()
+    metric = next(filter(base.result.metric, TOPICS["motion"]), None)
+    if metric is None:
+        return None
+    base_flows, quantiles = without_blank(base, metric).samples, {}
+    for number, (label, saved) in enumerate(others, 2):
+        flows = without_blank(saved, metric).samples
+        shared = {prompt for prompt, _ in base_flows} & {prompt for prompt, _ in flows}
+        if len(shared) >= MIN_PROMPTS:
+            quantiles[number, label] = np.stack([_quantiles(base_flows, shared), _quantiles(flows, shared)], axis=1)
+    highest = max((float(pairs.max()) for pairs in quantiles.values()), default=0.0)
+    if highest <= 0 or all(np.array_equal(*pairs.T) for pairs in quantiles.values()):
+        return None
+
+    def position(flow: float) -> float:
+        return round(100 * math.sqrt(max(flow, 0) / highest), 2)
+
+    curves = []
+    for (number, label), pairs in quantiles.items():
+        points = " ".join(f"{position(x)},{100 - position(y):.2f}" for x, y in pairs)
+        curves.append(FlowCurve(number, label, points, is_undistilled(by_label[label].result)))
+    ticks = [float(f"{share * highest:.1g}") for share in TICK_SHARES]
+    return FlowPlot(without_overlap([(position(tick), f"{tick:g}") for tick in ticks]), curves)
+
+
+def _quantiles(flows: Mapping[tuple[str, str], float], prompts: set[str]) -> np.ndarray:
+    """Evenly spaced quantiles of the flows of these prompts' clips."""
+    count = min(MAX_POINTS, len(prompts))
+    values = [flow for (prompt, _), flow in flows.items() if prompt in prompts]
+    return np.quantile(values, (np.arange(count) + 0.5) / count, method="hazen")

@@ -1,0 +1,46 @@
+"""Escapes text for Markdown, and writes tables and folded sections."""
+
+from __future__ import annotations
+
+import html
+import re
+from collections.abc import Iterable, Sequence
+
+from pdmd.errors import visible
+
+from .markup import COMMAND
+
+#: The start of anything that GitHub turns into a link or a notification: @name, mail and web addresses, issues.
+AUTOLINK = re.compile(r"@(?=\S)|www(?=\.)|:(?=//)|#(?=\d)|GH-(?=\d)", re.IGNORECASE)
+
+
+def escape(text: str) -> str:
+    """Escape any text for one line of Markdown, also in a table. It has no effect as markup, HTML, mathematics or a
+    link, and does not notify the people or issues that it seems to name."""
+    text = re.sub(r"([\\`*_{}\[\]#!|<>&~$])", r"\\\1", visible(" ".join(text.split())))
+    return AUTOLINK.sub(r"\g<0><!-- -->", text)
+
+
+def code(text: str) -> str:
+    """Any text for one line of Markdown, as code."""
+    fence = "`" * (1 + max(map(len, re.findall("`+", text)), default=0))
+    space = " " if len(fence) > 1 else ""
+    return f"{fence}{space}{visible(text)}{space}{fence}"
+
+
+def with_code(text: str) -> str:
+    """Any text for one line of Markdown, with each command that it suggests as code."""
+    *parts, rest = COMMAND.split(text)
+    clauses = [f"{escape(words)}: {code(command)}" for words, command in zip(parts[::2], parts[1::2], strict=True)]
+    return "; ".join(filter(None, [*clauses, escape(rest)]))
+
+
+def grid(head: Sequence[object], rows: Iterable[Sequence[object]]) -> str:
+    """A Markdown table. The cells are not escaped."""
+    return "\n".join("| " + " | ".join(map(str, row)) + " |" for row in (head, ["---"] * len(head), *rows))
+
+
+def folded(heading: str, body: str) -> str:
+    """Markdown that only shows once its heading is clicked."""
+    text = AUTOLINK.sub(r"\g<0><!-- -->", html.escape(visible(heading)))
+    return f"<details><summary>{text}</summary>\n\n{body}\n\n</details>"

@@ -1,0 +1,108 @@
+"""The five formats of a comparison: the terminal, Markdown, JUnit XML, JSON and the page. Each has one writer here, and
+each kind of comparison supplies its words, its table and its pictures in a subclass."""
+
+from __future__ import annotations
+
+import json
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from enum import Enum, auto
+from typing import Any, ClassVar, Generic, TypeVar
+
+from rich.console import Console
+
+from pdmd.errors import visible
+from pdmd.io.terminal import UNWRAPPED_WIDTH, print_for_people
+
+from ...judging.checks import FAILED, NOT_MEASURED, UNDECIDED, Check, CheckedResult
+from . import findings, junit, markup
+from .findings import Findings
+
+Result = TypeVar("Result", bound=CheckedResult)
+FULL_WIDTH = 96  # characters of a terminal that has room for all columns
+#: Makes the comment and the JUnit XML agree with the exit code of --fail-if-undecided.
+UNDECIDED_FAILS = Check("verdict", FAILED, "The verdict is undecided, which fails the job with --fail-if-undecided.")
+
+
+class Medium(Enum):
+    """Where people read the findings, which decides how much room they have."""
+
+    NARROW_TERMINAL = auto()
+    TERMINAL = auto()
+    MARKDOWN = auto()
+    PAGE = auto()
+
+
+class Reporter(ABC, Generic[Result]):
+    """Writes a `comparison`. With `fail_if_undecided`, Markdown and JUnit XML say that "undecided" fails the job."""
+
+    template: ClassVar[str]  # of the page; it extends findings.html.j2
+    json_layout: ClassVar[Mapping[str, Any]] = {"indent": 1, "ensure_ascii": False}
+    has_junit_root: ClassVar[bool] = True  # whether an element `testsuites` holds the suites
+
+    def __init__(self, comparison: Result, fail_if_undecided: bool = False) -> None:
+        self.comparison = comparison
+        self.undecided_fails = fail_if_undecided and comparison.verdict == UNDECIDED
+
+    @property
+    @abstractmethod
+    def suite(self) -> str:
+        """The name of the tests in JUnit XML."""
+
+    @abstractmethod
+    def findings(self, medium: Medium) -> Findings:
+        """What people read."""
+
+    @abstractmethod
+    def cases(self) -> Sequence[Check]:
+        """The checks as JUnit XML words them."""
+
+    @abstractmethod
+    def record(self) -> dict[str, Any]:
+        """The content of the JSON."""
+
+    @abstractmethod
+    def exhibits(self) -> dict[str, Any]:
+        """What the template needs besides the comparison and its findings."""
+
+    def script_lines(self) -> list[str]:
+        """Lines in the words that scripts look for, which only a pipe gets."""
+        return []
+
+    def show(self, console: Console | None = None) -> None:
+        console = console or Console()
+        is_narrow = console.is_terminal and console.width < FULL_WIDTH
+        medium = Medium.NARROW_TERMINAL if is_narrow else Medium.TERMINAL
+        width = console.width if console.is_terminal else UNWRAPPED_WIDTH
+        print_for_people(findings.terminal(self.findings(medium), width), console)
+        for line in [] if console.is_terminal else self.script_lines():
+            print(visible(line), file=console.file)
+
+    def markdown(self) -> str:
+        """A pull-request comment or a job summary."""
+        return findings.markdown(self.findings(Medium.MARKDOWN), UNDECIDED_FAILS.text if self.undecided_fails else "")
+
+    def junit(self) -> str:
+        """The checks against the first baseline get their own suite and class, because GitLab and Jenkins show only
+        one of two tests with the same class and name."""
+        cases = self.cases()
+        current = [case for case in cases if not case.since_first]
+        since_first = [case for case in cases if case.since_first]
+        if self.undecided_fails:
+            current.append(UNDECIDED_FAILS)
+        if self.comparison.caveats:
+            current.append(Check("caveats", NOT_MEASURED, "; ".join(self.comparison.caveats)))
+        name, classname = f"pdmd compare {self.suite}", f"pdmd.{self.suite}"
+        suites = [junit.suite(name, classname, current)]
+        if since_first:
+            suites.append(junit.suite(f"{name}, since the first baseline", f"{classname}.first", since_first))
+        return junit.document(junit.root(suites) if self.has_junit_root else suites[0])
+
+    def json(self) -> str:
+        return json.dumps(self.record(), allow_nan=False, **self.json_layout) + "\n"
+
+    def page(self) -> str:
+        shown = self.findings(Medium.PAGE)
+        return markup.render(
+            self.template, title=shown.headline, comparison=self.comparison, findings=shown, **self.exhibits()
+        )

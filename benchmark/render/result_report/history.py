@@ -1,0 +1,332 @@
+"""Results of one suite over time, as a page and a plot with a curve for each metric.
+
+Results are ordered by their checkpoint's step or by date, and accepted baselines are marked. A baseline also records
+the baselines that it replaced, so these appear too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
+from importlib.util import find_spec
+from itertools import groupby
+from pathlib import Path
+from typing import Any
+
+from pdmd.errors import UserError, suggest, visible, warn
+from pdmd.io.outputs import write_output, write_plot
+from pdmd.io.strict import read
+
+from ...metrics.table import title
+from ...results import result
+from ...results.result import Metric, Result
+from ...results.saved import SavedResult, read_saved, saved_in
+from ...samples.preview import evenly
+from ..formats import markup
+from ..formats.charts import Axis, axis
+from .checkpoint_order import Checkpoint, checkpoints_among, names_finished_student
+from .results_page import PromptGroup, gallery, shown_values
+
+MAX_DATES, MAX_NAMES = 6, 16  # labels under a plot; names are slanted, so more of them fit
+MAX_LABEL_LENGTH = 22
+CURVE_DETAILS = "size", "frames", "fps"  # details on which two values of a metric have to agree
+MIN_PROMPT_SHARE = 0.9  # of the larger result's prompts, for one curve; another tool's files may lack some
+MAX_SHOWN_RESULTS = 8  # results whose samples a page shows
+HEIGHT, PADDING = 150, 8  # of a curve, in pixels, and the space above and below it
+ACCEPTED_COLOUR, LINE_COLOUR = "#1a7f37", "#2f6feb"
+
+
+@dataclass(frozen=True)
+class Point:
+    """One result in time. `path` is None for a baseline that was replaced. `reason` says why it was `accepted`.
+
+    A history with checkpoints is not ordered `by_date`. Its other models, such as the teacher, have no `checkpoint`.
+    """
+
+    model: str
+    created: str
+    commit: str
+    metrics: Mapping[str, Metric]
+    path: Path | None = None
+    accepted: bool = False
+    reason: str = ""
+    is_teacher: bool = False
+    by_date: bool = True
+    checkpoint: Checkpoint | None = None
+
+    @property
+    def run(self) -> str | None:
+        return self.checkpoint.run if self.checkpoint else None
+
+    @property
+    def day(self) -> str:
+        return self.created[:10]
+
+    @property
+    def label(self) -> str:
+        """The point's label on the time axis."""
+        if self.checkpoint:
+            return self.checkpoint.label
+        return self.day if self.by_date else self.model
+
+    def continues(self, before: Point, metric: str) -> bool:
+        """Whether two values of a metric lie on one curve. Another estimator, frame size or set of prompts begins a new
+        one, and a model beside a run's checkpoints stands alone."""
+        is_same_run = self.run is not None and self.run == before.run
+        if not (self.by_date or is_same_run):
+            return False
+        old, new = before.metrics[metric], self.metrics[metric]
+        same = (old.details.get(key) == new.details.get(key) for key in CURVE_DETAILS)
+        smaller_count, larger_count = sorted(metric.n + metric.missing for metric in (old, new))
+        return old.estimator == new.estimator and all(same) and smaller_count >= MIN_PROMPT_SHARE * larger_count
+
+
+def summary(replaced: Result) -> list[dict[str, Any]]:
+    """The metrics of a replaced baseline, as its successor's history stores them."""
+    rows = []
+    for metric in replaced.metrics:
+        details = {key: metric.details[key] for key in CURVE_DETAILS if key in metric.details}
+        rows.append(asdict(replace(metric, details=details)))
+    return rows
+
+
+def histories(paths: Iterable[Path]) -> dict[str, list[Point]]:
+    """The points in time of all results in these folders, by suite, in order.
+
+    Raises UserError if there is no result, and for one that is damaged.
+    """
+    by_suite: dict[str, dict[tuple[str, str], Point]] = {}
+    for path in paths:
+        files = saved_in(path)
+        if not files:
+            raise UserError(f"{path}: there is no result.json; pdmd bench and pdmd compare write them")
+        results = []
+        for file in files:
+            results += [(file, loaded) for loaded in result.load_all(file)]
+        for file, loaded in results:
+            if loaded.stopped_early:
+                warn(f"{file} is left out, since it stopped after {loaded.round}; {result.HOW_TO_COMPLETE}")
+                continue
+            for point in _points(loaded, file):
+                known = by_suite.setdefault(loaded.suite, {})
+                key = point.model, point.created
+                known[key] = _merged(known[key], point) if key in known else point
+    if not by_suite:
+        raise UserError("every result stopped early, so there is nothing to plot; name a baseline or a whole result")
+    return {suite: in_order([*points.values()]) for suite, points in by_suite.items()}
+
+
+def _merged(*duplicates: Point) -> Point:
+    """Merge two points of the same result, in either order. The merged point has the path of the original result, where
+    the samples are, and the mark and reason of the baseline."""
+    baseline = next((point for point in duplicates if point.accepted), duplicates[0])
+    original = min(duplicates, key=lambda point: (point.path is None, point.accepted))
+    return replace(original, accepted=baseline.accepted, reason=baseline.reason)
+
+
+def _points(loaded: Result, file: Path) -> Iterator[Point]:
+    """The points of a result file: the baselines that it replaced, if it stores their metrics, and then the result."""
+
+    def point(model: object, origin: Mapping[str, Any], metrics: Iterable[Metric]) -> Point:
+        commit = str((origin.get("git") or {}).get("commit", ""))[:8]
+        return Point(str(model), str(origin.get("created", "")), commit, {metric.name: metric for metric in metrics})
+
+    entries = [entry for entry in loaded.provenance.get("accepted", []) if isinstance(entry, Mapping)]
+    reasons = ["", *(str(entry.get("reason", "")) for entry in entries)]
+    for reason, entry in zip(reasons, entries, strict=False):
+        replaced = entry.get("replaced") or {}
+        if rows := replaced.get("metrics"):
+            before = point(replaced.get("model"), replaced, [read(Metric, row, str(file)) for row in rows])
+            yield replace(before, accepted=True, reason=reason)
+    now = point(loaded.model, loaded.provenance, loaded.metrics)
+    yield replace(now, path=file, accepted=bool(entries), reason=reasons[-1], is_teacher=result.is_teacher(loaded))
+
+
+def in_order(points: Sequence[Point]) -> list[Point]:
+    """Order the points by date, unless they include checkpoints. Then other models come first, each run's checkpoints
+    follow by their steps, and finished students come last."""
+    by_date = sorted(points, key=lambda point: point.created)
+    checkpoints = checkpoints_among([point.model for point in by_date])
+    if not checkpoints:
+        return by_date
+    others, of_runs, finished = [], [], []
+    for point in by_date:
+        point = replace(point, by_date=False, checkpoint=checkpoints.get(point.model))
+        if point.checkpoint:
+            of_runs.append(point)
+        elif names_finished_student(point.model, [*checkpoints.values()]) and not point.is_teacher:
+            finished.append(point)
+        else:
+            others.append(point)
+    of_runs.sort(key=lambda point: (checkpoints[point.model].run, checkpoints[point.model].step))
+    return [*others, *of_runs, *finished]
+
+
+def places(points: Sequence[Point]) -> list[float]:
+    """Return the axis position of each ordered point, from 0 to len(points) - 1. The checkpoints of a run are spaced by
+    their steps, and other points evenly."""
+    positions: list[float] = []
+    for run, group in groupby(points, key=lambda point: point.run):
+        start, members = len(positions), list(group)
+        if run is None:
+            positions += range(start, start + len(members))
+        else:
+            steps = [point.checkpoint.step for point in members if point.checkpoint]
+            positions += [start + (len(steps) - 1) * (step - steps[0]) / (steps[-1] - steps[0]) for step in steps]
+    return positions
+
+
+@dataclass(frozen=True)
+class Dot:
+    """A value on a curve. `number` is its place on the axis. If `joined`, a line connects it to the previous dot."""
+
+    point: Point
+    number: float
+    metric: Metric
+    joined: bool
+
+    @property
+    def ends(self) -> tuple[float, float]:
+        """The ends of the value's interval."""
+        interval = self.metric.interval
+        return (interval.low, interval.high) if interval else (self.metric.value, self.metric.value)
+
+
+@dataclass(frozen=True)
+class Curve:
+    """One metric over time."""
+
+    name: str
+    axis: Axis
+    dots: Sequence[Dot]
+
+    @property
+    def unit(self) -> str:
+        return self.dots[0].metric.unit
+
+    def height(self, value: float) -> float:
+        """Where a value stands on the page, in pixels from the top."""
+        return round(PADDING + (HEIGHT - 2 * PADDING) * (1 - self.axis.at(value) / 100), 2)
+
+
+def curves(points: Sequence[Point]) -> list[Curve]:
+    """A curve for each metric that any of the points has; fidelity first."""
+    names = dict.fromkeys(name for point in points for name in point.metrics)
+    all_curves = []
+    for name in sorted(names, key=lambda name: name != "fidelity"):
+        dots: list[Dot] = []
+        for number, point in zip(places(points), points, strict=True):
+            if name in point.metrics:
+                joined = bool(dots) and point.continues(dots[-1].point, name)
+                dots.append(Dot(point, number, point.metrics[name], joined))
+        ends = [end for dot in dots for end in dot.ends]
+        all_curves.append(Curve(name, axis(min(ends), max(ends)), dots))
+    return all_curves
+
+
+def write(by_suite: Mapping[str, Sequence[Point]], out: Path, prompt: str | None = None) -> list[Path]:
+    """Write history.html and, with matplotlib, history.png into `out`; returns their paths. Samples are those of
+    `prompt`, or of the one that changed most. Raises UserError if no result has the prompt."""
+    sections = [(suite, points, curves(points), samples(points, out, prompt)) for suite, points in by_suite.items()]
+    if prompt and not any(shown for *_, shown in sections):
+        known = [
+            key for points in by_suite.values() for p in points if p.path for key in read_saved(p.path).first("id")
+        ]
+        raise UserError(f"--prompt {prompt}: no result has it; {suggest(prompt, list(dict.fromkeys(known)))}")
+    page = markup.render(
+        "history.html.j2",
+        linked=any(shown and shown["linked"] for *_, shown in sections),
+        title=f"history: {', '.join(by_suite)}",
+        sections=sections,
+    )
+    paths = [out / "history.html"]
+    write_output(paths[0], page)
+    if find_spec("matplotlib"):  # an installation for comparing alone lacks it
+        paths.append(out / "history.png")
+        plot(by_suite, paths[1])
+    return paths
+
+
+def samples(points: Sequence[Point], folder: Path, prompt: str | None) -> dict[str, Any] | None:
+    """What the template needs to show a prompt's samples through time; None if they are not on this machine."""
+    saved = [(point, read_saved(point.path)) for point in points if point.path]
+    with_media = [(point, entry) for point, entry in saved if _has_media(entry)]
+    picked = {
+        f"{point.model}, {point.created[:19].replace('T', ' ')}": entry
+        for point, entry in evenly(with_media, MAX_SHOWN_RESULTS)
+    }
+    if not picked:
+        return None
+    names = [metric.name for metric in next(iter(picked.values())).result.metrics]
+    by_label = {}
+    for label, entry in picked.items():
+        by_label[label] = {name: shown_values(entry, name).means for name in names if entry.result.metric(name)}
+    shared = set.intersection(*({*entry.first("id")} for entry in picked.values()))
+    key = prompt or max(sorted(shared), key=lambda key: _range(by_label, names, key), default=None)
+    if key is None or not any(key in entry.first("id") for entry in picked.values()):
+        return None
+    return gallery(picked, by_label, folder, [PromptGroup("Samples", [key])])
+
+
+def _has_media(saved: SavedResult) -> bool:
+    file = saved.items[0]["file"] if saved.items else ""
+    return bool(file) and (saved.home / file).exists()
+
+
+def _range(by_label: Mapping[str, Mapping[str, Mapping[str, float]]], names: Sequence[str], key: str) -> float:
+    """The range over time of a prompt's value, by the first metric that has a value for the prompt."""
+    for name in names:
+        numbers = [metrics[name][key] for metrics in by_label.values() if key in metrics.get(name, {})]
+        if numbers:
+            return max(numbers) - min(numbers)
+    return 0.0
+
+
+def _ticks(points: Sequence[Point]) -> dict[float, str]:
+    """The axis labels by position. The last point always has a label, and earlier points where there is room."""
+    ticks: dict[float, str] = {}
+    gap = len(points) / (MAX_DATES if points[0].by_date else MAX_NAMES)
+    for place, point in reversed(list(zip(places(points), points, strict=True))):
+        if not ticks or min(ticks) - place >= gap:
+            ticks[place] = point.label
+    return ticks
+
+
+def _shortened(label: str) -> str:
+    """Keep the end of a long label, where a checkpoint's number is, so that the plot keeps its room."""
+    return label if len(label) <= MAX_LABEL_LENGTH else f"…{label[1 - MAX_LABEL_LENGTH :]}"
+
+
+def plot(points: Mapping[str, Sequence[Point]], path: Path) -> None:
+    """Plot the curves of all suites into one image file."""
+    from matplotlib.figure import Figure
+
+    charts = [(suite, curve) for suite, suite_points in points.items() for curve in curves(suite_points)]
+    columns = min(2, len(charts))
+    rows = -(-len(charts) // columns)
+    figure = Figure(figsize=(5.2 * columns, 2.3 * rows), dpi=120, layout="constrained")
+    axes = figure.subplots(rows, columns, squeeze=False).ravel()
+    for ax in axes[len(charts) :]:
+        ax.set_axis_off()
+    for ax, (suite, curve) in zip(axes, charts, strict=False):
+        before = curve.dots[0]
+        for dot in curve.dots:
+            if dot.joined:
+                segment = [before.metric.value, dot.metric.value]
+                ax.plot([before.number, dot.number], segment, color=LINE_COLOUR, lw=1.5)
+            before = dot
+            ax.plot([dot.number, dot.number], dot.ends, color=LINE_COLOUR, lw=1)
+            marker = (
+                {"marker": "D", "color": ACCEPTED_COLOUR}
+                if dot.point.accepted
+                else {"marker": "o", "color": LINE_COLOUR}
+            )
+            ax.plot(dot.number, dot.metric.value, ls="", ms=5, zorder=3, **marker)
+        ticks = _ticks(points[suite])
+        slant = {} if points[suite][0].by_date else {"rotation": 30, "ha": "right", "rotation_mode": "anchor"}
+        ax.set_xticks([*ticks], [_shortened(visible(label)) for label in ticks.values()], fontsize=8, **slant)
+        ax.set_xlim(-0.5, len(points[suite]) - 0.5)
+        ax.set_title(f"{suite}: {title(curve.name)}" if len(points) > 1 else title(curve.name), fontsize=10, loc="left")
+        ax.tick_params(axis="y", labelsize=8)
+        ax.spines[["top", "right"]].set_visible(False)
+    write_plot(path, figure)

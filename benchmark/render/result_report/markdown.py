@@ -1,0 +1,234 @@
+"""report.md, of one result or of several results on the same prompts."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
+
+from pdmd.io.files import relative_path, without_path
+
+from ...metrics.table import title
+from ...results.result import Metric, Result
+from ...results.saved import SavedResult
+from ...results.user_metrics import spec_in
+from ..formats.markdown_text import code, escape, folded, grid, with_code
+from ..formats.markup import relative_url
+from .overview import Overview
+from .paper import not_run
+from .summary import blank_note, summary
+from .visible_artefacts import ArtefactTable, unpaired_table
+
+#: What a reader has to know about a suite's numbers.
+NOTES = {
+    "diversity": "Noise and artefacts also raise diversity, so always read it together with prompt accuracy. "
+    "Each prompt counts once, with all its seeds.",
+    "camera": "An object that fills much of the frame can be taken for a move of the camera, so look at the clips too.",
+    "unconditional": "The values depend on the number of images, and cannot be compared with published FIDs.",
+    "text": "Each prompt counts once, with all its seeds. The network that reads the images errs in a few words.",
+    "motion": "Noise and artefacts also count as motion, so always read it together with steadiness and prompt "
+    "accuracy.",
+}
+
+
+def number(metric: Metric | None) -> str:
+    """A value with its interval, such as "0.163 (0.151 to 0.176)"; a dash for None."""
+    if metric is None:
+        return "–"
+    interval = metric.interval
+    value = f"{metric.value:.4g}" + (f" ({interval.low:.4g} to {interval.high:.4g})" if interval else "")
+    return "; ".join(filter(None, [value, escape(blank_note(metric))]))
+
+
+def table(results: Sequence[Result], labels: Sequence[str] = ()) -> str:
+    """A row for each result and a column for each metric, prompt accuracy first, with 95 % intervals. `labels` replace
+    the names of the models."""
+    units = {m.name: m.unit for result in results for m in result.metrics}
+    names = sorted(units, key=lambda name: name != "fidelity")
+    head = ["model", "n", *(escape(f"{title(name)} ({units[name]})") for name in names)]
+    rows = []
+    for label, result in zip(labels or [result.model for result in results], results, strict=True):
+        measured = min((metric.n for metric in result.metrics), default=0)
+        cells = [number(result.metric(name)) for name in names]
+        count = f"{measured} of {result.planned}" + (" (stopped early)" if result.stopped_early else "")
+        rows.append([escape(label), count, *cells])
+    return grid(head, rows)
+
+
+def _folded_artefacts(artefacts: ArtefactTable) -> list[str]:
+    """The lines of the table of artefacts; none if no sample has an artefact."""
+    rows = []
+    for artefact in artefacts.artefacts:
+        rows.append([escape(artefact), *(artefacts.cell(label, artefact) for label in artefacts.columns)])
+    head = [f"{artefacts.what} that", *map(escape, artefacts.columns)]
+    return [folded(artefacts.in_one_line(), f"{grid(head, rows)}\n\n{artefacts.legend}"), ""] if rows else []
+
+
+def markdown(saved: SavedResult, picture: Sequence[str]) -> str:
+    """The report of one result. `picture` has the lines of Markdown that show its picture."""
+    result, artefacts = saved.result, unpaired_table({saved.name: saved})
+    lines = [f"# {escape(result.suite)}: {escape(result.model)}", ""]
+    lines += [f"**{escape(summary(result))}**", ""]
+    lines += [table([result]), "", _brackets(result), ""]
+    lines += _how_to_read(result)
+    lines += _paragraphs(artefacts.ruined_lines())
+    lines += _folded_artefacts(artefacts)
+    lines += _quirks(result)
+    lines += picture
+    lines += ["## The metrics", "", *(metric_details(metric, result) for metric in result.metrics)]
+    lines += _section("Not measured", _missing_metrics(result))
+    lines += _section("Problems", _problems(result))
+    lines += _section("How this result was made", [f"- {key}: {escape(text)}" for key, text in facts(result).items()])
+    return "\n".join(lines) + "\n"
+
+
+def _section(heading: str, lines: Sequence[str]) -> list[str]:
+    return ["", f"## {heading}", "", *lines] if lines else []
+
+
+def _quirks(result: Result) -> list[str]:
+    """What the metrics have noticed about the samples, as a quotation."""
+    lines = []
+    for metric in result.metrics:
+        lines += [f"> {escape(quirk)}" for quirk in metric.details.get("quirks", [])]
+    return [*lines, ""] if lines else []
+
+
+def _missing_metrics(result: Result) -> list[str]:
+    rows = []
+    for missing in result.missing:
+        rows.append([escape(title(missing.metric)), escape(missing.reason), code(missing.command).replace("|", "\\|")])
+    return [grid(("metric", "reason", "command that measures it"), rows)] if rows else []
+
+
+def _problems(result: Result) -> list[str]:
+    lines = []
+    for sample, problems in result.problems.items():
+        reasons = "; ".join(sorted(set(problems.values())))
+        lines.append(f"- {escape(sample)}: {escape(reasons)}")
+    return lines
+
+
+def _brackets(result: Result) -> str:
+    return f"Brackets: 95 % confidence intervals over {result.units}."
+
+
+def _how_to_read(result: Result) -> list[str]:
+    """The note on the suite's numbers, and which of the paper's metrics the result lacks."""
+    return _paragraphs([note(result.suite), not_run(result)])
+
+
+def _paragraphs(texts: Iterable[str]) -> list[str]:
+    """The lines of a paragraph for each text that is not empty."""
+    lines = []
+    for text in filter(None, texts):
+        lines += [with_code(text), ""]
+    return lines
+
+
+def metric_details(metric: Metric, result: Result) -> str:
+    """What a reader may want to know about one metric, as a list item."""
+    details = []
+    for name, value in metric.details.items():
+        if value not in ([], None):
+            text = f"({_plain(value)})" if isinstance(value, dict) else _plain(value)
+            details.append(f"{name.replace('_', ' ')}: {text}")
+
+    sentences, better = [], spec_in(result, metric.name).better
+    if better != metric.direction:
+        sentences.append(f"{metric.direction.capitalize()} is {better}")
+    sentences += [f"n = {metric.n}, {metric.missing} missing", f"Estimator: {metric.estimator}"]
+    sentences.append(f"Interval: {metric.interval.method if metric.interval else 'none, too few samples'}")
+    if details:
+        sentences.append(f"Details: {'; '.join(details)}")
+    key = "" if title(metric.name) == metric.name else f" ({code(metric.name)} in result.json and in gates)"
+    return f"- **{escape(title(metric.name))}**{key}: {escape('. '.join(sentences))}."
+
+
+def joint(saved: Mapping[str, SavedResult], folder: Path, overview: Overview | None) -> str:
+    """The report of several results, by label: their `overview`, all their metrics, and links to their own reports. It
+    goes into `folder`."""
+    results = [entry.result for entry in saved.values()]
+    lines = [f"# {escape(results[0].suite)}", ""]
+    all_metrics = [table(results, list(saved)), _brackets(results[0])]
+    for label, entry in saved.items():
+        if speed := entry.result.speed:
+            timing = f"timed {speed.breakdown()}" if overview else speed.in_detail()
+            all_metrics.append(escape(f"{label}: {timing}"))
+    body = "\n\n".join(all_metrics)
+    if overview:
+        lines += [*_overview(overview), folded("All metrics", body), ""]
+    else:
+        artefacts = unpaired_table(saved)
+        lines += [body, "", *_paragraphs(artefacts.ruined_lines()), *_folded_artefacts(artefacts)]
+    lines += _how_to_read(results[0])
+    for label, entry in saved.items():
+        lines.append(f"- [{escape(label)}]({relative_url(entry.path.with_name('report.md'), folder)})")
+    if command := next_command([*saved.values()], folder):
+        lines += ["", f"Next, in this folder: {code(command)}"]
+    return "\n".join(lines) + "\n"
+
+
+def _overview(overview: Overview) -> list[str]:
+    """The answers, the table of all models with its notes, its artefacts, and how the further metrics changed."""
+    lines = []
+    for answer in overview.answers:
+        lines += [f"**{escape(answer.headline)}**", ""]
+        if answer.remarks:
+            lines += [*(f"- {escape(remark)}" for remark in answer.remarks), ""]
+    rows = [list(map(escape, overview.cells(row))) for row in overview.rows]
+    lines += [grid(overview.head, rows), ""]
+    lines += _paragraphs([*overview.remarks, *overview.caveats, *overview.notes, *overview.advice])
+    lines += [folded("How to read the table", "\n\n".join(map(escape, overview.legend))), ""]
+    lines += _folded_artefacts(overview.artefacts)
+    for row in overview.rows:
+        if row.changes:
+            lines += [f"## {escape(f'{row.label} against {overview.base.label}')}", ""]
+            lines += [*(f"- {escape(change)}" for change in row.changes), ""]
+    return lines
+
+
+def next_command(saved: Sequence[SavedResult], folder: Path) -> str:
+    """The command that compares the first two of these results, the base first, from a report's `folder`. Empty if
+    there are no two that can be compared."""
+    folders = list(dict.fromkeys(entry.path.parent for entry in saved if entry.items))  # a sets.json has no samples
+    if len(folders) < 2:
+        return ""
+    paths = [relative_path(path, folder) for path in folders[:2]]
+    return shlex.join(["pdmd", "compare", *(f"./{path}" if path.startswith("-") else path for path in paths)])
+
+
+def facts(result: Result) -> dict[str, str]:
+    """How a result was made, in words, by topic."""
+    generation, origin = result.generation, result.provenance
+    suite, prompts = generation.get("suite", {}), generation.get("prompts", {})
+    if first_frames := generation.get("first_frames", {}).get("sha256"):
+        prompts = prompts | {"first frames' sha256": first_frames}
+    noise = {"True": "; each prompt has its own noise", "False": "; all prompts share their noise"}
+    by_topic = {"model": _plain(without_path(generation.get("model", {})))}
+    if "schedule" in generation:
+        by_topic["its network got"] = _plain(generation["schedule"])
+    if result.has_prompts:
+        by_topic["prompts"] = _plain(prompts)
+        by_topic["seeds"] = _plain(suite.get("seeds")) + noise.get(str(suite.get("own_noise")), "")
+        by_topic["media"] = _plain(generation.get("media", {}))
+    if "computed" in generation:
+        by_topic["computed on"] = _plain(generation["computed"])
+    if result.speed:
+        by_topic["timed"] = result.speed.breakdown()
+    by_topic["measured"] = f"{origin.get('created')} by {origin.get('command')}"
+    by_topic["code"] = f"git {_plain(origin.get('git'))}; {_plain(origin.get('packages'))}; {origin.get('platform')}"
+    return by_topic
+
+
+def note(suite: str) -> str:
+    """The note about a suite's numbers; motion-i2v shares the motion suite's note."""
+    return NOTES.get(suite.split("-")[0], "")
+
+
+def _plain(value: object) -> str:
+    if isinstance(value, dict):
+        return ", ".join(f"{k} {_plain(v)}" for k, v in value.items())
+    if isinstance(value, (list, tuple)):
+        return ", ".join(map(_plain, value))
+    return f"{value:.4g}" if isinstance(value, float) else "none" if value is None else str(value)

@@ -1,0 +1,285 @@
+"""The table of several models: what each costs, the suite's metrics, what it keeps of the base, and its verdict.
+
+report.py fills it. Markdown and the page show all of it. The terminal leaves out the legend, and the
+columns that it has no room for.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from ...judging.checks import WORST_FIRST, word
+from ...judging.comparison import ShareOfBase
+from ...metrics.sets.jackknife import Estimate
+from ...metrics.table import DIS, TOPICS, title
+from ...results.saved import SavedResult
+from ...results.user_metrics import spec_in, user_metrics_of
+from ...samples.matching.file_names import listed
+from ...samples.speed import Speed, Speedup, rounded
+from ..formats.charts import figure
+from .paper import STAND_INS
+from .summary import blank_note
+from .visible_artefacts import ArtefactTable
+
+BASE = "base"  # in place of the base's verdict
+ABSENT = "–"
+STATUS_ORDER = *WORST_FIRST, ""  # a model has no status if the gates do not fit
+NFE, SECONDS, SPEEDUP = "NFE", "seconds", "speed-up"
+#: The topics whose metrics follow the paper's in the table.
+FURTHER_TOPICS = "text", "camera", "prompt accuracy"
+#: If a model fails on quality, a higher value in these topics does not count as a gain.
+RAISED_BY_ARTEFACTS = "motion", "diversity", "sharpness"
+FALSE_GAIN_LEGEND = "* Not a gain: the model fails on quality, and artefacts raise this value too."
+TYPICAL_LEGEND = '"Typical" gives each moving prompt the same weight (docs/compare.md).'
+DISTANCE = "distance to the base"
+DISTANCE_LEGEND = "0 means that DINOv2 cannot tell the two models apart, and no gate judges it"
+
+
+def distance_text(distance: Estimate, interval: str = " ({})") -> str:
+    """Such as "37 (18 to 56)". `interval` is the format of the interval."""
+    return f"{distance.value:z.0f}" + interval.format(f"{distance.low:z.0f} to {distance.high:z.0f}")
+
+
+@dataclass(frozen=True)
+class Answer:
+    """What a report says first about a student: one sentence, and a short list of further causes and caveats."""
+
+    headline: str
+    remarks: Sequence[str] = ()
+
+
+@dataclass(frozen=True)
+class ModelRow:
+    """One model against the base. `kept` is by topic, such as "motion". A row that `has_answer` has the reason for its
+    verdict above the table. `details` say what else the cells cannot. `changes` has a line for each metric without a
+    share. `to_base` has the value and the interval in each column of --same-seed, by its head. `evidence` has the
+    prompt that best shows what its headline is about, with the reason."""
+
+    label: str
+    saved: SavedResult
+    verdict: str
+    speedup: Speedup | None = None
+    kept: Mapping[str, ShareOfBase] = field(default_factory=dict)
+    details: Sequence[str] = ()
+    changes: Sequence[str] = ()
+    distance: Estimate | None = None
+    fails_on_quality: bool = False
+    status: str = ""  # the verdict for code; empty for the base, and if the gates do not fit
+    to_base: Mapping[str, tuple[str, str]] = field(default_factory=dict)
+    has_answer: bool = False
+    evidence: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def caveats(self) -> list[str]:
+        """A line if blank clips inflate the dynamic degree, and a line if a metric lacks some of the prompts."""
+        result = self.saved.result
+        lines = list(filter(None, map(blank_note, result.metrics)))
+        fewest = min(result.metrics, key=lambda metric: metric.n, default=None)
+        if fewest and fewest.n < result.expected:
+            lines.append(f"{title(fewest.name)} has {fewest.n} of {result.expected} {result.units}")
+        return [f"{self.label}: {line}" for line in lines]
+
+    def has_false_gain(self, topic: str) -> bool:
+        """Whether the model fails on quality, and exceeds its base in a topic that artefacts inflate."""
+        is_higher = topic in self.kept and round(self.kept[topic].share, 2) > 1
+        return self.fails_on_quality and topic.endswith(RAISED_BY_ARTEFACTS) and is_higher
+
+    @property
+    def speed(self) -> Speed | None:
+        return self.saved.result.speed
+
+    def value_cell(self, name: str, interval: str = "") -> str:
+        """The mean of a metric, or ABSENT if this model has none. `interval` is the format of its interval."""
+        metric = self.saved.result.metric(name)
+        if metric is None:
+            return ABSENT
+        text = figure(metric.value, metric.unit)
+        if metric.interval:
+            ends = f"{figure(metric.interval.low, metric.unit)} to {figure(metric.interval.high, metric.unit)}"
+            text += interval.format(ends.replace("\xa0%", ""))
+        return text.replace("\xa0", " ")
+
+    def cost_cells(self) -> list[str]:
+        """The NFE, the seconds and the speed-up. A question mark follows a figure that is unreliable."""
+        if self.speed is None:
+            return [ABSENT] * 3
+        seconds = rounded(self.speed.seconds) + "?" * bool(self.speed.doubt)
+        faster = ABSENT
+        if self.speedup and self.speedup.end_to_end is not None:
+            faster = rounded(self.speedup.end_to_end) + "x" + "?" * bool(self.speedup.doubt)
+        return [str(self.speed.network_calls or ABSENT), seconds, faster]
+
+
+@dataclass(frozen=True)
+class Overview:
+    """A row for each model, the base first. Reports begin with the `answers`, one for each student. The
+    `notes` on undistilled baselines follow the table, and so does the `advice`. The `script_lines` have the words
+    that scripts look for, so only a pipe gets them."""
+
+    rows: Sequence[ModelRow]
+    answers: Sequence[Answer]
+    artefacts: ArtefactTable
+    side_by_side: Mapping[str, SavedResult]  # the results by label, with the base's ids for their samples
+    notes: Sequence[str] = ()
+    advice: Sequence[str] = ()
+    gates: str = ""  # the file of the user's gates, if they gave the verdicts
+    script_lines: Sequence[str] = ()
+    intervals: Sequence[str] = ()  # sentences on their level and their tails
+
+    @property
+    def base(self) -> ModelRow:
+        return self.rows[0]
+
+    @property
+    def topics(self) -> list[str]:
+        """The topics of which any model has a share."""
+        return list(dict.fromkeys(topic for row in self.rows for topic in row.kept))
+
+    @property
+    def cost_head(self) -> list[str]:
+        """The heads of `ModelRow.cost_cells`; none if no model was timed, as with folders of media."""
+        return [NFE, SECONDS, SPEEDUP] if any(row.speed for row in self.rows) else []
+
+    @property
+    def metrics(self) -> dict[str, str]:
+        """The column heads by metric name: the paper's metrics or their stand-ins, as far as the base has them, then
+        the metrics of FURTHER_TOPICS, and the user's own metrics."""
+        result = self.base.saved.result
+        heads: dict[str, str] = {}
+        for name, stand_ins in STAND_INS.items():
+            measured = next(filter(result.metric, (name, *stand_ins)), None)
+            if measured in (name, name + DIS):
+                heads[measured] = title(measured)
+            elif measured:
+                network = title(name).split()[0]
+                heads.setdefault(measured, f"{title(measured)} (for {network})")
+        for topic in FURTHER_TOPICS:
+            if measured := next(filter(result.metric, TOPICS[topic]), None):
+                heads[measured] = title(measured)
+        for row in self.rows:
+            heads |= {name: title(name) for name in user_metrics_of(row.saved.result)}
+        return heads or {metric.name: title(metric.name) for metric in result.metrics[:1]}
+
+    @property
+    def shares_head(self) -> list[str]:
+        """The heads of the share columns. Motion is "mean motion", since another column may show typical motion."""
+        return [f"{'mean ' * (topic == 'motion')}{topic} kept" for topic in self.topics]
+
+    @property
+    def distance_head(self) -> list[str]:
+        return [DISTANCE] if any(row.distance for row in self.rows) else []
+
+    @property
+    def to_base_head(self) -> list[str]:
+        return list(dict.fromkeys(head for row in self.rows for head in row.to_base))
+
+    @property
+    def prompts_head(self) -> list[str]:
+        """The means are over different prompts if a model has stopped early."""
+        return ["prompts"] if any(row.saved.result.stopped_early for row in self.rows) else []
+
+    @property
+    def head(self) -> list[str]:
+        against_base = *self.shares_head, *self.distance_head, *self.to_base_head
+        return ["model", *self.prompts_head, *self.cost_head, *self.metrics.values(), *against_base, "verdict"]
+
+    def cells(self, row: ModelRow, interval: str = " ({})", mean_interval: str = "") -> list[str]:
+        """A row's text under `head`. `interval` is the format of an interval after its share, and `mean_interval`
+        after a metric's mean."""
+        values = [row.value_cell(name, mean_interval) for name in self.metrics]
+        shares = []
+        for topic in self.topics:
+            kept = row.kept.get(topic)
+            if kept:
+                footnote = "*" if row.has_false_gain(topic) else ""
+                shares.append(kept.percent + footnote + interval.format(kept.interval("all alike")))
+            else:
+                shares.append("100 %" if row is self.base else ABSENT)
+        if self.distance_head:
+            shares.append(distance_text(row.distance, interval) if row.distance else ABSENT)
+        for head in self.to_base_head:
+            value, ends = row.to_base.get(head, (ABSENT, ""))
+            shares.append(value + (ends and interval.format(ends)))
+        prompts = [str(row.saved.result.expected)] if self.prompts_head else []
+        return [row.label, *prompts, *(row.cost_cells() if self.cost_head else []), *values, *shares, row.verdict]
+
+    @property
+    def remarks(self) -> list[str]:
+        """A line below the table for each model that needs one."""
+        return [f"{row.label}: {'; '.join(row.details)}" for row in self.rows if row.details]
+
+    @property
+    def caveats(self) -> list[str]:
+        """The blank, noisy and frozen samples, and what else makes a model's means doubtful."""
+        lines = self.artefacts.ruined_lines()
+        for row in self.rows:
+            lines += row.caveats
+        return lines
+
+    @property
+    def featured(self) -> ModelRow | None:
+        """The first of the worst students whose loss a sample shows."""
+        students = [row for row in self.rows if row.has_answer and row.status and row.evidence]
+        return min(students, key=lambda row: STATUS_ORDER.index(row.status), default=None)
+
+    @property
+    def worst_first(self) -> dict[str, SavedResult]:
+        """The results of `side_by_side`: the base, and then the others by their verdicts."""
+        others = sorted(self.rows[1:], key=lambda row: STATUS_ORDER.index(row.status))
+        return {row.label: self.side_by_side[row.label] for row in (self.base, *others)}
+
+    @property
+    def tally(self) -> str:
+        """Such as "FAILED: turbo. Passed: a, b, c and 2 more.", for a page without room for all answers."""
+        sentences = []
+        for status in STATUS_ORDER:
+            labels = [row.label for row in self.rows if row.has_answer and row.status == status]
+            if labels:
+                verdict = word(status) or "no verdict"
+                sentences.append(f"{verdict[0].upper()}{verdict[1:]}: {listed(labels)}.")
+        return " ".join(sentences)
+
+    @property
+    def footnotes(self) -> list[str]:
+        for row in self.rows:
+            if any(map(row.has_false_gain, row.kept)):
+                return [FALSE_GAIN_LEGEND]
+        return []
+
+    @property
+    def doubts(self) -> list[str]:
+        """Why some of the times are unreliable."""
+        return list(dict.fromkeys(row.speed.doubt for row in self.rows if row.speed and row.speed.doubt))
+
+    @property
+    def legend(self) -> list[str]:
+        """How to read the table, and which of its times are unreliable."""
+        sentences = []
+        for name in self.metrics:
+            spec = spec_in(self.rows[-1].saved.result, name)
+            if spec.direction == "lower":
+                sentences.append(f"Lower {title(name)} is {spec.better}.")
+        if self.topics:
+            sentences.append("What a model keeps is a share of the base, with the interval that its gate judges.")
+            sentences += self.intervals
+        if "typical motion" in self.topics:
+            sentences.append(TYPICAL_LEGEND)
+        if "sharpness" in self.topics:
+            sentences.append("The sharpness kept is a ratio of geometric means; over 100 % is not better.")
+        if self.distance_head:
+            sentences.append(f"In the {DISTANCE}, {DISTANCE_LEGEND}.")
+        if self.to_base_head:
+            sentences.append(f"{', '.join(self.to_base_head)}: each sample against the base's from the same seed.")
+        gates = f"the gates {self.gates}" if self.gates else "the default gates"
+        sentences.append(f"Verdicts are those of {gates}.")
+        conditions = dict.fromkeys(row.speed.conditions for row in self.rows if row.speed)
+        if len(conditions) == 1:
+            sentences.append(f"Seconds are for one sample, from prompt to pixels, on {next(iter(conditions))}.")
+        elif conditions:
+            sentences.append("Seconds are for one sample, from prompt to pixels.")
+        lines = [*self.footnotes, " ".join(sentences)]
+        if self.doubts:
+            reasons = " and ".join(self.doubts)
+            lines.append(f"? Unsure: {reasons}. Repeat the benchmark on an idle machine to time it again.")
+        return lines

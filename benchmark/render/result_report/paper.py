@@ -1,0 +1,163 @@
+"""The paper's four metrics: its numbers, how ours differ, and what stands in for a metric that did not run."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from fractions import Fraction
+
+from ...features.weights import can_run, with_size
+from ...metrics.table import DIS, FLOW, spec, title
+from ...results.causes import causes_of
+from ...results.result import Result
+from ...scoring.raft_time import raft_flops, raft_time
+
+CITATION = "Phased DMD, arXiv 2510.27684"
+SGTS, PHASED = "DMD with SGTS", "Phased DMD"
+
+
+@dataclass(frozen=True)
+class PaperRow:
+    """A method on a base model, with its values by metric."""
+
+    base: str
+    method: str
+    values: Mapping[str, float]
+
+
+def _paper_rows(metrics: tuple[str, str], *rows: tuple[str, str, float, float]) -> tuple[PaperRow, ...]:
+    return tuple(PaperRow(base, method, dict(zip(metrics, values, strict=True))) for base, method, *values in rows)
+
+
+#: The tables of the paper by suite: students with 4 steps, base models with 40.
+PAPER: dict[str, tuple[PaperRow, ...]] = {
+    "diversity": _paper_rows(
+        ("dinov3_similarity", "lpips"),
+        ("Wan2.1-T2V-14B", "base", 0.708, 0.607),
+        ("Wan2.1-T2V-14B", "DMD", 0.825, 0.522),
+        ("Wan2.1-T2V-14B", SGTS, 0.826, 0.521),
+        ("Wan2.1-T2V-14B", PHASED, 0.782, 0.544),
+        ("Wan2.2-T2V-A14B", "base", 0.732, 0.531),
+        ("Wan2.2-T2V-A14B", SGTS, 0.828, 0.447),
+        ("Wan2.2-T2V-A14B", PHASED, 0.768, 0.481),
+        ("Qwen-Image", "base", 0.907, 0.483),
+        ("Qwen-Image", SGTS, 0.941, 0.309),
+        ("Qwen-Image", PHASED, 0.958, 0.322),
+    ),
+    "motion": _paper_rows(
+        ("optical_flow", "dynamic_degree"),
+        ("Wan2.2 text to video", "base", 10.26, 0.7955),
+        ("Wan2.2 text to video", SGTS, 3.23, 0.6545),
+        ("Wan2.2 text to video", "Phased DMD (v1)", 7.57, 0.7455),
+        ("Wan2.2 text to video", "Phased DMD (v3)", 9.30, 0.8227),
+    ),
+    "motion-i2v": _paper_rows(
+        ("optical_flow", "dynamic_degree"),
+        ("Wan2.2 image to video", "base", 9.32, 0.8227),
+        ("Wan2.2 image to video", SGTS, 7.87, 0.8000),
+        ("Wan2.2 image to video", PHASED, 9.84, 0.8364),
+    ),
+}
+#: What is the same as in the paper, and what is not. The prompts always differ, so no result is comparable with the
+#: paper's rows.
+PAPER_NOTES = {
+    "diversity": "The metrics and the numbers of prompts and seeds are the paper's. The prompts are pdmd's own, and "
+    "they change the values, so compare a student with its teacher and not with the paper's rows.",
+    "motion": "The rule of the dynamic degree and the number of prompts are the paper's. The prompts are pdmd's own, "
+    "and the paper measured optical flow with UniMatch, so compare a student with its teacher and not with the paper's "
+    "rows.",
+}
+#: The paper's metrics, and what stands in for each if it did not run: the first of these that a result has.
+STAND_INS = {
+    "optical_flow": (f"optical_flow{DIS}",),
+    "dynamic_degree": (f"dynamic_degree{DIS}",),
+    "dinov3_similarity": ("sprites_similarity", "pictures_alike"),
+    "lpips": ("sprites_distance", "pictures_alike"),
+}
+#: By `Causes.flow_chosen_by`: why DIS has measured the flow, and what to change for RAFT.
+CHOICES_OF_DIS = {
+    "option": ("--flow chose DIS", "Leave out --flow"),
+    "base": ("the base was measured by DIS", "The stored base has only DIS, so measure both models"),
+    "gates": ("the gates name DIS", f"Take {DIS} out of the names of the gates"),
+}
+
+
+def paper_rows(result: Result) -> tuple[PaperRow, ...]:
+    """The paper's rows for a result that has one of its metrics, on the suite's prompts for published models."""
+    prompts = result.generation.get("prompts", {})
+    on_suite_prompts = prompts.get("domain") == "open" and prompts.get("version")
+    return PAPER.get(result.suite, ()) if on_suite_prompts and any(map(result.metric, STAND_INS)) else ()
+
+
+def not_run(result: Result) -> str:
+    """Which of the paper's metrics did not run for lack of weights, what stands in for them, and how to get the
+    weights. Empty if all of them ran, as far as the suite has them."""
+    lacking = _lacking(result)
+    if not lacking:
+        return ""
+    sentence = f"The {_did_not_run(lacking)}"
+    stand_ins = dict.fromkeys(filter(None, (_stand_in(result, name) for name in lacking)))
+    if stand_ins:
+        sentence += f"; {' and '.join(stand_ins)} stand{'s' * (len(stand_ins) == 1)} in"
+    return f"{sentence}. {how_to_run(result)}"
+
+
+def not_run_in_brief(result: Result) -> str:
+    """A remark on which of the paper's metrics did not run, and why. Empty if all of them ran."""
+    lacking = _lacking(result)
+    if not lacking:
+        return ""
+    reason, _ = _choice_of_dis(result) or ("--fetch downloads the weights", "")
+    return f"the {_did_not_run(lacking)} ({reason})"
+
+
+def _did_not_run(metrics: Sequence[str]) -> str:
+    by_raft = " by RAFT" if "raft" in _networks(metrics) else ""
+    return f"paper's {' and '.join(map(title, metrics))}{by_raft} did not run"
+
+
+def _choice_of_dis(result: Result) -> tuple[str, str] | None:
+    """What has chosen DIS for a result, and how to undo that; None if only RAFT's weights were missing."""
+    causes = causes_of(result)
+    if not causes.chose_flow or "raft" not in _networks(_lacking(result)):
+        return None
+    return CHOICES_OF_DIS.get(causes.flow_chosen_by, ("DIS was chosen", "Measure it again without choosing DIS"))
+
+
+def how_to_run(result: Result) -> str:
+    """A sentence on how to get the paper's metrics that did not run; empty if all of them ran."""
+    networks = _networks(_lacking(result))
+    if not networks:
+        return ""
+    add = "Add" if can_run() else "Install torch, and add"
+    if choice := _choice_of_dis(result):
+        add = f"{choice[1]}, and {add.lower()}"
+    time = raft_time(_flops_of_raft(result), "cpu")
+    return f"{add} --fetch to download {' and '.join(map(with_size, networks))}. {time}".rstrip()
+
+
+def _flops_of_raft(result: Result) -> float:
+    """RAFT's operations for the clips that DIS has measured; 0 if the result does not state their format."""
+    flow = result.metric(FLOW + DIS)
+    details = {"samples": flow.n, **flow.details} if flow else {}
+    try:
+        frames, size, fps = (details[key][-1] for key in ("frames", "size", "fps"))
+        width, height = map(int, str(size).split("x"))
+        return details["samples"] * raft_flops(frames, height, width, None if fps == "none" else Fraction(fps))
+    except (LookupError, TypeError, ValueError, ArithmeticError):
+        return 0.0
+
+
+def _lacking(result: Result) -> list[str]:
+    """The paper's metrics that did not run for lack of weights."""
+    no_weights = causes_of(result).no_weights
+    return [name for name in STAND_INS if result.metric(name + DIS) or name in no_weights]
+
+
+def _networks(metrics: Sequence[str]) -> list[str]:
+    return list(dict.fromkeys(str(spec(name).network) for name in metrics))
+
+
+def _stand_in(result: Result, name: str) -> str:
+    """The title of the metric that a result has in place of one of the paper's; empty if it has none."""
+    return next((title(other) for other in STAND_INS[name] if result.metric(other)), "")

@@ -1,0 +1,40 @@
+"""The sentence that the report of a single result begins with. For two results, see render/verdict/headline.py."""
+
+from __future__ import annotations
+
+from ...metrics.table import SHARPNESS, TOPICS, title
+from ...results.result import Metric, Result
+from ...results.user_metrics import user_metrics_of
+from ..formats.charts import figure
+
+#: What a reader has to know about the figures of a result that --until-decided has stopped.
+EARLY_STOP = "an early stop biases the figures; for a table or a baseline, repeat the benchmark without --until-decided"
+
+
+def summary(result: Result) -> str:
+    """Such as "4 NFE and 0.06 s a sample; optical flow 0.31, dynamic degree 62.0 %, prompt accuracy 0.91"."""
+    values = []
+    for names in TOPICS.values():
+        metric = next(filter(None, map(result.metric, names)), None)
+        if metric and metric.name != SHARPNESS:  # it means nothing without a base
+            values.append(_in_words(metric))
+    values += [_in_words(metric) for metric in result.metrics if metric.name in user_metrics_of(result)]
+    values = values or [_in_words(metric) for metric in result.metrics[:1]]
+    stopped = f"stopped after {result.round}" if result.stopped_early else ""
+    return "; ".join(filter(None, [stopped, str(result.speed or ""), ", ".join(values)]))
+
+
+def blank_note(metric: Metric) -> str:
+    """How many of the clips that a dynamic degree counts are blank; empty if none is."""
+    blank, dynamic = metric.details.get("blank_dynamic_clips"), metric.details.get("dynamic_clips")
+    return f"{blank} of {dynamic} dynamic clips are blank or noise" if blank else ""
+
+
+def _in_words(metric: Metric) -> str:
+    note = blank_note(metric)
+    return f"{title(metric.name)} {figure(metric.value, metric.unit)}" + (f" (but {note})" if note else "")
+
+
+def counted(count: int, units: str) -> str:
+    """Such as "8 prompts" or "1 prompt"."""
+    return f"{count} {units.removesuffix('s') if count == 1 else units}"

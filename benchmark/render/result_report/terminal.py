@@ -1,0 +1,222 @@
+"""Results in the terminal: a small table of one result or of several, and which samples are not in it."""
+
+from __future__ import annotations
+
+import math
+import textwrap
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain
+from pathlib import Path
+
+from rich import box
+from rich.cells import cell_len
+from rich.console import Console, Group, RenderableType
+from rich.segment import Segment
+from rich.table import Table
+from rich.text import Text
+
+from pdmd.errors import visible
+from pdmd.io.terminal import print_for_people, show
+
+from ...judging.checks import FAILED
+from ...metrics.table import title
+from ...results.result import NOT_AVERAGED, Result, load
+from ...results.saved import with_rows
+from ..formats.charts import figure
+from ..formats.findings import bullets, with_commands
+from .overview import SECONDS, SPEEDUP, Overview
+from .paper import how_to_run, not_run
+from .summary import blank_note, counted, summary
+from .visible_artefacts import unpaired_table
+
+MAX_NAMED_SAMPLES = 3  # of those without a value
+MAX_LINES = 14  # for one student, at 80 columns
+COLUMN_GAP = 2  # characters
+MAX_WRAPPED_REMARKS = 2  # if there are more, each is cut to one line, so that the table stays on the screen
+ONLY_REPORTS = "This command only reports. To fail a CI job, use pdmd compare."
+VERDICT_STYLES = {"passed": "green", "FAILED": "bold red", "undecided": "yellow"}
+
+
+def show_answers(answers: Sequence[str]) -> None:
+    """Print the sentences that the output of a suite begins with."""
+    print_for_people(Group(*(Text(visible(answer), "bold") for answer in answers), Text()))
+
+
+def show_result(result: Result, path: Path) -> None:
+    """Print a result; `path` is its result.json."""
+    table = Table(box=box.SIMPLE, padding=(0, 1, 0, 0), title_justify="left")
+    for name in ("metric", "mean", "95 % interval", f"n of {result.planned}"):
+        table.add_column(name, overflow="fold", justify="left" if name == "metric" else "right")
+    for metric in result.metrics:
+        interval = "–"
+        if metric.interval:
+            low, high = (figure(end, metric.unit) for end in (metric.interval.low, metric.interval.high))
+            interval = f"{low} to {high}"
+        table.add_row(Text(visible(title(metric.name))), figure(metric.value, metric.unit), interval, str(metric.n))
+        if note := blank_note(metric):
+            table.add_row(Text(f"  {visible(note)}", "yellow"))
+    artefacts = unpaired_table({result.model: with_rows(path, result)})
+    lines = [Text(artefacts.in_one_line())] if artefacts.artefacts else []
+    lines += [Text(visible(line), "yellow") for line in artefacts.ruined_lines()]
+    lines += [Text(visible(line)) for line in left_out(result, path)]
+    if result.speed:
+        lines.append(Text(visible(f"Timed {result.speed.breakdown()}")))
+    print_for_people(Group(Text(f"{result.suite}: {visible(result.model)}", "bold"), table, *lines))
+
+
+def show_results(paths: Sequence[Path], overview: Overview | None, out: Path, advice: str = "") -> None:
+    """Print what a benchmark has measured: the table of several models, or else each result. What is missing and the
+    `advice` follow, and where the reports are."""
+    results = [load(path) for path in paths]
+    if overview:
+        hint = how_to_run(results[0])  # the table's head says what stands in
+        hints = [advice, hint and f"The paper's metrics did not all run. {hint}"]
+        show_overview(overview, hints=list(filter(None, hints)), report=out / "report.html")
+        return
+    show_answers([f"{result.model}: {summary(result)}" for result in results])
+    for result, path in zip(results, paths, strict=True):
+        show_result(result, path)
+        print(f"report: {visible(path.with_name('report.md'))} and report.html", end="\n\n")
+    for line in filter(None, [not_run(results[0]), advice]):
+        show(line)
+
+
+def show_overview(
+    overview: Overview, console: Console | None = None, hints: Sequence[str] = (), report: Path | None = None
+) -> None:
+    """Print the verdicts with their remarks, the table of several models, the advice, and the path of the `report`. A
+    terminal shows the first of the `hints` only if there is no advice. With one student, it shows only the remarks that
+    fit into MAX_LINES; the report has the rest."""
+    console = console or Console()
+    remarks, notes = [list(answer.remarks) for answer in overview.answers], _notes(overview)
+    if not console.is_terminal:
+        has_failed = any(row.has_answer and row.status == FAILED for row in overview.rows)
+        to_do = [*overview.advice, *hints, *[ONLY_REPORTS] * has_failed]
+        notes += [Text(visible(line)) for line in overview.script_lines]
+    else:
+        to_do = [*overview.advice] or [*hints[:1]]
+
+    def screen(dropped: int) -> Group:
+        parts: list[RenderableType] = []
+        for answer, its_remarks in zip(overview.answers, remarks, strict=True):
+            parts.append(Text(visible(answer.headline), "bold"))
+            if its_remarks:
+                parts.append(bullets([Text(visible(remark)) for remark in its_remarks]))
+        parts += [*_captioned_table(overview, console), *notes, *map(with_commands, to_do)]
+        if report:
+            more = f", with {dropped} more remark{'s' * (dropped > 1)}" if dropped else ""
+            parts.append(Text(f"report: {visible(report)} and report.md{more}", no_wrap=True, overflow="ignore"))
+        return Group(*parts)
+
+    dropped = 0
+    is_limited = console.is_terminal and report is not None and len(overview.rows) == 2
+    while is_limited and (notes or remarks[0]) and _height(screen(dropped), console) > MAX_LINES:
+        (notes or remarks[0]).pop()
+        dropped += 1
+    print_for_people(screen(dropped), console)
+
+
+def _height(screen: Group, console: Console) -> int:
+    """The lines that a terminal of at least 80 columns needs. It breaks long commands and paths itself."""
+    width = max(80, console.width)
+    lines = Segment.split_lines(console.render(screen, console.options.update_width(width)))
+    return sum(math.ceil(Segment.get_line_length(line) / width) or 1 for line in lines)
+
+
+def _captioned_table(overview: Overview, console: Console) -> list[RenderableType]:
+    """The table between its caption and its footnotes."""
+    base, columns = overview.base.saved.result, _columns_for(console, overview)
+    cells = list(chain.from_iterable(columns.values()))
+    doubt = " (? marks an unreliable time)" if any(cell.endswith("?") for cell in cells) else ""
+    caption = Text(visible(f"{base.suite}: {counted(base.planned, base.units)}{doubt}"), "dim")
+    footnotes = overview.footnotes if any("%*" in cell for cell in cells) else []
+    return [Text(), caption, _overview_table(columns), *map(Text, footnotes)]
+
+
+def _notes(overview: Overview) -> list[Text]:
+    """The lines below the table, the most important first."""
+    notes = [Text(visible(line), "yellow") for line in overview.caveats]
+    one_line_each = len(overview.remarks) > MAX_WRAPPED_REMARKS
+    for remark in overview.remarks:
+        notes.append(Text(visible(remark), no_wrap=one_line_each, overflow="ellipsis" if one_line_each else None))
+    for row in overview.rows:
+        notes += [Text(visible(f"{row.label}: {line}")) for line in left_out(row.saved.result, row.saved.path)]
+    return notes + [Text(visible(note)) for note in overview.notes]
+
+
+def _columns_for(console: Console, overview: Overview) -> dict[str, list[str]]:
+    """The cells by head. A terminal gets the columns that fit."""
+    columns = _columns(overview)
+    if console.is_terminal:
+        if _table_width(_widths(columns)) > console.width:
+            columns = _columns(overview, interval="")
+        columns = _fitted(columns, console.width, _least_needed_first(overview, columns))
+    return columns
+
+
+def _overview_table(columns: Mapping[str, list[str]]) -> Table:
+    table = Table(box=box.SIMPLE_HEAD, padding=(0, 1, 0, 0), pad_edge=False, show_edge=False)
+    for head in columns:
+        table.add_column(Text(head), justify="left" if head in ("model", "verdict") else "right", overflow="fold")
+    for *cells, verdict in zip(*columns.values(), strict=True):
+        table.add_row(*map(Text, cells), Text(verdict, VERDICT_STYLES.get(verdict, "")))
+    return table
+
+
+def _columns(overview: Overview, interval: str = " ({})") -> dict[str, list[str]]:
+    """The cells by head. `interval` is the format of an interval after its value."""
+    rows = [list(map(visible, overview.cells(row, interval))) for row in overview.rows]
+    return dict(zip(map(visible, overview.head), map(list, zip(*rows, strict=True)), strict=True))
+
+
+def _least_needed_first(overview: Overview, columns: Mapping[str, list[str]]) -> list[str]:
+    """The heads of the columns that a narrow terminal may leave out. The share that the suite asks about stays
+    longest, apart from sharpness, which has no other column."""
+    accuracy, sharpness = "prompt accuracy", "sharpness kept"
+    heads = [f"{accuracy} kept", SECONDS]
+    if len(set(columns.get(accuracy, ()))) == 1:
+        heads.append(accuracy)
+    shares = [head for head in reversed(overview.shares_head) if head != sharpness]
+    heads += [SPEEDUP, *overview.distance_head, *shares[:-1], accuracy, *shares[-1:], sharpness]
+    return [*heads, *reversed(overview.metrics.values())] if overview.to_base_head else heads
+
+
+def _widths(columns: Mapping[str, list[str]]) -> dict[str, int]:
+    """The width of each column if its head is wrapped."""
+    return {head: max(map(cell_len, [*head.split(), *cells])) for head, cells in columns.items()}
+
+
+def _table_width(widths: Mapping[str, int]) -> int:
+    return sum(widths.values()) + COLUMN_GAP * (len(widths) - 1)
+
+
+def _fitted(columns: Mapping[str, list[str]], width: int, optional: Sequence[str]) -> dict[str, list[str]]:
+    """The cells by head, for a terminal of this width. Heads are wrapped. The `optional` columns are dropped in their
+    order until the table fits; if it still does not, the models' names are folded."""
+    widths = _widths(columns)
+    excess = _table_width(widths) - width
+    for head in optional:
+        if excess > 0 and head in widths:
+            excess -= widths.pop(head) + COLUMN_GAP
+    fitted = {textwrap.fill(head, column_width): columns[head] for head, column_width in widths.items()}
+    if excess > 0:
+        room = max(len("model"), widths["model"] - excess)
+        fitted["model"] = [textwrap.fill(label, room) for label in columns["model"]]  # at hyphens, if there are any
+    return fitted
+
+
+def left_out(result: Result, path: Path) -> Iterator[str]:
+    """The samples that lack a value, with the reason; one line each for the first few, and a line that says where the
+    others are listed. The table counts the prompts without any sample."""
+    reasons = {
+        sample: next(iter(problems.values()))
+        for sample, problems in result.problems.items()
+        if problems and NOT_AVERAGED not in problems and sample != "prompts"
+    }
+    for sample, reason in list(reasons.items())[:MAX_NAMED_SAMPLES]:
+        named = sample.rpartition("-")[0] or sample
+        yield f"left out: {reason}" if named in reason else f"left out: {sample}: {reason}"
+    if len(reasons) > MAX_NAMED_SAMPLES:
+        yield f"and {len(reasons) - MAX_NAMED_SAMPLES} more, which {path.with_name('report.md')} lists"
+    if other_format := sum(NOT_AVERAGED in problems for problems in result.problems.values()):
+        yield f"{other_format} of other sizes or frame rates are not in the means, but in {path.with_name('items.csv')}"

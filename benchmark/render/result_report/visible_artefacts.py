@@ -1,0 +1,173 @@
+"""How many samples of each model have each visible artefact: a folded table for reports, and lines for a terminal.
+
+A count is no alarm, because sound models have artefacts too. Only a comparison can fail it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from itertools import compress
+
+from ...artefacts.detectors import Samples
+from ...artefacts.faults import FAULTS, TOTAL_FAILURES, detectors, find_artefacts
+from ...results.saved import SavedResult
+from ...samples.matching.file_names import listed
+
+NOT_COUNTED = "–"
+
+
+@dataclass(frozen=True)
+class ModelCount:
+    """`affected` of one model's `total` samples have the artefact `name`. `prompts` are their ids, and `files` their
+    display names. A comparison adds the count `in_base`, whether the rise `stands_out`, and whether it `failed`.
+    `in_pairs` is the comparison's own count, if it left out some affected samples. `is_part` is true if the artefact is
+    judged only as part of a joint count."""
+
+    name: str
+    affected: int
+    total: int
+    prompts: Sequence[str] = ()
+    files: Sequence[str] = ()
+    in_base: int | None = None
+    stands_out: bool = False
+    failed: bool = False
+    in_pairs: ModelCount | None = None
+    is_part: bool = False
+
+    @property
+    def examples(self) -> str:
+        return listed(self.files)
+
+
+@dataclass(frozen=True)
+class ArtefactTable:
+    """`columns` has the counts by the model's label, the base first, and by the artefact's description, such as "stand
+    still". `what` is "clips" or "images"."""
+
+    what: str
+    columns: Mapping[str, Mapping[str, ModelCount]]
+
+    @property
+    def artefacts(self) -> list[str]:
+        """The descriptions of the artefacts that any model has, in the order of FAULTS."""
+        positions = {}
+        for column in self.columns.values():
+            for artefact, count in column.items():
+                if count.affected:
+                    positions[artefact] = list(FAULTS).index(count.name)
+        return sorted(positions, key=positions.__getitem__)
+
+    @property
+    def legend(self) -> str:
+        if len(self.columns) == 1:
+            return "Good models have some artefacts too. Only a comparison with a base judges these counts."
+        return (
+            "Good models have some artefacts too, so only a clear rise over the base fails. "
+            "A comparison only counts the samples that have a partner. "
+            f"{NOT_COUNTED} means not counted: artefacts such as blur are only counted if they rise over the base."
+        )
+
+    def cell(self, label: str, artefact: str) -> str:
+        """Such as "31 of 220". The base's count follows if this model's comparison has another count than the base's
+        column, because it has fewer prompts or the artefact is relative to a partner."""
+        count = self.columns[label].get(artefact)
+        if count is None:
+            return NOT_COUNTED
+        text = f"{count.affected} of {count.total}"
+        if count.in_pairs:
+            text += f" (compared: {count.in_pairs.affected} of {count.in_pairs.total})"
+        base_alone = next(iter(self.columns.values())).get(artefact)
+        if count.in_base is not None and (base_alone is None or base_alone.affected != count.in_base):
+            text += f" (base: {count.in_base})"
+        return f"{text}: FAILED" if count.failed else text
+
+    def is_ruin(self, count: ModelCount) -> bool:
+        """Whether these samples are ruined. Clips that stand still are not, if the base has about as many."""
+        if not count.prompts or count.name not in TOTAL_FAILURES:
+            return False
+        return detectors()[count.name].unambiguous or count.stands_out or len(self.columns) == 1
+
+    def ruined_prompts(self) -> set[str]:
+        prompts: set[str] = set()
+        for column in self.columns.values():
+            for count in filter(self.is_ruin, column.values()):
+                prompts.update(count.prompts)
+        return prompts
+
+    def ruined_lines(self) -> list[str]:
+        """The names of the ruined samples, such as "Clips of dmd that show nothing: cat.mp4, dog.mp4"."""
+        lines = []
+        for label, column in self.columns.items():
+            samples = self.what.capitalize() + (f" of {label}" if len(self.columns) > 1 else "")
+            for artefact, count in column.items():
+                if self.is_ruin(count):
+                    lines.append(f"{samples} that {artefact}: {count.examples}")
+        return lines
+
+    def in_one_line(self) -> str:
+        """A single model's counts, such as "Visible artefacts: 2 of 20 clips stand still; 3 flicker". Of
+        several models, the line only names the rises that stand out but do not fail."""
+        clauses = self._counts_in_words() if len(self.columns) == 1 else self._rises_in_words()
+        return f"Visible artefacts: {'; '.join(clauses)}" if clauses else "Visible artefacts"
+
+    def _counts_in_words(self) -> list[str]:
+        (column,) = self.columns.values()
+        clauses: list[str] = []
+        for artefact in self.artefacts:
+            total = "" if clauses else f" of {column[artefact].total} {self.what}"
+            clauses.append(f"{column[artefact].affected}{total} {artefact}")
+        return clauses
+
+    def _rises_in_words(self) -> list[str]:
+        clauses = []
+        for label, column in self.columns.items():
+            risen = []
+            for artefact, count in column.items():
+                if count.stands_out and not (count.failed or count.is_part or self.is_ruin(count)):  # named elsewhere
+                    risen.append(artefact)
+            whose = f" of {label}" if len(self.columns) > 2 else ""
+            if risen:
+                clauses.append(f"more {self.what}{whose} {' or '.join(risen)}")
+        return clauses
+
+    def prompts_to_show(self) -> dict[str, list[str]]:
+        """The prompts that deserve a look, by artefact. Among several models, these are the prompts with ruined samples
+        or with an artefact that stands out."""
+        prompts: dict[str, list[str]] = {artefact: [] for artefact in self.artefacts}
+        for column in self.columns.values():
+            for artefact, count in column.items():
+                if count.affected and (len(self.columns) == 1 or count.stands_out or self.is_ruin(count)):
+                    prompts[artefact] += count.prompts
+        return prompts
+
+
+def unpaired_table(by_label: Mapping[str, SavedResult]) -> ArtefactTable:
+    """The table of the artefacts that each result shows without a base to compare with."""
+    first = next(iter(by_label.values()))
+    what = "clips" if any(row["frames"] not in ("0", "1") for row in first.items) else "images"
+    return ArtefactTable(what, {label: _unpaired_counts(saved) for label, saved in by_label.items()})
+
+
+def is_read_exactly(artefact: str, saved: SavedResult) -> bool:
+    """Whether a test world's reader says exactly what this artefact only guesses from thumbnails: whether samples show
+    their own prompts. Many of a world's prompts look alike."""
+    return artefact in ("twin", "stranger") and saved.result.metric("fidelity") is not None
+
+
+def _unpaired_counts(saved: SavedResult) -> dict[str, ModelCount]:
+    """The counts that need no partner, by description, as far as the result has their statistics."""
+    rows = [row for row in saved.items if row.get("look") and row["frames"] != "0"]
+    if not rows:
+        return {}
+    samples, counts = Samples(rows, rows), {}
+    for name, has_artefact in find_artefacts(samples, student=False).items():
+        detector = detectors()[name]
+        if detector.paired or detector.in_base or (detector.needs and not samples.has(detector.needs)):
+            continue
+        if name in saved.inapplicable_artefacts or is_read_exactly(name, saved):
+            continue
+        affected = list(compress(rows, has_artefact))
+        prompts, files = [row["id"] for row in affected], [row["file"] for row in affected]
+        counts[FAULTS[name].says] = ModelCount(name, len(affected), len(saved.items), prompts, files)
+    return counts

@@ -1,0 +1,110 @@
+"""What a comparison that did not pass is about: a failure, a count or an estimate. The headline names it, the advice
+is about it, and the page opens with its samples."""
+
+from __future__ import annotations
+
+import math
+
+from ...artefacts.faults import MISSING, TOTAL_FAILURES
+from ...judging.align.paired_values import contrast_gain
+from ...judging.artefact_counts import ArtefactCount
+from ...judging.checks import Check
+from ...judging.comparison import Change, Comparison
+from ...judging.gates import AT_EQUAL_CONTRAST, MEAN, Outcome
+from ...metrics.table import DIS, FLOW, SHARPNESS, SIMILARITY, TOPICS, compares_seeds
+from ...suites import DIVERSITY, FIRST_FRAMES, MOTION
+from .key_numbers import Estimate, estimate_of
+from .words import each_count_once, notable_counts
+
+SINCE_FIRST = " since the first baseline"
+
+
+def ranked_failures(comparison: Comparison) -> list[Check]:
+    """The failed checks in order of importance: samples that are missing, show nothing or stand still; artefacts in
+    most samples, which a viewer sees first; the suite's main metrics; other artefacts; sharpness; unspecific damage;
+    and the other gates. Failures since the first baseline come last."""
+    failures = each_count_once(check for check in comparison.failed_checks if not check.is_repeat)
+    return sorted(failures, key=lambda check: (check.since_first, *_rank(check, comparison.suite)))
+
+
+def _rank(check: Check, suite: str) -> tuple[int, int]:
+    if not isinstance(check.evidence, ArtefactCount) or check.fault is None:
+        return 2 if is_the_question(check.name, suite) else 4 if check.name == SHARPNESS else 6, 0
+    if check.fault.is_root_cause or check.name in TOTAL_FAILURES:
+        return 0, -check.evidence.student
+    return 1 if is_in_most_samples(check) else 5 if check.fault.is_catch_all else 3, -check.evidence.student
+
+
+def open_checks(comparison: Comparison) -> list[Check]:
+    return [check for check in comparison.checks if check.holds_up and not check.is_repeat]
+
+
+def leading_count(comparison: Comparison) -> tuple[Check, ArtefactCount] | None:
+    """The count that an undecided comparison is about, if it has one. Visible artefacts come before any estimate."""
+    for check in *open_checks(comparison), *notable_counts(comparison):
+        if isinstance(check.evidence, ArtefactCount):
+            return check, check.evidence
+    return None
+
+
+def ranked_estimates(comparison: Comparison) -> list[Estimate]:
+    """The estimates of the undecided gates. The most worrying leads, and among equals the suite's own question."""
+    estimates = []
+    for check in open_checks(comparison):
+        if judged := judged_change(check, comparison):
+            estimates.append(estimate_of(*judged, SINCE_FIRST * check.since_first))
+    return sorted(estimates, key=lambda e: (-e.concern, not is_the_question(e.change.metric, comparison.suite)))
+
+
+def judged_change(check: Check, comparison: Comparison) -> tuple[Change, Outcome, Comparison] | None:
+    """The change that a gate has judged, its outcome, and the comparison that has both. None for a count, for the
+    speed, and if the gate could not be judged."""
+    judged = comparison.first if check.since_first else comparison
+    if judged is None or not isinstance(check.evidence, Outcome) or not check.evidence.rows:
+        return None
+    change = next((c for c in judged.changes if c.metric == check.name and c.n and not c.problem), None)
+    return (change, check.evidence, judged) if change else None
+
+
+def doubtful_prompts(comparison: Comparison) -> tuple[list[str], str]:
+    """The prompts that best show what an undecided comparison is about, and why, such as "clips that flicker". There
+    are none if no sample shows it."""
+    if not comparison.has_prompts:
+        return [], ""
+    if leading := leading_count(comparison):
+        count = leading[1].as_judged
+        return [] if count.name == MISSING else list(count.prompts), f"{comparison.results.what} that {count.says}"
+    for estimate in ranked_estimates(comparison)[:1]:
+        if worst := _worst_prompt(estimate.change, comparison):
+            where = f" {AT_EQUAL_CONTRAST}" if estimate.change.judged.name == AT_EQUAL_CONTRAST else ""
+            return [worst], f"greatest loss of {estimate.topic}{where}"
+    return [], ""
+
+
+def _worst_prompt(change: Change, comparison: Comparison) -> str:
+    """The prompt with the greatest loss in the change's judged row; empty if none has lost anything."""
+    losses = {prompt.id: prompt.loss for prompt in change.prompts}
+    if change.judged.name == MEAN:
+        losses = {prompt.id: prompt.base - prompt.student for prompt in change.prompts if prompt.loss > 0}
+    gains = contrast_gain(comparison.results, list(losses)) if change.judged.name == AT_EQUAL_CONTRAST else None
+    if gains is not None:  # the losses are logarithms, and sharpness grows with the square of the contrast
+        losses = {key: losses[key] + 2 * math.log(gain) for key, gain in zip(losses, gains, strict=True)}
+    worst = max(losses, key=losses.__getitem__, default="")
+    return worst if worst and losses[worst] > 0 else ""
+
+
+def is_in_most_samples(check: Check) -> bool:
+    """Whether a check counts one specific artefact, and over half of the samples have gained that artefact."""
+    count = check.evidence
+    if not isinstance(count, ArtefactCount) or count.joint or (check.fault and check.fault.is_catch_all):
+        return False
+    return 2 * (count.student - count.base) > count.of
+
+
+def is_the_question(metric: str, suite: str) -> bool:
+    """Whether a metric measures what the suite asks about."""
+    if suite == DIVERSITY.name:
+        return metric in (*TOPICS[suite], SIMILARITY, "seeds_alike") or compares_seeds(metric)
+    if suite in (MOTION.name, FIRST_FRAMES):
+        return metric.removesuffix(DIS) in (FLOW, "dynamic_degree")
+    return metric in TOPICS.get(suite, ())

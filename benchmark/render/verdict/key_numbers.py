@@ -1,0 +1,181 @@
+"""The one figure of a headline, in words: what a student keeps, what it has lost, or what it seems to have lost."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import IntEnum
+
+from ...judging.checks import PASSED
+from ...judging.comparison import Change, Comparison, Judged
+from ...judging.gates import AT_EQUAL_CONTRAST, TYPICAL, Outcome
+from ...judging.paired_tests import Ratio
+from ...metrics.table import DIS, PICTURES_ALIKE, SHARPNESS, SIMILARITY, TABLE_NOUNS, TOPICS, title
+from . import words
+from .shares_kept import by_noun, share_kept, share_words
+from .words import DIGITS, LARGE_CHANGE, ROW_WORDS, amount
+
+
+class Concern(IntEnum):
+    """Where the estimate of an undecided loss lies."""
+
+    FINE = 0  # within half of the margin
+    BORDERLINE = 1  # within the margin
+    POSSIBLE = 2  # beyond the margin, but the interval includes no loss
+    PROBABLE = 3  # beyond the margin, and some loss is shown
+
+
+@dataclass(frozen=True)
+class Estimate:
+    """An undecided gate's estimate from `n` prompts, in `words`. Its `change` is set to the row that they quote. The
+    `neutral_words` never call the estimate fine. Both wordings mention the contrast if the loss `is_from_contrast`."""
+
+    change: Change
+    n: int
+    concern: Concern
+    words: str
+    neutral_words: str
+    is_from_contrast: bool
+
+    @property
+    def topic(self) -> str:
+        """What its words call the metric, such as "motion". Several metrics are about "diversity"."""
+        return (
+            "diversity" if _is_similarity(self.change) else _topic_noun(self.change) or plain_title(self.change.metric)
+        )
+
+
+def plain_title(metric: str) -> str:
+    """A metric's title without its estimator, which the table names."""
+    return title(metric.removesuffix(DIS))
+
+
+def kept_words(comparison: Comparison) -> str:
+    """Such as "it keeps 96 % of the motion (92 to 103)", of the first topic with a gate; empty if no share is known."""
+    for noun, change in by_noun(comparison, TABLE_NOUNS).items():
+        kept = share_kept(change) if change.judged.status else None
+        if kept and not (change.metric == SHARPNESS and kept.share > 1) and not comparison.same_files:
+            return f"it keeps {share_words(noun, change, kept)}"
+    return ""
+
+
+def is_from_contrast(change: Change, outcome: Outcome) -> bool:
+    """Whether less contrast explains a loss of sharpness: at equal contrast, most of the loss is gone, and the rest is
+    within the margin."""
+    plain, at_equal_contrast = change.by_row("").judged, change.by_row(AT_EQUAL_CONTRAST).judged
+    if at_equal_contrast.name != AT_EQUAL_CONTRAST or plain.status == PASSED or -plain.change <= outcome.margin / 2:
+        return False
+    rest = max(0.0, -at_equal_contrast.change)
+    return rest <= outcome.margin and 1 + plain.change < (1 - rest) ** 2
+
+
+def _contrast_behind(change: Change, outcome: Outcome, comparison: Comparison) -> Judged | None:
+    """The change of contrast, if it explains a loss of sharpness. Less contrast lowers the plain row, and more contrast
+    can hide a loss in it."""
+    contrast = next((tone for tone in comparison.tone if tone.name == "contrast"), None)
+    if contrast is None:
+        return None
+    if contrast.change < 0:
+        return contrast if is_from_contrast(change, outcome) else None
+    is_hidden = -change.by_row("").judged.change <= outcome.margin / 2 < -change.judged.change
+    return contrast if is_hidden and contrast.change > 0 and change.judged.name == AT_EQUAL_CONTRAST else None
+
+
+def failure_words(change: Change, outcome: Outcome, comparison: Comparison) -> str:
+    """Such as "it keeps only 48 % of the motion (39 to 62)", or "its steadiness fell by 0.07 (0.06 to 0.09)"."""
+    change = words.leading(change)
+    noun, kept = _topic_noun(change), share_kept(change)
+    if noun and kept:
+        loss = f"it keeps only {share_words(noun, change, kept)}"
+        contrast = _contrast_behind(change, outcome, comparison)
+        if contrast is None or not words.is_clear(contrast):
+            return loss
+        tone = words.tone_words(contrast)
+        return f"it has {tone}, so {loss}" if contrast.change < 0 else f"with {tone}, {loss}"
+    fell = "fell" if change.direction == "higher" else "rose"
+    figure = f"{plain_title(change.metric)} {fell} by {_size(change)} {_where(change)}({words.loss_range(change)})"
+    return f"it lost diversity: {figure}" if _is_similarity(change) else f"its {figure}"
+
+
+def estimate_of(change: Change, outcome: Outcome, comparison: Comparison, since: str = "") -> Estimate:
+    """The estimate of an undecided gate's leading row. `since` follows the figure."""
+    change = words.leading(change)
+    loss = next(row.loss for row in outcome.rows if row.name == change.judged.name)
+    concern, contrast = _concern(loss, outcome.margin, change), _contrast_behind(change, outcome, comparison)
+    noun, share = _topic_noun(change), _share(change)
+    where = f" {_where(change)}".rstrip() + since
+    if change.has_still_base:
+        texts = (words.STILL_BASE,) * 2
+    elif contrast and contrast.change < 0:
+        has, lowers = ("has", "lowers") if words.is_clear(contrast) else ("may have", "would lower")
+        texts = (f"it {has} {words.tone_words(contrast)}, which {lowers} its {noun}{since}",) * 2
+    elif noun and share is not None and change.judged.name == TYPICAL:  # shorter than "in the typical prompt"
+        texts = _about_share(f"typical {noun}", share, since, concern)
+    elif noun and share is not None:
+        texts = _about_share(noun, share, where, concern)
+    else:
+        texts = _about_difference(change, where, concern)
+    if contrast and contrast.change > 0:
+        texts = (f"with {words.tone_words(contrast)}, {texts[1]}",) * 2
+    n = change.n if 2 * change.judged.n > change.n else change.judged.n  # a row may skip prompts that stand still
+    return Estimate(change, n, concern, *texts, is_from_contrast=contrast is not None)
+
+
+def _concern(loss: float, margin: float, change: Change) -> Concern:
+    if loss > margin:
+        return Concern.PROBABLE if change.losses[0] > 0 else Concern.POSSIBLE
+    return Concern.BORDERLINE if loss > margin / 2 else Concern.FINE
+
+
+def _about_share(noun: str, share: float, where: str, concern: Concern) -> tuple[str, str]:
+    """The words and the neutral words for a share of the base."""
+    percent = f"{100 * share:.0f} %"
+    if concern >= Concern.POSSIBLE:
+        lost = "probably lost" if concern == Concern.PROBABLE else "may have lost"
+        text = f"it {lost} {100 * (1 - share):.0f} % of the {noun}{where}"
+        return text, text
+    if share > LARGE_CHANGE:
+        return f"it shows no loss of {noun} ({percent} of the base's{where})", f"it has {percent} of the {noun}{where}"
+    looks = "looks fine" if concern == Concern.FINE else "is borderline"
+    return f"its {noun} {looks} ({percent} kept{where})", f"it keeps {percent} of the {noun}{where}"
+
+
+def _about_difference(change: Change, where: str, concern: Concern) -> tuple[str, str]:
+    """The words and the neutral words for a change that cannot be given as a share of the base."""
+    name, size = plain_title(change.metric), _size(change)
+    fell, fallen = ("fell", "fallen") if change.judged.change < 0 else ("rose", "risen")
+    looks = "looks fine" if concern == Concern.FINE else "is borderline"
+    signed = amount(change.judged.change, change.scale, DIGITS, sign="+")
+    if _is_similarity(change):
+        lost = "probably lost" if concern == Concern.PROBABLE else "may have lost"
+        seen = f"it {lost} diversity" if concern >= Concern.POSSIBLE else f"its diversity {looks}"
+        return f"{seen} ({name} {signed}{where})", f"its {name} {fell} by {size}{where}"
+    if concern >= Concern.POSSIBLE:
+        verb = f"probably {fell}" if concern == Concern.PROBABLE else f"may have {fallen}"
+        text = f"its {name} {verb} by {size}{where}"
+        return text, text
+    return f"its {name} {looks} ({signed}{where})", f"its {name} {fell} by {size}{where}"
+
+
+def _is_similarity(change: Change) -> bool:
+    """Whether the metric says how similar a model's own samples are, so that a rise is a loss of diversity."""
+    return change.metric in (SIMILARITY, PICTURES_ALIKE, "seeds_alike", "prompts_alike")
+
+
+def _topic_noun(change: Change) -> str:
+    """The word for what a student keeps of this metric, such as "motion"; empty if it has no share."""
+    if change.direction != "higher":
+        return ""
+    return next((noun for topic, noun in TABLE_NOUNS.items() if change.metric in TOPICS[topic]), "")
+
+
+def _share(change: Change) -> float | None:
+    unit = 1.0 if change.scale == Ratio.name else change.base
+    return max(0.0, 1 + change.judged.change / unit) if unit > 0 else None
+
+
+def _size(change: Change) -> str:
+    return amount(abs(change.judged.change), change.scale, DIGITS)
+
+
+def _where(change: Change) -> str:
+    return ROW_WORDS.get(change.judged.name, "")

@@ -1,0 +1,255 @@
+"""The tables of a comparison. The main table has the rows that decide, each with its interval and its margin."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from ...judging.artefact_counts import ArtefactCount
+from ...judging.checks import NOT_MEASURED, UNDECIDED, word
+from ...judging.comparison import Change, Comparison, Judged, as_change
+from ...judging.gate_files import NON_INFERIOR
+from ...judging.gates import AT_EQUAL_CONTRAST, MEAN, TYPICAL, Outcome
+from ...judging.paired_tests import MIN_PROMPTS, Ratio
+from ...metrics.table import title
+from ...samples.speed import SPEED, rounded
+from ...stats import Interval
+from ..result_report.overview import NFE, TYPICAL_LEGEND
+from .key_numbers import is_from_contrast
+from .words import (
+    DIGITS,
+    amount,
+    check_title,
+    digits_beside,
+    each_count_once,
+    is_open_ended,
+    leading,
+    number,
+    unchanged_words,
+    with_gate,
+)
+
+HEAD = "metric", "base", "student", "change", "allowed", "verdict"
+GATE_HEAD = "gate", "allowed loss", "loss", "catches"
+NOT_COUNTED, GEOMETRIC = "*", "†"
+TONE_DECIMALS = 3
+
+
+@dataclass(frozen=True)
+class TableRow:
+    """A change with its interval. `allowed` is the change at the gate's margin, and `means` are the base's and the
+    student's, if the change follows from them. A row that does not hold up the verdict has `counts` False."""
+
+    title: str
+    means: tuple[float, float] | None
+    scale: str
+    change: float | None  # None if the base has no motion
+    interval: Interval | None
+    allowed: float | None = None
+    status: str = ""
+    counts: bool = True
+    is_geometric: bool = False  # whether the means are geometric
+
+    @property
+    def is_open_ended(self) -> bool:
+        """Whether the upper end of its interval tells nothing. Never if that end can fail the gate."""
+        if self.change is None or self.interval is None or self.scale != Ratio.name or (self.allowed or 0) > 0:
+            return False
+        return is_open_ended(self.change, self.interval.low, self.interval.high)
+
+    @property
+    def cells(self) -> list[str]:
+        """The text under HEAD."""
+        means = [f"{mean:.4g}" + GEOMETRIC * self.is_geometric for mean in self.means] if self.means else ["", ""]
+        change = "the base is still" if self.change is None else amount(self.change, self.scale, DIGITS, sign="+")
+        if self.interval:
+            ends = self.interval.low, self.interval.high
+            low, high = (number(end, self.scale, digits_beside(end, self.allowed), sign="+") for end in ends)
+            change += f" (at worst {low})" if self.is_open_ended else f" ({low} to {high})"
+        allowed = "" if self.allowed is None else amount(self.allowed, self.scale, sign="+")
+        return [self.title, *means, change, allowed, word(self.status) + NOT_COUNTED * (not self.counts)]
+
+
+def table_rows(comparison: Comparison) -> list[TableRow]:
+    """The rows of each metric, and then those of tone."""
+    outcomes = {outcome.metric: outcome for outcome in comparison.outcomes}
+    rows = []
+    for change in filter(has_row, comparison.changes):
+        shown, outcome = [leading(change).judged], outcomes.get(change.metric)
+        if any(row.name == TYPICAL for row in change.rows):  # both rows of flow are always of interest
+            shown = sorted(change.rows, key=lambda row: row.name == TYPICAL)
+        elif shown[0].name == AT_EQUAL_CONTRAST or (outcome and is_from_contrast(change, outcome)):
+            shown = sorted(change.rows, key=lambda row: row.name)
+        rows += [_table_row(change, row, outcome) for row in shown]
+    for tone in comparison.tone:
+        rows.append(_tone_row(tone))
+    return rows
+
+
+def _tone_row(tone: Judged) -> TableRow:
+    """A change of tone, to a tenth of a percent."""
+    change, interval = round(tone.change, TONE_DECIMALS), tone.interval
+    if interval:
+        interval = replace(interval, low=round(interval.low, TONE_DECIMALS), high=round(interval.high, TONE_DECIMALS))
+    return TableRow(tone.name, (tone.base, tone.student), Ratio.name, change, interval, is_geometric=True)
+
+
+@dataclass(frozen=True)
+class CheckRow:
+    """A row without an interval: a check that holds up the verdict, or the speed. `cells` are the text under HEAD."""
+
+    cells: list[str]
+    status: str
+
+
+def check_rows(comparison: Comparison) -> list[CheckRow]:
+    """A row for each check that blocks a pass and is not among the `table_rows`: an artefact count, the speed gate, a
+    gate that cannot be judged, or a loss since the first baseline. The last three have a sentence above the table."""
+    in_table = {change.metric for change in comparison.changes if has_row(change)}
+    rows = []
+    open_checks = [check for check in comparison.checks if check.holds_up and not check.is_repeat]
+    for check in each_count_once(open_checks):
+        count = check.evidence.as_judged if isinstance(check.evidence, ArtefactCount) else None
+        has_table_row = check.name in in_table and not (count or check.since_first)
+        if has_table_row:
+            continue
+        name = (check_title(check) if count else title(check.name)) + ", since the first baseline" * check.since_first
+        if count:
+            values = [str(count.base), str(count.student), f"{count.student - count.base:+} of {count.of} {count.what}"]
+        else:
+            values = ["", "", "see above"]
+        rows.append(CheckRow([name, *values, "", word(check.status)], check.status))
+    return rows
+
+
+def speed_rows(comparison: Comparison) -> list[CheckRow]:
+    """The NFE and the speed-up from prompt to pixels, as far as they can be compared."""
+    base, student = comparison.results.base.result.speed, comparison.results.student.result.speed
+    speedup, rows = comparison.speedup, []
+    if base is None or student is None or speedup is None:
+        return []
+    if speedup.network_calls not in (None, 1):
+        before, after = str(base.network_calls), str(student.network_calls)
+        rows.append(CheckRow([NFE, before, after, f"{after} instead of {before}", "", ""], ""))
+    if speedup.end_to_end is not None and SPEED not in comparison.statuses:  # its gate has a sentence
+        factors = {"speed": rounded(speedup.end_to_end)}
+        if speedup.denoising is not None and rounded(speedup.denoising) != factors["speed"]:
+            factors["speed, denoising only"] = rounded(speedup.denoising)
+        for name, factor in factors.items():
+            rows.append(CheckRow([name, "", "", f"{'about ' * bool(speedup.doubt)}{factor} times as fast", "", ""], ""))
+    return rows
+
+
+def has_row(change: Change) -> bool:
+    return change.n > 0 and not change.problem
+
+
+def _table_row(change: Change, row: Judged, outcome: Outcome | None) -> TableRow:
+    name = title(change.metric)
+    if row.name:
+        name += f", {row.name.removesuffix(' prompt')}"
+    ungated = TableRow(name, (change.base, change.student), change.scale, row.change, row.interval)
+    if change.has_still_base:
+        ungated = replace(ungated, change=None, interval=None)
+    elif row.name == TYPICAL:  # each pair has a floor of its own, so neither side has a mean that could be checked
+        ungated = replace(ungated, means=None)
+    elif row.name != MEAN:
+        ungated = replace(ungated, means=(row.base, row.student), is_geometric=change.scale == Ratio.name)
+    if outcome is None:
+        return ungated
+    allowed = as_change(outcome.margin, change.direction)
+    status = outcome.status if row.status == UNDECIDED and outcome.require == NON_INFERIOR else row.status
+    return replace(ungated, allowed=allowed, status=status, counts=outcome.counts)
+
+
+def about_intervals(comparison: Comparison) -> str:
+    """The level of the gates' intervals, which all gates share, and their two tails."""
+    prompts = max((change.n for change in comparison.changes), default=0)
+    if prompts < MIN_PROMPTS:
+        return f"An interval needs {MIN_PROMPTS} {comparison.units} or more."
+    over = f"confidence intervals over {prompts} {comparison.units}"
+    for outcome in comparison.outcomes:
+        if outcome.level and (interval := outcome.rows[0].interval):
+            tails = 1 - outcome.level, outcome.level - interval.level
+            good, bad = (f"{100 * tail:.2g} %" for tail in (tails[::-1] if outcome.require == NON_INFERIOR else tails))
+            unequal = f", with unequal tails: {good} on the good side, {bad} on the bad" if good != bad else ""
+            return f"Brackets hold {100 * interval.level:.3g} % {over}{unequal}."
+    return f"Brackets hold {100 * comparison.level:g} % {over}."
+
+
+def legend(comparison: Comparison, has_means: bool = True) -> str:
+    """How to read the main table, with or without its columns of means."""
+    sentences, rows = [about_intervals(comparison)], table_rows(comparison)
+    if any(row.means is None for row in rows):
+        sentences.append(TYPICAL_LEGEND)
+    if ungated := [row.interval for row in rows if row.allowed is None]:
+        levels = [f", and have {100 * interval.level:.3g} % intervals" for interval in ungated if interval]
+        sentences.append(f"Rows without a verdict never fail{levels[0] if levels else ''}.")
+    if not all(outcome.counts for outcome in comparison.outcomes):
+        sentences.append(f"{NOT_COUNTED} Not counted in the verdict: a secondary metric without a proven loss.")
+    if comparison.speedup and comparison.speedup.doubt:
+        sentences.append(f"The timing is unreliable: {comparison.speedup.doubt}.")
+    if has_means and any(row.is_geometric for row in rows):
+        sentences.append(f"{GEOMETRIC} Geometric mean; the report of one model has the arithmetic mean.")
+    return " ".join(sentences)
+
+
+def loss_text(outcome: Outcome, scale: str) -> str:
+    """What the data show of the loss: "at least 2.54 %", or "none shown"."""
+    if outcome.bound is None:
+        return "–"
+    if outcome.bound <= 0:
+        return "none" if outcome.require == NON_INFERIOR else "none shown"
+    return f"at {'most' if outcome.require == NON_INFERIOR else 'least'} {amount(outcome.bound, scale)}"
+
+
+def sensitivity(outcome: Outcome, scale: str) -> str:
+    """The smallest loss that a not-worse gate catches, or how often a non-inferior one passes an unchanged model."""
+    if outcome.unchanged is not None:
+        return unchanged_words(outcome)
+    return "–" if outcome.detectable is None else amount(outcome.detectable, scale)
+
+
+def gate_in_words(outcome: Outcome, scale: str) -> str:
+    """What a gate's row under GATE_HEAD says, as a sentence; empty if the gate has no interval."""
+    if outcome.bound is None:
+        return ""
+    loss = f"the loss is {loss_text(outcome, scale)}" if outcome.bound > 0 else "no loss is shown"
+    if outcome.unchanged is not None:
+        return f"{loss}; the gate {unchanged_words(outcome)}"
+    if outcome.detectable is None:
+        return loss
+    return f"{loss}; with this many samples, a true loss of {sensitivity(outcome, scale)} would usually fail the gate"
+
+
+def gate_rows(comparison: Comparison) -> list[list[str]]:
+    """The rows of the table of gates, under GATE_HEAD. Gates without a measurement are left out."""
+    rows = []
+    for o in comparison.outcomes:
+        if o.status != NOT_MEASURED and o.metric != SPEED:  # the gate on speed has no loss to list
+            scale = comparison.scales.get(o.metric, "")
+            rows.append([with_gate(o.metric), amount(o.margin, scale), loss_text(o, scale), sensitivity(o, scale)])
+    return rows
+
+
+def gate_legend(comparison: Comparison) -> str:
+    return (
+        f"Gates: {comparison.gates}. Loss: the end of its interval that can fail the gate, "
+        f"{100 * comparison.level:g} % for all gates together. Catches: about the smallest true loss that fails the "
+        f"gate 4 times in 5, with this number of {comparison.units}."
+    )
+
+
+def origins(comparison: Comparison) -> list[tuple[str, str]]:
+    """Where both results come from, as far as it is known, and how each change was judged; by side and metric."""
+    rows = []
+    for which, source in (("base", comparison.base), ("student", comparison.student)):
+        commit = source.commit and f"commit {source.commit}"
+        known = filter(None, (source.model, source.settings, source.created, commit, source.path))
+        rows.append((which, "; ".join(known)))
+    for change in comparison.changes:
+        if interval := change.judged.interval:
+            counted = f"{change.judged.n} of {change.n}" if change.judged.n < change.n else str(change.n)
+            method = interval.method.replace("prompts", comparison.units)
+            how = f"{change.unit}; {counted} {comparison.units}; {100 * interval.level:.3g} % interval {method}"
+            rows.append((title(change.metric), how))
+    return rows
