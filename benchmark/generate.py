@@ -25,7 +25,7 @@ import numpy as np
 
 from pdmd.io.progress import Update, no_progress
 from pdmd.prompt_files.prompt_set import Prompt
-from pdmd.teachers.sources.names import FUNCTION
+from pdmd.teachers.sources.model_source import FUNCTION
 
 from .generating.calls import call_model, check_length, print_outlook, texts_of
 from .generating.earlier import FILES, set_aside

@@ -97,7 +97,7 @@ def load_student(
     """
     from pdmd.sample import Student, load_source
     from pdmd.teachers import compute_in
-    from pdmd.teachers.sources.names import find_model
+    from pdmd.teachers.sources.model_source import find_model
     from pdmd.train.teacher_option import check_is_used, read_teacher_option
     from pdmd.train.trained import find_trained
 

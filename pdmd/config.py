@@ -32,8 +32,8 @@ from pdmd.plan import (
 )
 from pdmd.recipes import DEFAULT_METHOD, Recipe, find_recipe
 from pdmd.teachers import Compute, Guidance, faster_dtype
-from pdmd.teachers.sources.names import ModelSource, find_planned, lora_paths
-from pdmd.teachers.sources.sampling import is_on_disk
+from pdmd.teachers.sources.model_source import ModelSource, find_planned
+from pdmd.teachers.sources.sampling import is_on_disk, lora_paths
 
 Training = Literal["full", "lora"]
 Precision = Literal["float32", "bfloat16", "auto"]

@@ -16,9 +16,10 @@ from pdmd.errors import UserError, visible
 from pdmd.flow_model import FlowModel
 from pdmd.io.checksums import json_sha256
 from pdmd.io.files import as_json, named_files, parse_json, write_text
+from pdmd.io.function_name import FUNCTION_NAME
 from pdmd.io.outputs import json_output
 from pdmd.teachers import Compute, compute_in
-from pdmd.teachers.sources.names import FUNCTION, FUNCTION_NAME, ModelSource, MovedTeacher
+from pdmd.teachers.sources.model_source import FUNCTION, ModelSource, MovedTeacher
 from pdmd.teachers.sources.sampling import spacing_options
 
 from ..suites import (

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pdmd.errors import UserError, suggest
-from pdmd.teachers.sources.names import FUNCTION
+from pdmd.teachers.sources.model_source import FUNCTION
 
 from ..generating.generation import Generation
 from ..judging.align.comparable import check_planned

@@ -90,7 +90,7 @@ def checked_suites(options: Options) -> list[Suite]:
 
 def check_models_exist(options: Options, in_memory: Sequence[str] = ()) -> None:
     """Raises UserError if a model or a folder of samples does not exist. The models `in_memory` have no files."""
-    from pdmd.teachers.sources.names import check_sampled
+    from pdmd.teachers.sources.name_checks import check_sampled
 
     from ..results.stale import working_on
 

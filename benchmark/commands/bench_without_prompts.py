@@ -13,7 +13,7 @@ from pdmd.errors import UserError, check_number, visible
 from pdmd.io.files import check_place, named_files
 from pdmd.io.modes import ordinary_modes
 from pdmd.teachers import compute_in, faster_dtype
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 
 from ..suites import MIXTURE, UNCONDITIONAL
 from .bench_options import Options

@@ -17,7 +17,7 @@ from pdmd.io.modes import restoring_bars
 from ..running.settings import checked
 
 if TYPE_CHECKING:  # `import pdmd` needs no torch
-    from pdmd.teachers.sources.names import ModelSource
+    from pdmd.teachers.sources.model_source import ModelSource
 
 #: Fields of a Request that no option of the command has.
 REQUEST_SETTINGS = ("codec", "command", "gated", "media_first", "name_patterns", "needed", "reports", "shard")
@@ -91,7 +91,7 @@ def _named(models: Any) -> tuple[list[str], dict[str, ModelSource]]:
 
 def _source_of(model: Any) -> ModelSource:
     """Raises UserError for an object that makes no samples."""
-    from pdmd.teachers.sources.names import FUNCTION, of_module
+    from pdmd.teachers.sources.model_source import FUNCTION, of_module
 
     from .models import LOADED, InMemory
 

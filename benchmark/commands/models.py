@@ -15,7 +15,7 @@ from pdmd.io.modes import sampling_modes
 from pdmd.io.terminal import log
 from pdmd.memory.machine import duration
 from pdmd.teachers import MODULE, PIPELINE, Compute, compute_in
-from pdmd.teachers.sources.names import FUNCTION, ModelSource
+from pdmd.teachers.sources.model_source import FUNCTION, ModelSource
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.sampling import EULER, SAMPLING_KEYS, Origin, short_name
 from pdmd.train.origin import origin_of, run_of

@@ -19,7 +19,7 @@ from pdmd.io.checksums import digest
 from pdmd.io.outputs import keeping_earlier
 from pdmd.media import write_png, write_video
 from pdmd.prompt_files.prompt_set import Prompt
-from pdmd.teachers.sources.names import FUNCTION
+from pdmd.teachers.sources.model_source import FUNCTION
 
 from ..samples.manifest import Sample
 from .generation import Generation

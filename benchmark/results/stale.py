@@ -14,7 +14,7 @@ from pdmd.io.checksums import state
 from pdmd.io.files import write_text
 from pdmd.io.markers import NUMBERS, owned
 from pdmd.io.outputs import remove_output
-from pdmd.teachers.sources.names import CHECKPOINTS, STUDENT
+from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT
 
 from .provenance import without_folders
 from .result import STALE, Result, load, media_folder

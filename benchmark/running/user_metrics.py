@@ -16,9 +16,9 @@ import numpy as np
 
 from pdmd.errors import UserError, suggest, warn
 from pdmd.io.checksums import json_sha256, sha256
+from pdmd.io.function_name import FUNCTION_NAME
 from pdmd.io.python_file import directory_of_calls, keeping_directory, run_file
 from pdmd.io.python_imports import sha256_with_imports, users_imports
-from pdmd.teachers.sources.names import FUNCTION_NAME
 
 from ..artefacts.clip_statistics import ClipStatistics
 from ..artefacts.faults import names_of_counts

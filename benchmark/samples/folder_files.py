@@ -21,7 +21,7 @@ from pdmd.media import (
     path_inside,
     read_through,
 )
-from pdmd.teachers.sources.names import names_checkpoint
+from pdmd.teachers.sources.run_layout import names_checkpoint
 
 from .frame_format import FrameFormat, frame_format
 

@@ -19,7 +19,7 @@ from pdmd.io.progress import add_bar, progress_bars
 from pdmd.sample import Guided, PredictorCorrector, Sampler, load_source
 from pdmd.teachers import Compute
 from pdmd.teachers.sources.model_files import pin_record
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.train.origin import origin_of
 
 from ..features.dino import Dinov2

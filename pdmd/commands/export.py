@@ -33,7 +33,7 @@ def export(
     from pdmd.export.formats import export as export_student
     from pdmd.io.progress import announce
     from pdmd.teachers import compute_in
-    from pdmd.teachers.sources.names import find_model
+    from pdmd.teachers.sources.model_source import find_model
     from pdmd.train.teacher_option import check_is_used, read_teacher_option
     from pdmd.train.trained import find_trained
 

@@ -22,7 +22,9 @@ from pdmd.commands.training.same_teacher import (
 from pdmd.io.files import check_new, check_place
 from pdmd.teachers import MODULE
 from pdmd.teachers.sources.model_files import has_student
-from pdmd.teachers.sources.names import RUNS, ModelSource, check_name
+from pdmd.teachers.sources.model_source import ModelSource
+from pdmd.teachers.sources.name_checks import check_name
+from pdmd.teachers.sources.run_layout import RUNS
 
 if TYPE_CHECKING:
     from pdmd.config import Config

@@ -16,7 +16,7 @@ from pdmd.io.markers import SAMPLE
 from pdmd.io.outputs import keeping_earlier
 from pdmd.teachers import MIXTURE, UNCONDITIONAL, References, Teacher, compute_in
 from pdmd.teachers.interface import aspect_ratio
-from pdmd.teachers.sources.names import ModelSource, Outline
+from pdmd.teachers.sources.model_source import ModelSource, Outline
 from pdmd.teachers.sources.published import TI2V_ADVICE
 from pdmd.teachers.sources.sampling import STRENGTHS, Strength, check_sides, spacing_options
 

@@ -15,22 +15,16 @@ from pdmd.commands.job import run_job
 from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.errors import INTERRUPTED, Interrupted, UserError, visible
 from pdmd.io.files import as_json, check_no_checkpoint
+from pdmd.io.function_name import FUNCTION_NAME
 from pdmd.io.outputs import json_output
 from pdmd.io.warning_signals import warnings_as_sigterm
 from pdmd.plan import METHODS
 from pdmd.teachers import MIXTURE, MODULE, PIPELINE, UNCONDITIONAL
+from pdmd.teachers.sources.built_in import BUILT_IN_MODULES
 from pdmd.teachers.sources.model_files import has_student
-from pdmd.teachers.sources.names import (
-    BUILT_IN_MODULES,
-    CHECKPOINTS,
-    FUNCTION_NAME,
-    NEEDS_NO_GPU,
-    RUNS,
-    STUDENT,
-    ModelSource,
-    check_planned,
-    find_planned,
-)
+from pdmd.teachers.sources.model_source import ModelSource, find_planned
+from pdmd.teachers.sources.name_checks import NEEDS_NO_GPU, check_planned
+from pdmd.teachers.sources.run_layout import CHECKPOINTS, RUNS, STUDENT
 
 if TYPE_CHECKING:
     from pdmd.config import Config

@@ -4,7 +4,7 @@ General code asks `domain_of(teacher.domain)` and never names a test world. To a
 
 1. Write its Domain, as sprites.py does for `pdmd/sprites/`, and list it in WORLDS below.
 2. Name it as the `domain` in its teacher's pdmd.json. To ship that teacher, add it to SHIPPED in
-   teachers/sources/names.py and to EMBEDDED in teachers/interface.py, with a recipe of its name. A teacher that is a
+   teachers/sources/built_in.py and to EMBEDDED in teachers/interface.py, with a recipe of its name. A teacher that is a
    FlowModel comes from the Domain's `module` instead, and is listed in BUILT_IN_MODULES.
 3. Put its prompts for the benchmark's suites into prompts/NAME/, with the same file names as in prompts/.
 

@@ -15,7 +15,8 @@ from pdmd.io.files import check_place, whole_folder
 from pdmd.memory.machine import GB, disk_room
 from pdmd.teachers import PIPELINE, UNCONDITIONAL, Compute
 from pdmd.teachers.sources.model_files import CARD
-from pdmd.teachers.sources.names import ModelSource, check_name, find_model
+from pdmd.teachers.sources.model_source import ModelSource, find_model
+from pdmd.teachers.sources.name_checks import check_name
 from pdmd.teachers.sources.sampling import EULER
 from pdmd.train.trained import find_trained
 

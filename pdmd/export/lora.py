@@ -9,7 +9,7 @@ from pdmd.errors import warn
 from pdmd.export.stored import Export, base_of, read_change
 from pdmd.teachers.runtime.lora import FineTune
 from pdmd.teachers.sources.model_files import read_student
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.students.other_programs import NO_LIGHTX2V, obstacle_in_diffusers, one_expert_each
 from pdmd.teachers.students.pipeline_students import save_lora
 

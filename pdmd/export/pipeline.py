@@ -25,7 +25,7 @@ from pdmd.teachers.runtime.lora import in_dtype, rounded, with_change
 from pdmd.teachers.runtime.stored_weights import load_network
 from pdmd.teachers.sources.headers import scales_in, tensor_files
 from pdmd.teachers.sources.model_files import CARD, MERGED, STUDENT_FILE
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.pipeline_folder import chosen_weights
 from pdmd.teachers.sources.quantised import read_weight
 from pdmd.teachers.students.pipeline_students import save_pipeline

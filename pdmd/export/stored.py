@@ -16,7 +16,7 @@ from pdmd.teachers.load_empty import empty_teacher
 from pdmd.teachers.load_pipeline import family_of
 from pdmd.teachers.runtime.lora import FineTune
 from pdmd.teachers.sources.model_files import recorded_overrides
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.students.pipeline_students import check_base, read_lora, warn_of_other_configuration
 
 #: What reading a damaged file raises.

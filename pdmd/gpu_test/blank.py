@@ -14,7 +14,7 @@ from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.load_pipeline import FAMILIES
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows
 from pdmd.teachers.runtime.lora import in_dtype
-from pdmd.teachers.sources.names import find_planned
+from pdmd.teachers.sources.model_source import find_planned
 from pdmd.teachers.sources.published import Blueprint, build_part
 
 #: Tokens of a prompt. Wan pads them to 512.

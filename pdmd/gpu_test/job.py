@@ -21,7 +21,7 @@ from safetensors.torch import save_file
 from pdmd.benchmark.judging.checks import PASSED
 from pdmd.benchmark.samples.speed import SPEED
 from pdmd.cli import app
-from pdmd.teachers.sources.names import SHIPPED
+from pdmd.teachers.sources.built_in import SHIPPED
 
 from .parts import Measurement, attempt, timed
 

@@ -10,6 +10,7 @@ checksums.py    hashes of files and folders
 hub.py          the Hugging Face hub: commits, downloads, and what its errors mean
 download.py     downloads a file from any other server; retries.py repeats the requests of both after transient errors
 python_file.py  runs a file that the user names as FILE.py:FUNCTION; python_imports.py follows its imports, and
+function_name.py the form FILE.py:NAME, in which a user names such a function
                 module_clash.py refuses two such files with different modules of one name, if reached_imports.py
                 finds that their import runs
 csv_file.py     tables that spreadsheets open safely

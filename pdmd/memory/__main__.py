@@ -12,7 +12,7 @@ from pdmd.errors import check_number
 from pdmd.io.command import run_command
 from pdmd.memory.estimate import GB, host_memory, step_memory
 from pdmd.memory.sizes import size_of_run
-from pdmd.teachers.sources.names import find_planned
+from pdmd.teachers.sources.model_source import find_planned
 from pdmd.train.experts import on_teachers_experts
 
 #: Names of version 0.1.0 for published sizes.

@@ -38,7 +38,7 @@ from pdmd.memory.machine import (
 from pdmd.memory.passes import updates_in_words
 from pdmd.memory.sizes import Size
 from pdmd.prompt_files.prompt_summary import summary
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.public_students import student_of
 from pdmd.teachers.sources.published import HUB_IDS
 

@@ -19,7 +19,7 @@ from pdmd.io.hub import HubError
 from pdmd.libraries.differences import dtype_option
 from pdmd.teachers.interface import DTYPES, TokenLimit
 from pdmd.teachers.runtime.embeddings import model_class
-from pdmd.teachers.sources.names import ModelSource, find_planned
+from pdmd.teachers.sources.model_source import ModelSource, find_planned
 from pdmd.teachers.sources.published import Blueprint, build_part
 from pdmd.train.sizes import size_settings, size_shares
 

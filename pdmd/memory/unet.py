@@ -19,7 +19,7 @@ from pdmd.memory.machine import GB, duration
 from pdmd.memory.passes import first_pools, network_calls, passes, updates_in_words
 from pdmd.memory.sizes import Activations, Size, count_parameters
 from pdmd.teachers.families import ddpm
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.train.validation_set import PROMPTS, SEEDS
 
 #: What Python, torch and diffusers take before any model is loaded, in bytes.

@@ -18,7 +18,7 @@ from pdmd.recipes import compat
 from pdmd.recipes.micro_batch import images_at_once
 from pdmd.recipes.module import FOR_SCALARS, has_scalars, module_defaults, suits_vector_recipe
 from pdmd.teachers import EMBEDDED
-from pdmd.teachers.sources.names import ModelSource, find_planned
+from pdmd.teachers.sources.model_source import ModelSource, find_planned
 
 FOLDER = Path(__file__).parent
 DEFAULT_METHOD = "phased"

@@ -7,7 +7,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from pdmd.teachers.sources.names import STUDENT, ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
+from pdmd.teachers.sources.run_layout import STUDENT
 
 #: In earlier versions a user's recipe had to be complete, and was used alone. A file is still used alone if it sets all
 #: of these keys, except for those that its teacher's recipe does not set either.

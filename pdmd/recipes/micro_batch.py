@@ -3,7 +3,7 @@ so a run has the same settings on every machine."""
 
 from __future__ import annotations
 
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 
 #: The pixels of a micro-batch: two images of SDXL, or eight of SD 1.5.
 PIXELS_AT_ONCE = 2**21

@@ -29,7 +29,7 @@ from pdmd.io.files import lock_folder
 from pdmd.pans.teacher import WEIGHTS
 from pdmd.pans.world import speed_and_blur
 from pdmd.sample import Guided, Sampler, load_model
-from pdmd.teachers.sources.names import CHECKPOINTS
+from pdmd.teachers.sources.run_layout import CHECKPOINTS
 
 from . import pans_spread
 from .model_results import read_line, write_line

@@ -25,7 +25,7 @@ from pdmd.sample import Guided
 from pdmd.teachers.families.mixture import Mixture, lattice
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.model_files import has_student
-from pdmd.teachers.sources.names import STUDENT
+from pdmd.teachers.sources.run_layout import STUDENT
 from pdmd.train import loop
 from pdmd.train.batches import Batches
 from pdmd.train.preparation import prepare

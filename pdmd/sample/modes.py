@@ -23,7 +23,7 @@ from pdmd.sample.load import load_model
 from pdmd.sample.samplers import Model, Sampler, check_finite
 from pdmd.teachers.families.mixture import WEIGHTS, Mixture, Modes, lattice
 from pdmd.teachers.sources.model_files import has_student
-from pdmd.teachers.sources.names import STUDENT
+from pdmd.teachers.sources.run_layout import STUDENT
 
 #: The number of samples that a model is measured on, and how many of them are plotted.
 SAMPLES, DOTS = 8192, 3000

@@ -24,7 +24,7 @@ from typing import Any
 
 from pdmd.errors import OptionError, UserError, warn
 from pdmd.teachers.interface import PIPELINE
-from pdmd.teachers.sources.names import SIZE_KEYS, ModelSource
+from pdmd.teachers.sources.model_source import SIZE_KEYS, ModelSource
 from pdmd.teachers.sources.public_students import FASTWAN, PublicStudent, needs_few_steps, recognised
 from pdmd.teachers.sources.sampling import (
     AS_STUDENT,

@@ -27,7 +27,7 @@ from pdmd.teachers.families.module_fingerprint import coarse_sha256, weights_sha
 from pdmd.teachers.interface import CONFIGURATION, Images, TokenLimit, each_image, other_shapes
 from pdmd.teachers.prompt_text import prompt_warnings
 from pdmd.teachers.solvers import expert_flow, guided_flow, noise
-from pdmd.teachers.sources.names import BUILT_IN
+from pdmd.teachers.sources.built_in import BUILT_IN
 from pdmd.teachers.sources.sampling import EULER
 from pdmd.teachers.sources.sampling_record import SamplingRecord, in_brief, in_words
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from pdmd.io.hub import HUB_ID
 from pdmd.teachers.interface import EMBEDDED
-from pdmd.teachers.sources.names import find_model
+from pdmd.teachers.sources.model_source import find_model
 from pdmd.teachers.sources.published import PUBLISHED
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ import torch
 from pdmd.errors import explained, without_logged_warnings
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.runtime.reading import read_pipeline
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.pipeline_folder import read_table
 
 

@@ -11,7 +11,7 @@ import torch
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.load_empty import empty_teacher
 from pdmd.teachers.load_pipeline import family_of
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.published import build_part
 
 

@@ -11,7 +11,7 @@ from pdmd.distributed import processes
 from pdmd.errors import OutOfMemory, UserError, out_of_memory
 from pdmd.plan import WARM_START
 from pdmd.teachers import MIXTURE, MODULE, PIPELINE
-from pdmd.teachers.sources.names import find_model
+from pdmd.teachers.sources.model_source import find_model
 from pdmd.train import checkpoints
 from pdmd.train.run import Run
 from pdmd.train.task import Task

@@ -26,16 +26,15 @@ from pdmd.recipes.compat import teacher_as_begun
 from pdmd.regression import warm_start_plan
 from pdmd.teachers import Teacher
 from pdmd.teachers.load import save_student
-from pdmd.teachers.sources.names import (
-    STUDENT,
+from pdmd.teachers.sources.model_source import (
     ModelSource,
     MovedTeacher,
     find_model,
     find_module,
     find_teacher,
     needs_module,
-    run_of_checkpoint,
 )
+from pdmd.teachers.sources.run_layout import STUDENT, run_of_checkpoint
 from pdmd.train import checkpoints
 from pdmd.train.networks import first_experts
 from pdmd.train.run import is_same_teacher

@@ -24,7 +24,7 @@ from pdmd.distributed import processes, sharding
 from pdmd.errors import UserError, first_line
 from pdmd.io.checksums import SUMS, cached_sha256, changed_file, sums
 from pdmd.prompt_files.prompt_file import Log
-from pdmd.teachers.sources.names import CHECKPOINT_NAME, CHECKPOINTS
+from pdmd.teachers.sources.run_layout import CHECKPOINT_NAME, CHECKPOINTS
 from pdmd.train import compat, subclass_state
 from pdmd.train.pool import Pool
 from pdmd.train.run_trainer import RunTrainer

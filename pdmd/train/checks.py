@@ -14,7 +14,10 @@ from pdmd.errors import UserError
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.teachers import Teacher
 from pdmd.teachers.load import check_sampling_keys
-from pdmd.teachers.sources.names import ModelSource, check_name, find_model, lora_paths, names_checkpoint
+from pdmd.teachers.sources.model_source import ModelSource, find_model
+from pdmd.teachers.sources.name_checks import check_name
+from pdmd.teachers.sources.run_layout import names_checkpoint
+from pdmd.teachers.sources.sampling import lora_paths
 from pdmd.train.batches import trains_on_stills
 from pdmd.train.experts import on_teachers_experts
 from pdmd.train.prompt_images import ImageFiles, check_aspect_ratio

@@ -19,7 +19,7 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
 from pdmd.plan import by_expert, expert_at
 from pdmd.teachers import PIPELINE
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.published import CLIP
 from pdmd.teachers.sources.student_header import by_transformer
 from pdmd.train.run import Run

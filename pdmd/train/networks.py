@@ -16,7 +16,7 @@ from pdmd.distributed import sharding
 from pdmd.draw import Stream, random_stream
 from pdmd.teachers import Lora, Teacher, expert_at
 from pdmd.teachers.load import start_student
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 
 #: A network's parameters by name.
 StateDict = dict[str, Tensor]

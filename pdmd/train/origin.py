@@ -18,9 +18,10 @@ from pdmd.io.hub import HUB_ID
 from pdmd.teachers import EMBEDDED, PIPELINE, Guidance, Teacher
 from pdmd.teachers.sources.kinds import LENGTH_ARGUMENTS
 from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile, recorded_overrides
+from pdmd.teachers.sources.model_source import SIZE_KEYS, ModelSource, find_teacher, of_module
 from pdmd.teachers.sources.moved_files import relocated
-from pdmd.teachers.sources.names import SIZE_KEYS, ModelSource, find_teacher, of_module, run_of_checkpoint
 from pdmd.teachers.sources.public_students import recognised
+from pdmd.teachers.sources.run_layout import run_of_checkpoint
 from pdmd.teachers.sources.sampling import EULER, Layer, Origin
 from pdmd.train.run_config import check_fine_tune_is_there, read_config
 

@@ -16,11 +16,11 @@ from pdmd.distributed import processes
 from pdmd.errors import Interrupted, UserError, first_line
 from pdmd.io.arguments import refusal
 from pdmd.io.checksums import json_sha256, sha256
+from pdmd.io.function_name import FUNCTION_NAME
 from pdmd.io.python_file import function_in
 from pdmd.overrides import check_overrides, defines_loss
 from pdmd.plan import Plan
 from pdmd.prompt_files.prompt_file import Log
-from pdmd.teachers.sources.names import FUNCTION_NAME
 from pdmd.train.run import Run
 from pdmd.train.run_config import TrainerRecord
 from pdmd.train.run_trainer import RunTrainer

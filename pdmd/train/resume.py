@@ -11,7 +11,7 @@ from typing import Any
 from pdmd.config import RECORDED_CHANGES, Config, check_files, resolved
 from pdmd.errors import UserError, warn_once
 from pdmd.teachers.sources.model_files import has_student
-from pdmd.teachers.sources.names import CHECKPOINTS, STUDENT
+from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT
 from pdmd.train.checkpoints import last_step
 
 

@@ -36,12 +36,13 @@ from pdmd.config import ADVISED_CHANGES, RECORDED_CHANGES, Config
 from pdmd.distributed import processes
 from pdmd.errors import UserError, warn_once
 from pdmd.io.files import check_new, lock_folder, parse_json, without_path, write_bytes
+from pdmd.io.function_name import FUNCTION_NAME
 from pdmd.libraries.installed import version_of
 from pdmd.libraries.requirements import problem_of
 from pdmd.media import contact_sheet, write_png
 from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.sources.model_files import STUDENT_FILE, SettingChange, has_student, pin_record
-from pdmd.teachers.sources.names import CHECKPOINTS, FUNCTION_NAME, RUNS, STUDENT
+from pdmd.teachers.sources.run_layout import CHECKPOINTS, RUNS, STUDENT
 from pdmd.train.run_config import VERSION, TrainerRecord, read_config, recorded_changes, recorded_trainer, trains_module
 from pdmd.version import __version__
 

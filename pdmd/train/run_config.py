@@ -14,13 +14,14 @@ from pdmd.config import ON_RESUME, RECORDED_CHANGES, Config, Stated, from_dict
 from pdmd.errors import UserError, warn
 from pdmd.io.checksums import cached_sha256
 from pdmd.io.files import parse_json, with_home
+from pdmd.io.function_name import FUNCTION_NAME
 from pdmd.io.strict import check, read
 from pdmd.recipes.compat import with_missing_settings
 from pdmd.teachers import MODULE
 from pdmd.teachers.compat import earlier_settings
 from pdmd.teachers.sources.model_files import PIN, SettingChange, StudentFile, has_student, pin_record
 from pdmd.teachers.sources.moved_files import path_from_here
-from pdmd.teachers.sources.names import FUNCTION_NAME, STUDENT, names_checkpoint
+from pdmd.teachers.sources.run_layout import STUDENT, names_checkpoint
 from pdmd.teachers.sources.sampling import is_on_disk
 from pdmd.version import is_newer
 

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.teachers import PIPELINE
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 
 #: The fractional parts of its multiples cover the interval from 0 to 1 evenly, and have no period.
 GOLDEN_RATIO = (1 + math.sqrt(5)) / 2

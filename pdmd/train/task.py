@@ -15,7 +15,7 @@ from pdmd.io.files import whole_folder
 from pdmd.teachers import Compute, Teacher
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.sources.model_files import CARD, SettingChange
-from pdmd.teachers.sources.names import ModelSource, find_model
+from pdmd.teachers.sources.model_source import ModelSource, find_model
 from pdmd.train.batches import Batches
 from pdmd.train.networks import StateDict, first_experts
 from pdmd.train.run import PROBE_FILE

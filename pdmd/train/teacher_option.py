@@ -11,7 +11,7 @@ from pdmd.errors import UserError
 from pdmd.flow_model import FlowModel
 from pdmd.io.modes import ordinary_modes
 from pdmd.teachers import PIPELINE, UNCONDITIONAL
-from pdmd.teachers.sources.names import ModelSource, MovedTeacher, find_model, find_module
+from pdmd.teachers.sources.model_source import ModelSource, MovedTeacher, find_model, find_module
 
 
 def read_teacher_option(teacher: FlowModel | str | None) -> tuple[ModelSource | None, MovedTeacher | None]:

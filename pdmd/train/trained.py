@@ -9,14 +9,8 @@ from pathlib import Path
 from pdmd.errors import warn
 from pdmd.flow_model import FlowModel
 from pdmd.io.modes import ordinary_modes
-from pdmd.teachers.sources.names import (
-    CHECKPOINTS,
-    ModelSource,
-    MovedTeacher,
-    find_model,
-    find_sampled,
-    names_checkpoint,
-)
+from pdmd.teachers.sources.model_source import ModelSource, MovedTeacher, find_model, find_sampled
+from pdmd.teachers.sources.run_layout import CHECKPOINTS, names_checkpoint
 
 
 @ordinary_modes()

@@ -29,7 +29,7 @@ from pdmd.sample import load_model, noise
 from pdmd.teachers import Compute
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.model_files import BOUNDARY_MARGIN, StudentFile, read_student
-from pdmd.teachers.sources.names import find_model
+from pdmd.teachers.sources.model_source import find_model
 from pdmd.teachers.students import pipeline_students
 from pdmd.teachers.students.other_programs import other_programs, workflow
 from tests.support import tiny_pipelines

@@ -19,7 +19,7 @@ from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.sample import load_model
 from pdmd.teachers import EMBEDDED, Lora
 from pdmd.teachers.load import load_teacher, save_student
-from pdmd.teachers.sources.names import find_model, find_planned
+from pdmd.teachers.sources.model_source import find_model, find_planned
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from tests.support import tiny_pipelines
 

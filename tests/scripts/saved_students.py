@@ -15,7 +15,7 @@ from pdmd.errors import UserError
 from pdmd.io.files import lock_folder
 from pdmd.reproduce.model_results import read_line, write_line
 from pdmd.reproduce.students import ReproduceOptions
-from pdmd.teachers.sources.names import CHECKPOINTS
+from pdmd.teachers.sources.run_layout import CHECKPOINTS
 
 
 class Measurable(Protocol):

@@ -20,7 +20,7 @@ from unittest.mock import patch
 import pandas as pd
 
 from pdmd.domains.pans import Pans
-from pdmd.teachers.sources.names import find_module
+from pdmd.teachers.sources.model_source import find_module
 from pdmd.train import checkpoints, validation_set
 from pdmd.train.preparation import prepare
 from pdmd.train.run_config import read_config

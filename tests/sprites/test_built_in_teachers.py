@@ -10,7 +10,7 @@ from pdmd.sample import Guided, load_model
 from pdmd.sprites import grammar, reader, world
 from pdmd.teachers.families.mixture import Mixture, fit
 from pdmd.teachers.load import load_teacher
-from pdmd.teachers.sources.names import SHIPPED
+from pdmd.teachers.sources.built_in import SHIPPED
 
 
 @pytest.mark.parametrize("name", SHIPPED)

@@ -23,7 +23,7 @@ from torch import Tensor
 from pdmd.__main__ import main
 from pdmd.sample import Sampler, Student, load_model, load_source
 from pdmd.teachers.families.stock.noise_levels import SCHEDULERS
-from pdmd.teachers.sources.names import find_model
+from pdmd.teachers.sources.model_source import find_model
 from pdmd.train.origin import origin_of
 from tests.support.stock_pipelines import PROMPTS, picture
 

@@ -23,7 +23,7 @@ from pdmd.memory.sizes import find_size
 from pdmd.sample import load_model
 from pdmd.teachers import Lora
 from pdmd.teachers.load import load_teacher, save_student
-from pdmd.teachers.sources.names import find_model
+from pdmd.teachers.sources.model_source import find_model
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.hub import CUT, GATE, Hub, serving
 from tests.support.versions import needs

@@ -7,7 +7,7 @@ import pytest
 from diffusers import DiffusionPipeline
 from huggingface_hub import constants
 
-from pdmd.teachers.sources.names import find_model
+from pdmd.teachers.sources.model_source import find_model
 from tests.support.random_students import write_student
 
 COMMIT = "c" * 40

@@ -14,7 +14,7 @@ from pdmd.benchmark.scoring.items import PromptScore
 from pdmd.export.formats import export
 from pdmd.teachers import Lora
 from pdmd.teachers.load import load_teacher, save_student
-from pdmd.teachers.sources.names import SHIPPED
+from pdmd.teachers.sources.built_in import SHIPPED
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.students.model_card import public_name
 from tests.support import tiny_pipelines

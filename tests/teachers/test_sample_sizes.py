@@ -16,7 +16,7 @@ from pdmd.teachers.families.flux2_klein import Flux2Klein
 from pdmd.teachers.interface import aspect_ratio, other_shapes
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.load_pipeline import FAMILIES
-from pdmd.teachers.sources.names import find_model
+from pdmd.teachers.sources.model_source import find_model
 from pdmd.teachers.sources.published import PUBLISHED, SHIFT_480P, SHIFT_720P, shift_for_size
 from pdmd.train.batches import Batches
 from pdmd.train.prompt_images import Cropped

@@ -12,7 +12,7 @@ from pdmd.media import write_png
 from pdmd.memory import estimate
 from pdmd.memory.sizes import size_of_run
 from pdmd.sample import load_model
-from pdmd.teachers.sources.names import find_planned
+from pdmd.teachers.sources.model_source import find_planned
 from pdmd.train.preparation import prepare
 from pdmd.train.prompt_images import Cropped
 from pdmd.train.sizes import Bucket, size_of_step

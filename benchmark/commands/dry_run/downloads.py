@@ -10,7 +10,7 @@ import torch
 from pdmd.memory.advice import download_bytes
 from pdmd.memory.machine import GB
 from pdmd.memory.sizes import Size
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.sampling import local_lora_file
 
 from ...features.weights import SOURCES, WeightsSource, local_weights, source_of

@@ -23,7 +23,7 @@ from pdmd.teachers.interface import AS_PIPELINE
 from pdmd.teachers.load_planned import planned_teacher
 from pdmd.teachers.sources.kinds import TAKES_IMAGE
 from pdmd.teachers.sources.model_files import Settings
-from pdmd.teachers.sources.names import FUNCTION, SIZE_KEYS, ModelSource
+from pdmd.teachers.sources.model_source import FUNCTION, SIZE_KEYS, ModelSource
 from pdmd.teachers.sources.sampling import EULER, LEVELS
 from pdmd.teachers.sources.sampling_record import SamplingRecord
 

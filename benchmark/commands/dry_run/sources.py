@@ -7,19 +7,18 @@ from pathlib import Path
 
 from pdmd.errors import warn
 from pdmd.io import hub
+from pdmd.io.function_name import FUNCTION_NAME
 from pdmd.teachers.sources.model_files import LoraFiles, StudentFile
-from pdmd.teachers.sources.names import (
-    FUNCTION_NAME,
+from pdmd.teachers.sources.model_source import (
     ModelSource,
     MovedTeacher,
     find_model,
     find_planned,
     find_sampled,
     find_teacher,
-    names_checkpoint,
     needs_module,
-    run_of_checkpoint,
 )
+from pdmd.teachers.sources.run_layout import names_checkpoint, run_of_checkpoint
 from pdmd.train import checkpoints
 from pdmd.train.run_config import read_config, recorded_teacher, trains_module
 

@@ -9,7 +9,7 @@ from typing import get_args
 from pdmd.errors import UserError
 from pdmd.plan import DEFAULT_SHIFT, Regression
 from pdmd.teachers.sources.model_files import read_student
-from pdmd.teachers.sources.names import CHECKPOINTS
+from pdmd.teachers.sources.run_layout import CHECKPOINTS
 
 from ...artefacts.faults import FAULTS
 from ...metrics.common.diagnoses import ALIKE, BURNT, DECAYS, FAR, OFF_PROMPT, STILL, UNFINISHED, UNSTABLE

@@ -14,8 +14,9 @@ from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.errors import UserError
 from pdmd.libraries.requirements import require
 from pdmd.teachers import MIXTURE, MODULE, check_device
-from pdmd.teachers.sources.names import RUNS, ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.public_students import needs_few_steps
+from pdmd.teachers.sources.run_layout import RUNS
 
 if TYPE_CHECKING:
     from pdmd.config import Config

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import visible, warn
 from pdmd.flow_model import FlowModel
-from pdmd.teachers.sources.names import ModelSource, find_model, find_module, find_planned
+from pdmd.teachers.sources.model_source import ModelSource, find_model, find_module, find_planned
 
 if TYPE_CHECKING:
     from pdmd.config import Choice, Overrides

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.errors import UserError
 from pdmd.teachers import check_device
-from pdmd.teachers.sources.names import ModelSource, find_model, find_teacher
+from pdmd.teachers.sources.model_source import ModelSource, find_model, find_teacher
 
 if TYPE_CHECKING:
     from pdmd.config import Config

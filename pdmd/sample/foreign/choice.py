@@ -13,7 +13,7 @@ from pdmd.sample.foreign.schedulers import is_plain_euler
 from pdmd.teachers.families.stock.arguments import guidance_note, with_call_unpacked
 from pdmd.teachers.sources.kinds import pipeline_class
 from pdmd.teachers.sources.model_files import SETTINGS_FILE
-from pdmd.teachers.sources.names import SCHEDULER_CONFIG, ModelSource
+from pdmd.teachers.sources.model_source import SCHEDULER_CONFIG, ModelSource
 from pdmd.teachers.sources.public_students import FASTWAN, PublicStudent
 from pdmd.teachers.sources.sampling import EULER, LEVELS, Layer, Origin, split_keys
 

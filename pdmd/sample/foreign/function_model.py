@@ -21,7 +21,7 @@ from pdmd.media.pixels import as_pixels
 from pdmd.sample.stopwatch import WHOLE_SAMPLE, Stopwatch
 from pdmd.teachers import Compute, References
 from pdmd.teachers.interface import CONFIGURATION, Images
-from pdmd.teachers.sources.names import FUNCTION
+from pdmd.teachers.sources.model_source import FUNCTION
 
 #: The frame rate of clips if the function states none.
 DEFAULT_FPS = 16

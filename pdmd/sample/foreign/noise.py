@@ -21,7 +21,7 @@ from pdmd.teachers.families.stock.arguments import noise_order_of
 from pdmd.teachers.interface import AS_PIPELINE, AS_PIXELS, AS_TOKENS
 from pdmd.teachers.load_pipeline import own_family
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.sampling_record import SamplingRecord
 
 

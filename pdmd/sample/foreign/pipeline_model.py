@@ -49,7 +49,7 @@ from pdmd.teachers.load_pipeline import hide_bars
 from pdmd.teachers.prompt_text import pipeline_limits
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
 from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.published import with_overrides
 from pdmd.teachers.sources.sampling import LEVELS, lora_file
 from pdmd.teachers.sources.sampling_record import SamplingRecord, guides, in_words

@@ -29,7 +29,7 @@ from pdmd.io.files import parse_json
 from pdmd.teachers.families.ddpm_schedule import CLIPPING_OPTIONS, Schedule, radius
 from pdmd.teachers.family import TeacherOptions
 from pdmd.teachers.interface import CONFIGURATION, UNCONDITIONAL, Compute, Images, Lora, Prompts, Teacher, check_device
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.pipeline_folder import WEIGHT_SUFFIXES, read_table, unet_weights, variant_of
 
 #: The most steps that a student can have. Its time embedding is rewritten for its scheduler, which requires the

@@ -28,7 +28,7 @@ from pdmd.plan import expert_at
 from pdmd.teachers.family import Family, TeacherOptions, copy_weights
 from pdmd.teachers.interface import MIXTURE, Compute, Images, Lora, Prompts, Teacher
 from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 
 #: The lower bound on the variance of x_t around a mode. It keeps the velocity of point masses finite near t = 0.
 SMALLEST_VARIANCE = 1e-8

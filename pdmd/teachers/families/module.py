@@ -40,8 +40,9 @@ from pdmd.teachers.families.module_fingerprint import (
 from pdmd.teachers.family import Family, TeacherOptions, copy_weights, student_identity
 from pdmd.teachers.interface import MODULE, Compute, Images, Lora, Prompts, Teacher
 from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile
-from pdmd.teachers.sources.names import ModelSource, run_of_checkpoint
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.pipeline_folder import read_table
+from pdmd.teachers.sources.run_layout import run_of_checkpoint
 
 #: The noise levels at which a module is tried before it is used: both ends of their range in training, and the middle.
 TRIED_LEVELS = (0.02, 1.0, 0.5)

@@ -1,6 +1,9 @@
 """Where a model comes from, before any weights are loaded.
 
-names.py            resolves a name, once, into the record that everything else takes; start here
+model_source.py     resolves a name, once, into the record that everything else takes; start here
+name_checks.py      refuses a name that cannot be a model, and suggests others
+built_in.py         the names of the built-in teachers
+run_layout.py       where a run keeps its student and its checkpoints
 moved_files.py      finds the files that a run or a student has recorded, after they have moved
 download.py         the small files of a model on the hub
 pipeline_folder.py  diffusers' files in a model's folder: which are loaded, and their checksums

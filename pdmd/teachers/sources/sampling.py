@@ -200,3 +200,8 @@ def short_name(lora: str) -> str:
     path = as_on_hub(Path(lora).absolute())
     stem = path.name.removesuffix(".safetensors")
     return path.parent.name if GENERAL_NAME.fullmatch(stem) else stem
+
+
+def lora_paths(text: str) -> list[str]:
+    """Split a comma-separated list of files. Only commas after ".safetensors" count, so names may contain commas."""
+    return re.split(r"(?<=\.safetensors)\s*,\s*", text.strip()) if text else []

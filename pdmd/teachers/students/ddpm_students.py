@@ -26,7 +26,7 @@ from pdmd.teachers.family import Family, TeacherOptions, copy_weights, student_i
 from pdmd.teachers.interface import Compute, Teacher
 from pdmd.teachers.sources.licence import licence_in
 from pdmd.teachers.sources.model_files import CARD, StudentFile, pin_record
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.students.model_card import public_name, remove_private_path, unconditional_card
 
 

@@ -16,9 +16,10 @@ from pdmd.io.files import parse_json
 from pdmd.io.hub import HUB_ID
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.runtime.embeddings import lacks_text_model
+from pdmd.teachers.sources.built_in import SHIPPED
 from pdmd.teachers.sources.licence import UNKNOWN, Licence
 from pdmd.teachers.sources.model_files import StudentFile
-from pdmd.teachers.sources.names import SHIPPED, STUDENT
+from pdmd.teachers.sources.run_layout import STUDENT
 
 #: The first diffusers whose pipelines know `dtype`. Before 0.39 it also samples Z-Image at other noise levels.
 DIFFUSERS = "0.40"

@@ -11,9 +11,9 @@ from pdmd.io.hub import HUB_ID, split
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.families.stock.teacher import StockTeacher
 from pdmd.teachers.runtime.lora import FineTune
+from pdmd.teachers.sources.built_in import SHIPPED
 from pdmd.teachers.sources.kinds import call_parameters
 from pdmd.teachers.sources.model_files import StudentFile
-from pdmd.teachers.sources.names import SHIPPED
 from pdmd.teachers.sources.published import PUBLISHED
 from pdmd.teachers.students.model_card import DIFFUSERS, as_arguments, install, saved, stated_name
 

@@ -17,7 +17,7 @@ from pdmd.teachers.interface import Teacher
 from pdmd.teachers.runtime.lora import Adapted, FineTune, base_of, product, rounded
 from pdmd.teachers.runtime.stored_weights import load_network, round_stochastically
 from pdmd.teachers.sources.model_files import MERGED
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.students import pipeline_students
 
 

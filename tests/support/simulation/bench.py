@@ -36,7 +36,7 @@ from pdmd.sample.foreign.loading import convert_for_autoencoder, move_to
 from pdmd.sample.foreign.pipeline_model import PipelineModel
 from pdmd.teachers import Compute, Lora
 from pdmd.teachers.families.pipeline import LONGEST_PROMPT, PipelineTeacher
-from pdmd.teachers.sources.names import find_planned
+from pdmd.teachers.sources.model_source import find_planned
 from pdmd.teachers.sources.published import PUBLISHED, QWEN25_VL_7B
 from pdmd.teachers.sources.sampling_record import SamplingRecord
 from tests.support.published_networks import musiq_shapes

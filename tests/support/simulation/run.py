@@ -38,7 +38,8 @@ from pdmd.memory.estimate import (
 from pdmd.memory.sizes import build_encoder
 from pdmd.plan import Phase
 from pdmd.teachers.interface import Prompts
-from pdmd.teachers.sources.names import SHIPPED, find_planned
+from pdmd.teachers.sources.built_in import SHIPPED
+from pdmd.teachers.sources.model_source import find_planned
 from pdmd.teachers.sources.published import Blueprint
 from pdmd.train.batches import Batches
 from pdmd.train.checks import check_tokens

@@ -13,7 +13,7 @@ from pdmd.recipes.compat import teacher_as_begun
 from pdmd.sample import Guided
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.model_files import Settings
-from pdmd.teachers.sources.names import find_model
+from pdmd.teachers.sources.model_source import find_model
 from pdmd.teachers.sources.published import WAN_NEGATIVE
 from tests.support import tiny_pipelines
 from tests.support.foreign_models import write_lora

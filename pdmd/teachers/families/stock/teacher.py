@@ -48,7 +48,7 @@ from pdmd.teachers.runtime.runner import offloaded
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
 from pdmd.teachers.sources.licence import stated_licence
 from pdmd.teachers.sources.model_files import Settings, StudentFile
-from pdmd.teachers.sources.names import ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 
 PROOF_PROMPT = "a red fox in the rain"

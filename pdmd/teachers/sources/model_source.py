@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import difflib
 import os
-import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -18,11 +16,18 @@ from pdmd.flow_model import FlowModel
 from pdmd.io import hub
 from pdmd.io.checksums import SUMS, check_student, listed_in
 from pdmd.io.files import refuse_pointers, with_home
+from pdmd.io.function_name import FUNCTION_NAME
 from pdmd.io.hub import HUB_ID, INDEX, MODULAR_INDEX
 from pdmd.io.python_file import function_in
 from pdmd.libraries.requirements import FEATURES, LibraryError, require
 from pdmd.teachers.interface import EMBEDDED, MIXTURE, MODULE, PIPELINE, UNCONDITIONAL
 from pdmd.teachers.sources import single_file
+from pdmd.teachers.sources.built_in import (
+    BUILT_IN,
+    BUILT_IN_MODULES,
+    SHIPPED,
+    is_built_in,
+)
 from pdmd.teachers.sources.download import small_files, warn_of_missing_own_files
 from pdmd.teachers.sources.kinds import TAKES_IMAGE, is_variance_preserving, length_argument, pipeline_class
 from pdmd.teachers.sources.model_files import (
@@ -30,40 +35,29 @@ from pdmd.teachers.sources.model_files import (
     SETTINGS_FILE,
     STUDENT_FILE,
     StudentFile,
-    has_student,
     read_overrides,
     read_student,
     recorded_overrides,
 )
 from pdmd.teachers.sources.moved_files import relocated, teacher_in_run
+from pdmd.teachers.sources.name_checks import check_name, check_sampled
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder, read_table
 from pdmd.teachers.sources.public_students import lora_by_hub_id, needs_few_steps
 from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED, Blueprint
+from pdmd.teachers.sources.run_layout import (
+    model_folder,
+    names_checkpoint,
+    run_of_checkpoint,
+)
 from pdmd.teachers.sources.sampling import Layer, Origin, check_lora, merged, split_keys
 
-RUNS = Path("runs")  # where runs go without --out
-STUDENT = "student"  # the finished student's folder inside a run's
-CHECKPOINTS = "checkpoints"  # the folder of a run's checkpoints
-#: The name of a checkpoint. Earlier versions wrote it as a single file.
-CHECKPOINT_NAME = re.compile(r"step-\d{6,}(\.pt)?")
-#: The teachers that ship with pdmd as folders.
-SHIPPED = {
-    name: Path(__file__).parents[2] / "sprites" / folder
-    for name, folder in {"sprites": "teacher", "sprites-i2v": "teacher_i2v"}.items()
-}
-#: The built-in teachers that are modules. Each has the name of its test world.
-BUILT_IN_MODULES = ("pans",)
-BUILT_IN = (*EMBEDDED, *BUILT_IN_MODULES)
 #: The classes of pipelines that make images without a prompt, with a U-Net.
 UNET_PIPELINES = ("DDPMPipeline", "DDIMPipeline")
-#: The kind of a model that is a function in a Python file, and how it is named.
-FUNCTION, FUNCTION_NAME = "function", re.compile(r"(.+\.py):(\w+)")
-NEEDS_NO_GPU = "teacher {} needs no GPU: it trains on a CPU in a minute"
+#: The kind of a model that is a function in a Python file.
+FUNCTION = "function"
 #: The settings that say how large a sample is.
 SIZE_KEYS = ("height", "width", "frames", "fps")
 SCHEDULER_CONFIG = "scheduler/scheduler_config.json"
-#: A folder with one of these is a model or a run. pdmd's checkpoints have none of them.
-MODEL_FILES = (INDEX, MODULAR_INDEX, STUDENT_FILE, SETTINGS_FILE, "config.json", "unet/config.json")
 #: The configuration files of a Blueprint, in the order of its fields.
 BLUEPRINT_FILES = ("transformer/config.json", "vae/config.json", SCHEDULER_CONFIG, "text_encoder/config.json")
 
@@ -423,18 +417,6 @@ def of_module(module: FlowModel) -> ModelSource:
     return ModelSource(module.name, module.name, MODULE, PipelineFolder(Path(), (), {}), module=module)
 
 
-def is_built_in(name: str) -> bool:
-    """Whether a name stands for a built-in teacher. A model's folder that is called like a built-in module comes first,
-    as it did before pdmd had that module."""
-    if name in BUILT_IN_MODULES:
-        return not _has_model_files(Path(name))
-    return name in EMBEDDED
-
-
-def _has_model_files(folder: Path) -> bool:
-    return any((folder / file).exists() for file in MODEL_FILES)
-
-
 def _built_in_module(name: str) -> ModelSource:
     from pdmd.domains import domain_of  # loads numpy
 
@@ -451,17 +433,6 @@ def find_sampled(name: str) -> ModelSource:
         require("models")
         return ModelSource(name, match[2], FUNCTION, PipelineFolder(Path(match[1]), (), {}))
     return find_model(name)
-
-
-def check_sampled(name: str) -> None:
-    """Raises UserError, with suggestions, unless `find_sampled` may find this name."""
-    if name.endswith(".py"):
-        raise UserError(f"{name} is a Python file; also name the function that makes a sample, as in {name}:make")
-    match = FUNCTION_NAME.fullmatch(name)
-    if match is None:
-        check_name(name)
-    elif not Path(match[1]).is_file():
-        raise UserError(f"there is no file {match[1]}")
 
 
 def find_planned(name: str, pin: str = "") -> ModelSource:
@@ -506,7 +477,7 @@ def _find(name: str, pin: str) -> ModelSource:
         checkpoint = single_file.read_checkpoint(path)
         files = PipelineFolder(path, (), {"_class_name": checkpoint.architecture.pipeline})
         return ModelSource(name, str(path.resolve()), PIPELINE, files, settings=checkpoint.settings)
-    folder = _model_folder(path)
+    folder = model_folder(path)
     try:
         return _described(name, str(folder.resolve()), PipelineFolder.read(folder))
     except UserError:
@@ -522,39 +493,6 @@ def _require_for_hub_id(name: str) -> None:
     for key, hub_id in HUB_IDS.items():
         if hub_id == hub.split(name)[0]:
             _require_pipeline(PUBLISHED[key].blueprint.pipeline, name)
-
-
-def names_checkpoint(name: str) -> bool:
-    """Whether a name is that of a checkpoint, of a run's folder of checkpoints, or of an unfinished run with some."""
-    path = Path(name).absolute()
-    if is_built_in(name) or not path.exists():
-        return False
-    if CHECKPOINT_NAME.fullmatch(path.name):
-        return path.parent.name == CHECKPOINTS and not _has_model_files(path)
-    run = path.parent if path.name == CHECKPOINTS and not (path / "config.json").exists() else path
-    if not (run / "config.json").is_file() or (path / INDEX).exists() or has_student(path / STUDENT):
-        return False
-    return any(CHECKPOINT_NAME.fullmatch(entry.name) for entry in (run / CHECKPOINTS).glob("step-*"))
-
-
-def run_of_checkpoint(checkpoint: Path) -> Path:
-    """The folder of the run that a checkpoint lies in."""
-    return Path(os.path.normpath(checkpoint / ".." / ".."))
-
-
-def _model_folder(path: Path) -> Path:
-    """The folder of a run's student; any other folder itself."""
-    if (path / "checkpoint.json").is_file():
-        raise UserError(
-            f"{path} is a checkpoint without its run; put it into {CHECKPOINTS}/ beside the run's config.json"
-        )
-    if not (path / "config.json").is_file() or (path / INDEX).exists():
-        return path
-    if (path / STUDENT / STUDENT_FILE).is_file():
-        return path / STUDENT
-    if "_class_name" in read_table(path / "config.json"):  # a network without its pipeline
-        return path
-    raise UserError(f"run {path} is not finished and has no checkpoint yet; wait for one, or continue it with --resume")
 
 
 def _described(name: str, spec: str, files: PipelineFolder) -> ModelSource:
@@ -597,41 +535,6 @@ def _kind_of(files: PipelineFolder, student: StudentFile | None) -> str:
     return UNCONDITIONAL if is_unet else PIPELINE
 
 
-def check_name(name: str) -> None:
-    """Raises UserError, with suggestions, unless `name` is a built-in teacher, an existing path, or a possible hub id.
-    A hub id is owner/name, where the owner is not a local folder."""
-    path = Path(name)
-    if name in BUILT_IN or path.exists():
-        return
-    if FUNCTION_NAME.fullmatch(name):
-        raise UserError(f"{name} is Python code, which runs only if you name it yourself, with --teacher or --model")
-    parent = Path(hub.split(name)[0] if HUB_ID.fullmatch(name) else name).parent  # a revision may have slashes
-    if HUB_ID.fullmatch(name) and parent != RUNS and not parent.is_dir():
-        return
-    if path.name == name:
-        published = HUB_IDS | {hub_id.partition("/")[2].lower(): hub_id for hub_id in HUB_IDS.values()}
-        if similar := difflib.get_close_matches(name.lower(), published, n=1, cutoff=0.7):
-            raise UserError(f"no model {name!r} here; on the hub it is called {published[similar[0]]}")
-        problem = f"no model {name!r}: give {', '.join(BUILT_IN)}, a folder, or a hub id (owner/name)"
-        known = [*BUILT_IN, *_folders(RUNS)]
-    else:
-        problem, known = f"there is no folder {name}", _folders(parent)
-    if nearest := difflib.get_close_matches(name, known, cutoff=0):
-        raise UserError(f"{problem}; the nearest here: {', '.join(nearest)}")
-    raise UserError(f"{problem}; {parent} {'has no folders' if parent.is_dir() else 'does not exist either'}")
-
-
-def check_planned(name: str) -> None:
-    """Raises UserError, with suggestions, unless a dry run can use `name`: a published size or a teacher's name."""
-    if name in (MIXTURE, *BUILT_IN_MODULES) and is_built_in(name):
-        raise UserError(NEEDS_NO_GPU.format(name))
-    try:
-        if name not in PUBLISHED:
-            check_name(name)
-    except UserError as error:
-        raise UserError(f"{error}; or a published size: {', '.join(PUBLISHED)}") from error
-
-
 def _read_base(name: str) -> tuple[str, dict[str, Any]] | None:
     """For a folder with a pdmd.json but no model, that file's `base` and its other keys. The base is a hub id,
     a built-in teacher, or a path from that folder. The hub id of a public LoRA stands for such a folder.
@@ -657,12 +560,3 @@ def _read_base(name: str) -> tuple[str, dict[str, Any]] | None:
     if public := lora_by_hub_id(base):
         return public.base, overrides | {"lora": [*public.loras, *overrides.get("lora", ())]}
     return base, overrides
-
-
-def lora_paths(text: str) -> list[str]:
-    """Split a comma-separated list of files. Only commas after ".safetensors" count, so names may contain commas."""
-    return re.split(r"(?<=\.safetensors)\s*,\s*", text.strip()) if text else []
-
-
-def _folders(parent: Path) -> list[str]:
-    return [str(path) for path in parent.glob("[!.]*") if path.is_dir()]

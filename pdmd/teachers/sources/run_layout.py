@@ -1,0 +1,58 @@
+"""Where a run keeps its student and its checkpoints, and which of them a path names."""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+
+from pdmd.errors import UserError
+from pdmd.io.hub import INDEX
+from pdmd.teachers.sources.built_in import (
+    has_model_files,
+    is_built_in,
+)
+from pdmd.teachers.sources.model_files import (
+    STUDENT_FILE,
+    has_student,
+)
+from pdmd.teachers.sources.pipeline_folder import read_table
+
+RUNS = Path("runs")  # where runs go without --out
+STUDENT = "student"  # the finished student's folder inside a run's
+CHECKPOINTS = "checkpoints"  # the folder of a run's checkpoints
+#: The name of a checkpoint. Earlier versions wrote it as a single file.
+CHECKPOINT_NAME = re.compile(r"step-\d{6,}(\.pt)?")
+
+
+def names_checkpoint(name: str) -> bool:
+    """Whether a name is that of a checkpoint, of a run's folder of checkpoints, or of an unfinished run with some."""
+    path = Path(name).absolute()
+    if is_built_in(name) or not path.exists():
+        return False
+    if CHECKPOINT_NAME.fullmatch(path.name):
+        return path.parent.name == CHECKPOINTS and not has_model_files(path)
+    run = path.parent if path.name == CHECKPOINTS and not (path / "config.json").exists() else path
+    if not (run / "config.json").is_file() or (path / INDEX).exists() or has_student(path / STUDENT):
+        return False
+    return any(CHECKPOINT_NAME.fullmatch(entry.name) for entry in (run / CHECKPOINTS).glob("step-*"))
+
+
+def run_of_checkpoint(checkpoint: Path) -> Path:
+    """The folder of the run that a checkpoint lies in."""
+    return Path(os.path.normpath(checkpoint / ".." / ".."))
+
+
+def model_folder(path: Path) -> Path:
+    """The folder of a run's student; any other folder itself."""
+    if (path / "checkpoint.json").is_file():
+        raise UserError(
+            f"{path} is a checkpoint without its run; put it into {CHECKPOINTS}/ beside the run's config.json"
+        )
+    if not (path / "config.json").is_file() or (path / INDEX).exists():
+        return path
+    if (path / STUDENT / STUDENT_FILE).is_file():
+        return path / STUDENT
+    if "_class_name" in read_table(path / "config.json"):  # a network without its pipeline
+        return path
+    raise UserError(f"run {path} is not finished and has no checkpoint yet; wait for one, or continue it with --resume")
