@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from pdmd.sample import Model
 
     from .judging.comparison import Comparison
-    from .results.result import Result
+    from .results.schema import Result
     from .scoring.items import Scored
     from .suites import Suite
 
@@ -57,10 +57,14 @@ MOVED_MODULES = {
     "pdmd.benchmark.render.tradeoff": "pdmd.benchmark.render.result_report.tradeoff_plot",
     "pdmd.benchmark.render.visible_artefacts": "pdmd.benchmark.render.result_report.visible_artefacts",
     "pdmd.benchmark.render.words": "pdmd.benchmark.render.verdict.words",
+    "pdmd.benchmark.results.result": "pdmd.benchmark.results.schema",
+    "pdmd.benchmark.results.user_metrics": "pdmd.benchmark.results.stored_user_metrics",
+    "pdmd.benchmark.running.user_metrics": "pdmd.benchmark.running.load_user_metrics",
+    "pdmd.benchmark.scoring.user_metrics": "pdmd.benchmark.scoring.call_user_metrics",
     "pdmd.benchmark.studies": "pdmd.gpu_test",
     "pdmd.benchmark.studies.gpu": "pdmd.gpu_test",
 }
-#: `result` used to be the file that is results/result.py now.
+#: `result` used to be the file that is results/schema.py now.
 SCHEMA_NAMES = (
     "CORRECT_FILES FailedNetwork HOW_TO_COMPLETE MEND_NETWORK Metric Missing NOT_AVERAGED NoWeights STALE STOPPED "
     "UnusableFiles from_json load_all media_folder"
@@ -97,7 +101,7 @@ FORMULAS = {
 MOVED_NAMES = {
     "pdmd.benchmark.compare": {"compare": "pdmd.benchmark.compat:compare"},
     "pdmd.benchmark.result": {
-        **{name: f"pdmd.benchmark.results.result:{name}" for name in SCHEMA_NAMES.split()},
+        **{name: f"pdmd.benchmark.results.schema:{name}" for name in SCHEMA_NAMES.split()},
         "has_room": "pdmd.benchmark.running.networks:has_room",
     },
     "pdmd.benchmark.metrics": {

@@ -40,7 +40,7 @@ from .judging.missing_samples import check_missing
 from .judging.paired_tests import MIN_PROMPTS, PairedValues, Ratio
 from .judging.votes import Ballots, count_votes
 from .results.saved import SavedResult
-from .results.user_metrics import code_in
+from .results.stored_user_metrics import code_in
 from .samples.rounds import MIN_PROMPTS_TO_PASS, Round
 from .samples.speed import speedup
 from .stats import ROUNDING, Interval

@@ -26,8 +26,8 @@ from .render.result_report.contact_sheet import write_picture
 from .render.result_report.markdown import joint, markdown
 from .render.result_report.overview import ModelRow, Overview
 from .render.result_report.results_page import results_page
-from .results.result import Result
 from .results.saved import SavedResult, with_rows
+from .results.schema import Result
 from .same_seed.check import Rule
 from .same_seed.pairs import pairs_of_results
 from .same_seed.result import SameSeedComparison

@@ -5,7 +5,7 @@
     *.npz         embeddings and signatures
     result.json   each metric's mean and interval, what is missing and why, and the provenance
 
-results/result.py has the schema, and `load(path)` reads it. The judge gets nothing but these files, so a result can be
+results/schema.py has the schema, and `load(path)` reads it. The judge gets nothing but these files, so a result can be
 kept as a baseline without its samples.
 """
 
@@ -20,10 +20,10 @@ from pdmd.io.files import write_text
 from .results import embeddings, provenance, signatures
 from .results.causes import causes_record
 from .results.judging import judging_record
-from .results.result import SCHEMA_VERSION, Result, save
-from .results.result import load as load  # the manual offers it here
+from .results.schema import SCHEMA_VERSION, Result, save
+from .results.schema import load as load  # the manual offers it here
 from .results.stale import delete_reports
-from .results.user_metrics import USER_CODE, USER_METRICS, record_of
+from .results.stored_user_metrics import USER_CODE, USER_METRICS, record_of
 from .samples.sample_folder import SampleFolder
 from .samples.speed import SPEED
 from .scoring import world

@@ -35,12 +35,13 @@ from .metrics.common.arithmetic import mean
 from .metrics.common.inputs import ClipView, SampleView, SeedsView
 from .metrics.dynamic_degree import kept_interval
 from .results.embeddings import DINOV3
-from .results.result import Metric, Missing
+from .results.schema import Metric, Missing
 from .samples.manifest import Sample
 from .samples.sample_folder import SampleFolder
 from .scoring import images, world
 from .scoring.absent import absent_metrics
 from .scoring.blank_frames import flow_pairs, guesses_on_blank_frames
+from .scoring.call_user_metrics import MetricError
 from .scoring.details import estimator_and_details
 from .scoring.for_comparisons import with_features_for_comparisons
 from .scoring.items import Item, PromptScore, Scored, record, unscored
@@ -48,7 +49,6 @@ from .scoring.kept_frames import KeptFrames
 from .scoring.passes import cached_scores, split_progress
 from .scoring.prompts import averaged_prompts
 from .scoring.scorer import READING_ERRORS, ActiveMetric, Scorer
-from .scoring.user_metrics import MetricError
 from .scoring.workers import FramesWithProgress, TaskProgress
 
 Metrics = Sequence[ActiveMetric]

@@ -320,8 +320,8 @@ def _requests(options: Options, suites: Sequence[Suite], command: str, call: Cal
 
     from ..generating.generation import BATCH_SIZE
     from ..generating.shard import ALONE, own_shard
+    from ..running.load_user_metrics import load_metrics
     from ..running.request import Request  # slow to import, and not needed for a mixture
-    from ..running.user_metrics import load_metrics
 
     shard = ALONE if options.dry_run else call.request.get("shard")
     settings = {name: value for name, value in vars(options).items() if name in Request.__dataclass_fields__}
@@ -359,7 +359,7 @@ def _run(request: Request, sources: Sequence[ModelSource]) -> list[Path]:
     """Run one suite. Print the answer, the numbers, what is missing, and where the reports are. Returns the paths of
     the results."""
     from ..render.result_report.terminal import show_results
-    from ..results.result import load
+    from ..results.schema import load
     from ..run import run_benchmark
     from .models import how_to_compare
 

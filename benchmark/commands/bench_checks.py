@@ -79,7 +79,7 @@ def checked_suites(options: Options) -> list[Suite]:
 
         read_gates(options.gates)
     for metric in options.metric or ():
-        from ..running.user_metrics import file_and_name  # slow to import
+        from ..running.load_user_metrics import file_and_name  # slow to import
 
         if isinstance(metric, str):
             file_and_name(metric)

@@ -21,7 +21,7 @@ from pdmd.teachers.sources.sampling import EULER, SAMPLING_KEYS, Origin, short_n
 from pdmd.train.origin import origin_of, run_of
 
 from ..generating.earlier import TEACHER_SUFFIX
-from ..results.result import Result, is_teacher
+from ..results.schema import Result, is_teacher
 from ..results.stale import working_on
 from ..running.request import Request
 from ..running.unloaded import Group, LazyModel, Memory

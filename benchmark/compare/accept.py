@@ -26,7 +26,7 @@ from ..judging.comparison import Comparison
 from ..judging.gate_files import Gates, read_gates
 from ..render.result_report.history import summary
 from ..render.verdict.headline import with_summary
-from ..results import result
+from ..results import schema
 from ..results.provenance import without_folders
 from ..results.saved import (
     COMPANION_FILES,
@@ -78,7 +78,7 @@ def accept(
     check_has_samples(saved)
     metrics = checked_metrics(metrics, new) if metrics else ()
     if saved.result.stopped_early:
-        raise UserError(f"{new} stopped after {saved.result.round}, but a baseline needs all; {result.HOW_TO_COMPLETE}")
+        raise UserError(f"{new} stopped after {saved.result.round}, but a baseline needs all; {schema.HOW_TO_COMPLETE}")
     _check_first_folder(baseline, saved)
     if (target.parent / SETS_FILE).exists() or (baseline / SETS_FILE).exists():
         raise UserError(f"{baseline} is a benchmark's own folder; give the baseline a new folder")
@@ -88,7 +88,7 @@ def accept(
     replaced: dict[str, Any] | None = None
     comparison, outcome, anew = None, "no baseline before", ""
     if target.exists():
-        old = result.load(target)
+        old = schema.load(target)
         if old.suite != saved.result.suite:
             raise UserError(
                 f"the baseline {target} is of the suite {old.suite!r}, {saved.path} of {saved.result.suite!r}"
@@ -108,9 +108,9 @@ def accept(
     _copy_companion_files(saved.path, target)
     provenance = dict(saved.result.provenance) | {"accepted": [*history, entry]}
     generation = dict(saved.result.generation)
-    if folder := result.media_folder(saved.result, saved.path):
+    if folder := schema.media_folder(saved.result, saved.path):
         generation["model"] = {**generation["model"], "path": without_folders(str(folder.resolve()))}
-    result.save(replace(saved.result, generation=generation, provenance=provenance), target)
+    schema.save(replace(saved.result, generation=generation, provenance=provenance), target)
     return Accepted(target, entry, comparison, anew, set_aside)
 
 

@@ -22,7 +22,7 @@ from ..render.verdict.headline import with_summary
 from ..results.causes import causes_of
 from ..results.saved import SavedResult, is_result, locate, read_saved
 from ..results.stale import STALE, why_stale
-from ..results.user_metrics import user_metrics_of
+from ..results.stored_user_metrics import user_metrics_of
 from .pair.sides import Sides, pair
 
 
@@ -58,7 +58,7 @@ def compare_sides(
 
 def checked_metrics(metrics: Any, *students: Path) -> tuple[Any, ...]:
     """Load the metrics of --metric. Raises UserError if a stored student was not measured with them."""
-    from ..running.user_metrics import check_measured, load_metrics  # slow to import
+    from ..running.load_user_metrics import check_measured, load_metrics  # slow to import
 
     loaded = load_metrics(metrics)
     for student in filter(is_result, students):

@@ -22,8 +22,8 @@ from pdmd.io.outputs import EARLIER, free_place, move_aside
 from pdmd.libraries.installed import SAMPLING, version_of
 from pdmd.teachers.sources.model_files import PIN
 
-from ..results.result import Result, load
 from ..results.saved import has_own_items
+from ..results.schema import Result, load
 
 RECORD = "generation.json"
 #: The record's key for the timesteps and the guidance with which the network was called.

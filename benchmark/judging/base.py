@@ -8,8 +8,8 @@ from typing import Any
 
 from pdmd.errors import UserError, suggest
 
-from ..results.result import Result, is_teacher, is_undistilled
 from ..results.saved import SavedResult, labelled, read_all_saved
+from ..results.schema import Result, is_teacher, is_undistilled
 
 
 def with_base_first(paths: Sequence[Path], name: str | Path | None = None) -> dict[str, SavedResult]:

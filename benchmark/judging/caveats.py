@@ -25,7 +25,7 @@ from ..metrics.table import (
 from ..results.causes import causes_of, reasons_of
 from ..results.judging import is_custom, recorded_judging
 from ..results.stale import why_stale
-from ..results.user_metrics import STATE_A_VERSION, is_edited, user_metrics_of
+from ..results.stored_user_metrics import STATE_A_VERSION, is_edited, user_metrics_of
 from ..samples.matching.file_names import listed
 from ..suites import SUITES
 from .align.aligned_results import AlignedResults

@@ -13,7 +13,7 @@ from ..artefacts.faults import MISSING
 from ..metrics.sets.jackknife import Estimate
 from ..metrics.table import DIS, FLOW
 from ..results.saved import SavedResult
-from ..results.user_metrics import spec_in
+from ..results.stored_user_metrics import spec_in
 from ..samples.rounds import Round
 from ..samples.speed import Speedup
 from ..stats import Interval, PValue

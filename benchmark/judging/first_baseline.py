@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from ..metrics.table import title
-from ..results.user_metrics import is_edited
+from ..results.stored_user_metrics import is_edited
 from .align.aligned_results import AlignedResults
 from .align.paired_values import why_other_code
 from .caveats import SAME_VERSION, WITHOUT_FIRST_BASELINE, Caveat

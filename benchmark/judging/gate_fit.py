@@ -16,7 +16,7 @@ from ..metrics.table import CONTENT, DIS, MISSING_REASON_FROM, PROMPT_FIDELITY_M
 from ..results.causes import causes_of, reasons_of
 from ..results.judging import is_custom, judging_of
 from ..results.saved import SavedResult
-from ..results.user_metrics import MetricCode, measure_again, other_code, user_metrics_of
+from ..results.stored_user_metrics import MetricCode, measure_again, other_code, user_metrics_of
 from .align.aligned_results import AlignedResults
 from .align.paired_values import can_compare, why_incomparable
 from .caveats import why_one_sided

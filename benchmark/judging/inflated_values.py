@@ -8,7 +8,7 @@ from dataclasses import replace
 from ..artefacts.faults import FAULTS, INFLATED
 from ..metrics.table import BUILT_IN, DIS, FLOW, title
 from ..results.judging import is_custom
-from ..results.user_metrics import gate_spec_in
+from ..results.stored_user_metrics import gate_spec_in
 from ..stats import sign_test
 from .align.aligned_results import AlignedResults
 from .artefact_counts import ArtefactCount

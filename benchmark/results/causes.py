@@ -10,7 +10,7 @@ from pdmd.io.strict import read
 
 from ..samples.manifest import NotASample
 from . import compat
-from .result import FailedNetwork, Missing, NoWeights, Result, UnusableFiles
+from .schema import FailedNetwork, Missing, NoWeights, Result, UnusableFiles
 
 #: The key in a result's provenance. Results up to version 0.9.0 lack it.
 CAUSES = "causes"

@@ -11,7 +11,7 @@ from pdmd.io.strict import read
 
 from ..metrics.common.spec import MetricSpec
 from ..metrics.table import BUILT_IN, DIS, SHARPNESS, spec
-from .result import Metric, Result
+from .schema import Metric, Result
 
 #: The key in a result's provenance. Results up to version 0.6.0 lack it.
 JUDGING = "judging"

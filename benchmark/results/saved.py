@@ -24,9 +24,9 @@ from ..metrics.table import PICTURES_ALIKE
 from ..samples.black import skipped_as_black
 from ..samples.manifest import MANIFEST, NotASample, Sample, grouped
 from ..samples.matching.pairing import own_table
-from . import compat, embeddings, result, signatures
+from . import compat, embeddings, schema, signatures
 from .causes import causes_of
-from .result import NOT_AVERAGED, Result
+from .schema import NOT_AVERAGED, Result
 
 #: The files that belong to a result.json. Not every result has the last four.
 COMPANION_FILES = ("items.csv", "prompts.csv", embeddings.DINOV3, embeddings.DINOV2, signatures.FILE)
@@ -56,7 +56,7 @@ class SavedResult:
     @cached_property
     def home(self) -> Path:
         """The folder of the samples: the result's own, or the one that was measured with --media."""
-        folder = result.media_folder(self.result, self.path)
+        folder = schema.media_folder(self.result, self.path)
         return folder if folder and folder.is_dir() else self.path.parent
 
     def file_of(self, row: Mapping[str, str]) -> Path:
@@ -245,13 +245,13 @@ def saved_in(folder: Path) -> list[Path]:
 def read_saved(path: Path) -> SavedResult:
     """Read a result and the CSV files beside it. Raises UserError if one is missing or damaged."""
     file = locate(path)
-    return with_rows(file, result.load(file))
+    return with_rows(file, schema.load(file))
 
 
 def read_all_saved(path: Path) -> list[SavedResult]:
     """As `read_saved`, but with all models in the sets.json of an earlier version."""
     file = locate(path)
-    return [with_rows(file, loaded) for loaded in result.load_all(file)]
+    return [with_rows(file, loaded) for loaded in schema.load_all(file)]
 
 
 def check_has_samples(saved: SavedResult) -> None:

@@ -17,8 +17,8 @@ from pdmd.io.outputs import remove_output
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT
 
 from .provenance import without_folders
-from .result import STALE, Result, load, media_folder
 from .saved import read_saved
+from .schema import STALE, Result, load, media_folder
 
 #: The attribute of an error that names the model, or the folder of samples, that has failed.
 FAILED_MODEL = "pdmd_failed_model"

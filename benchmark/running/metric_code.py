@@ -35,7 +35,7 @@ from pdmd.io.python_imports import (
 )
 from pdmd.media.kinds import TENSORS
 
-from ..results.user_metrics import MetricCode
+from ..results.stored_user_metrics import MetricCode
 
 #: The fields of a MetricSpec that change no sample's value.
 DESCRIPTIVE_FIELDS = frozenset(

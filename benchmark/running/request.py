@@ -18,15 +18,15 @@ from ..features import weights
 from ..features.dis import dis_version
 from ..generating.generation import BATCH_SIZE
 from ..generating.shard import ALONE, Shard
-from ..results import provenance, result
+from ..results import provenance, schema
 from ..results.stale import working_on
 from ..samples.matching.name_pattern import parse_pattern
 from ..samples.matching.prompts import match
 from ..samples.sample_folder import SampleFolder
 from ..suites import FIRST_FRAMES, Suite
 from .first_frames import FOLDER, check_model
+from .load_user_metrics import load_metrics
 from .settings import converted
-from .user_metrics import load_metrics
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
@@ -148,7 +148,7 @@ class Request:
 def suite_in(folder: Path) -> str | None:
     """The suite of the result in a folder; None if it holds no readable one."""
     try:
-        return result.load(folder / "result.json").suite
+        return schema.load(folder / "result.json").suite
     except UserError:
         return None
 
@@ -176,7 +176,7 @@ def _is_taken(place: Path, folder: Path | None) -> bool:
     """
     file = place / "result.json"
     try:
-        other = result.media_folder(result.load(file), file)
+        other = schema.media_folder(schema.load(file), file)
         if other is None:
             return folder is not None
         return other.exists() and not (folder and folder.exists() and other.samefile(folder))

@@ -23,8 +23,8 @@ from ..features.optional import failures_in
 from ..generating.earlier import earlier_result, make_room_for_result
 from ..generating.generation import Generation
 from ..judging.gate_files import Gates
-from ..results.result import Result
 from ..results.saved import read_saved
+from ..results.schema import Result
 from ..results.stale import working_on
 from ..samples.rounds import Round, ids_in
 from ..samples.sample_folder import SampleFolder, read_media

@@ -19,7 +19,7 @@ from ..judging.gate_files import Gates
 from ..render.verdict.headline import headline_of
 from ..render.verdict.words import check_title, with_and
 from ..report import write_report
-from ..results.result import STOPPED, Result, save
+from ..results.schema import STOPPED, Result, save
 from ..samples.rounds import MIN_PROMPTS_TO_PASS, Round, rounds_of
 from .request import Request
 from .session import Session, Work

@@ -1,7 +1,7 @@
 """The details of score.py.
 
 scorer.py           which metrics apply to a folder, and what computes each; absent.py says why others are missing
-user_metrics.py     calls the formulas of --metric
+call_user_metrics.py     calls the formulas of --metric
 items.py            samples and prompts with their values, and their CSV files
 passes.py           the cache (cache.py) and the threads (workers.py) around the scoring of a sample
 images.py           reads images, and says which of them count

@@ -7,7 +7,7 @@ from pdmd.domains import domain_of
 from ..features import weights
 from ..metrics.table import CONTENT
 from ..results import provenance
-from ..results.result import MEND_NETWORK, FailedNetwork, Missing, NoWeights
+from ..results.schema import MEND_NETWORK, FailedNetwork, Missing, NoWeights
 from ..samples.sample_folder import SampleFolder
 from ..suites import NO_PROMPTS
 from .scorer import GPU_BYTES, Scorer

@@ -15,7 +15,7 @@ from ..features.optional import NetworkError, guarded, warn_of_failure
 from ..metrics.table import CONTENT
 from ..results.embeddings import DINOV2
 from ..results.provenance import without_folders
-from ..results.result import MEND_NETWORK, FailedNetwork
+from ..results.schema import MEND_NETWORK, FailedNetwork
 from ..samples.manifest import Sample
 from ..samples.sample_folder import SampleFolder
 from .cache import Rows, ScoreCache

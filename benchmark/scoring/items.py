@@ -13,7 +13,7 @@ from pdmd.io.csv_file import spreadsheet_text
 
 from ..features.optional import NetworkError
 from ..results.embeddings import Embeddings
-from ..results.result import CORRECT_FILES, MEND_NETWORK, NOT_AVERAGED, FailedNetwork, Metric, Missing, UnusableFiles
+from ..results.schema import CORRECT_FILES, MEND_NETWORK, NOT_AVERAGED, FailedNetwork, Metric, Missing, UnusableFiles
 from ..samples.manifest import Sample
 
 

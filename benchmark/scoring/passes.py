@@ -10,9 +10,9 @@ from pdmd.io.progress import Update, no_progress
 from ..samples.manifest import Sample
 from ..samples.sample_folder import SampleFolder
 from .cache import ScoreCache
+from .call_user_metrics import MetricError
 from .items import PromptScore
 from .scorer import ActiveMetric, Scorer
-from .user_metrics import MetricError
 from .workers import TaskProgress, cores
 
 ScoreGroup = Callable[[SampleFolder, Scorer, Sequence[ActiveMetric], Sequence[Sample], TaskProgress], PromptScore]

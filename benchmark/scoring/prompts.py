@@ -7,7 +7,7 @@ from functools import partial
 
 from ..metrics.common.arithmetic import mean
 from ..results.embeddings import WORLD
-from ..results.result import NOT_AVERAGED
+from ..results.schema import NOT_AVERAGED
 from ..samples.frame_format import frame_format, usual_format
 from ..samples.manifest import grouped
 from .items import Item, PromptScore, error_of, record

@@ -20,7 +20,7 @@ from ..samples.manifest import Sample, grouped
 from ..samples.sample_folder import SampleFolder
 from ..suites import NO_PROMPTS, Suite
 from .cache import Rows
-from .user_metrics import UserMetric
+from .call_user_metrics import UserMetric
 from .workers import StoppedError
 
 GPU_BYTES = 20e9  # on a GPU with this much memory, the vision-language model runs by default

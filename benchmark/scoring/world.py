@@ -17,7 +17,7 @@ from ..metrics.table import spec
 from ..metrics.world.frechet_sprites import MIN_PROMPTS, NAME, frechet_sprites
 from ..results import embeddings
 from ..results.embeddings import Embeddings
-from ..results.result import Metric, Missing
+from ..results.schema import Metric, Missing
 from ..samples.manifest import Sample
 from ..samples.sample_folder import SampleFolder
 from .items import Item, Scored, embeddings_of, record

@@ -28,10 +28,10 @@ from ..generating.earlier import FILES, make_room_for_result, set_aside
 from ..metrics.sets.jackknife import GROUPS, Estimate
 from ..metrics.table import spec
 from ..report import write_report
-from ..results import provenance, result
+from ..results import provenance, schema
 from ..results.judging import judging_record
-from ..results.result import Metric, Result
 from ..results.saved import ITEM_COLUMNS
+from ..results.schema import Metric, Result
 from ..running.request import suite_in
 from ..samples.manifest import MANIFEST
 from ..stats import LEVEL, Interval
@@ -88,7 +88,7 @@ def save(measured: MeasuredSet, folder: Path) -> None:
         write_text(folder / "prompts.csv", _groups_csv(measured.metrics))
         saved = _as_result(measured)
         write_report(saved, folder)
-        result.save(saved, folder / "result.json")
+        schema.save(saved, folder / "result.json")
 
 
 def _as_result(measured: MeasuredSet) -> Result:
@@ -100,7 +100,7 @@ def _as_result(measured: MeasuredSet) -> Result:
             Metric(name, estimate.value, row.unit, row.direction, GROUPS, 0, interval, grouped.estimator, False)
         )
     return Result(
-        schema_version=result.SCHEMA_VERSION,
+        schema_version=schema.SCHEMA_VERSION,
         suite=measured.suite,
         model=measured.name,
         generation={"model": {**measured.identity, "name": measured.name}},

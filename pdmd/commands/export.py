@@ -44,8 +44,8 @@ def export(
     announce(f"exporting {model}")
 
     from pdmd.benchmark.render.result_report.markdown import table
-    from pdmd.benchmark.results.result import load_all
     from pdmd.benchmark.results.saved import locate
+    from pdmd.benchmark.results.schema import load_all
 
     own_teacher, moved = read_teacher_option(teacher)
     if own_teacher:

@@ -150,7 +150,7 @@ def networks(device: str, **_: object) -> Iterator[Measurement]:
 def student(device: str, tiny: bool, seconds: float, **_: object) -> Iterator[Measurement]:
     """Train the default student of `sprites` and run the motion suite on it. The last row is a student from a CPU, for
     comparison. The student gets fewer steps if time is short."""
-    from pdmd.benchmark.results import result
+    from pdmd.benchmark.results import schema
     from pdmd.benchmark.run import run_suite
     from pdmd.benchmark.running.request import Request
     from pdmd.benchmark.suites import get_suite
@@ -164,7 +164,7 @@ def student(device: str, tiny: bool, seconds: float, **_: object) -> Iterator[Me
     from pdmd.train.run_trainer import RunTrainer
 
     def metrics_row(what: str, path: Path) -> Measurement:
-        return {"what": what} | {metric.name: metric.value for metric in result.load(path).metrics}
+        return {"what": what} | {metric.name: metric.value for metric in schema.load(path).metrics}
 
     start = time.monotonic()
     config = make_config("phased", "sprites", None, [f"device={device}", *(TINY_SETTINGS if tiny else ())])

@@ -25,7 +25,7 @@ import pandas as pd
 
 from pdmd.benchmark.judging.align.comparable import check_comparable
 from pdmd.benchmark.metrics.world.frechet_sprites import NAME as FRECHET
-from pdmd.benchmark.results import result
+from pdmd.benchmark.results import schema
 from pdmd.benchmark.results.saved import SavedResult, read_saved
 from pdmd.benchmark.results.values import values
 from pdmd.benchmark.run import run_suite
@@ -120,7 +120,7 @@ def measure_here(options: ReproduceOptions, samples: str, model: Model) -> Saved
 def _has_result(folder: Path, model: Any, prompts: PromptSet) -> bool:
     """Whether a folder has a result of exactly this model and these prompts."""
     try:
-        generation = result.load(folder / "result.json").generation
+        generation = schema.load(folder / "result.json").generation
     except UserError:
         return False
     identity = json.loads(json.dumps({"name": model.name, "domain": model.domain, **without_path(model.identity)}))
@@ -233,7 +233,7 @@ def find_result(
     if row is None:
         return None
     file = _file_to_read(lines_file(options, kind))
-    saved = result.from_json(row["result"], file)
+    saved = schema.from_json(row["result"], file)
     if not same_prompts(saved.generation, suite_prompts(options, samples)):
         return None
     items, prompts = (pd.DataFrame(row[rows]).to_dict("records") for rows in ("items", "prompts"))

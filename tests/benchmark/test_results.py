@@ -17,7 +17,7 @@ import pytest
 from jsonschema import Draft202012Validator
 
 from pdmd.benchmark import stats
-from pdmd.benchmark.results import embeddings, provenance, result
+from pdmd.benchmark.results import embeddings, provenance, schema
 from pdmd.benchmark.results.causes import Causes, causes_of, causes_record
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.manifest import NotASample
@@ -45,9 +45,9 @@ def made(make_renderer, tmp_path_factory) -> list[dict[str, Any]]:
 
 def test_the_schema_is_one_and_names_every_field() -> None:
     Draft202012Validator.check_schema(SCHEMA)
-    assert SCHEMA["properties"]["schema_version"] == {"const": result.SCHEMA_VERSION}
-    parts = {result.Result: SCHEMA} | {
-        cls: SCHEMA["$defs"][cls.__name__.lower()] for cls in (result.Metric, result.Missing, stats.Interval)
+    assert SCHEMA["properties"]["schema_version"] == {"const": schema.SCHEMA_VERSION}
+    parts = {schema.Result: SCHEMA} | {
+        cls: SCHEMA["$defs"][cls.__name__.lower()] for cls in (schema.Metric, schema.Missing, stats.Interval)
     }
     for cls, part in parts.items():
         assert set(part["required"]) == set(part["properties"]) == {f.name for f in fields(cls)}
@@ -92,8 +92,8 @@ def test_a_result_of_files_on_another_drive_of_windows_names_their_whole_path(ma
     monkeypatch.setattr(os.path, "relpath", relpath)
     row, file = copy.deepcopy(made[1]), tmp_path / "result.json"
     row["generation"]["model"]["path"] = str(tmp_path / "clips")
-    result.save(result.from_json(row, file), file)
-    assert result.media_folder(result.load(file), file) == tmp_path / "clips"
+    schema.save(schema.from_json(row, file), file)
+    assert schema.media_folder(schema.load(file), file) == tmp_path / "clips"
 
 
 BROKEN: dict[str, Callable[[dict[str, Any]], object]] = {
@@ -118,7 +118,7 @@ def test_schema_and_reader_refuse_the_same(made, tmp_path, case) -> None:
     assert not VALIDATOR.is_valid(row)
     (tmp_path / "result.json").write_text(json.dumps(row))
     with pytest.raises(UserError):
-        result.load(tmp_path / "result.json")
+        schema.load(tmp_path / "result.json")
 
 
 def test_a_checkout_is_changed_by_its_code_and_not_by_what_reports_say(tmp_path, monkeypatch) -> None:
@@ -178,13 +178,13 @@ def test_a_result_names_no_folder_of_its_machine(written: str, expected: str) ->
 
 def test_the_sentences_of_an_earlier_result_give_the_causes_that_a_new_one_records() -> None:
     missing = (
-        result.NoWeights("lpips", "no AlexNet weights in the caches", "pdmd weights"),
-        result.FailedNetwork("content", "DINOv2 has failed", "none: remove that cause, and repeat the command"),
-        result.UnusableFiles("sharpness", "no prompt could be scored", "none: correct the files that Problems lists"),
+        schema.NoWeights("lpips", "no AlexNet weights in the caches", "pdmd weights"),
+        schema.FailedNetwork("content", "DINOv2 has failed", "none: remove that cause, and repeat the command"),
+        schema.UnusableFiles("sharpness", "no prompt could be scored", "none: correct the files that Problems lists"),
     )
     left_out = {"grid.png": NotASample("is not a sample but a grid"), "cat.png": "does not fit --names"}
     problems = {file: {"left out": reason} for file, reason in left_out.items()}
-    earlier = result.Result(1, "diversity", "a", {}, {"command": "pdmd bench --flow dis-1"}, 1, (), missing, problems)
-    new = result.Result(1, "diversity", "a", {}, causes_record(missing, left_out, "option"), 1, (), (), {})
+    earlier = schema.Result(1, "diversity", "a", {}, {"command": "pdmd bench --flow dis-1"}, 1, (), missing, problems)
+    new = schema.Result(1, "diversity", "a", {}, causes_record(missing, left_out, "option"), 1, (), (), {})
     assert causes_of(earlier) == Causes(("lpips",), ("content",), ("sharpness",), ("grid.png",), True)
     assert causes_of(new) == replace(causes_of(earlier), flow_chosen_by="option")

@@ -12,7 +12,7 @@ import pytest
 
 from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.render.result_report import markdown
-from pdmd.benchmark.results import result
+from pdmd.benchmark.results import schema
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.running import networks as scorers
 from pdmd.benchmark.samples.sample_folder import SampleFolder, read_media
@@ -34,7 +34,7 @@ def ran(tmp_path_factory, make_renderer) -> Path:
 
 
 def test_every_file_is_there_and_the_numbers_agree(ran) -> None:
-    made = result.load(ran / "one" / "result.json")
+    made = schema.load(ran / "one" / "result.json")
     items = pd.read_csv(ran / "one" / "items.csv")
     assert len(items) == made.expected == 6
     for name in ("fidelity", "optical_flow_dis", "dynamic_degree_dis"):
@@ -56,7 +56,7 @@ def test_every_file_is_there_and_the_numbers_agree(ran) -> None:
 
 
 def test_the_report_carries_the_numbers_and_pictures(ran) -> None:
-    made = result.load(ran / "one" / "result.json")
+    made = schema.load(ran / "one" / "result.json")
     text = (ran / "one" / "report.md").read_text()
     for metric in made.metrics:
         assert markdown.number(metric) in text
@@ -100,7 +100,7 @@ def test_a_broken_sample_is_missing_and_the_run_goes_on(ran, tmp_path) -> None:
 
 def test_single_images_have_no_flow_and_are_never_dynamic(renderer, tmp_path) -> None:
     (path,) = run_suite(Request(replace(SUITE, frames=1), [renderer], tmp_path, limit=3, quiet=True))
-    made = result.load(path)
+    made = schema.load(path)
     assert made.metric("dynamic_degree_dis").value == 0
     assert "one frame: never dynamic (VBench's rule)" in (path.parent / "report.md").read_text()
     reasons = {m.metric: m.reason for m in made.missing}
@@ -111,7 +111,7 @@ def test_single_images_have_no_flow_and_are_never_dynamic(renderer, tmp_path) ->
 def test_raft_takes_the_place_of_dis(renderer, tmp_path, random_weights) -> None:
     weights = {"raft": random_weights("raft")}
     (path,) = run_suite(Request(replace(SUITE, frames=2), [renderer], tmp_path, weights=weights, limit=1, quiet=True))
-    made = result.load(path)
+    made = schema.load(path)
     measured = without_added(m.name for m in made.metrics)
     assert set(measured) == {"fidelity", "optical_flow", "dynamic_degree", "sharpness"}
     assert without_added(m.metric for m in made.missing) == ["steadiness", "frechet_sprites"]  # of two frames
@@ -198,7 +198,7 @@ def test_bad_input_stops_before_anything_is_made(make_renderer, tmp_path) -> Non
 def test_a_plain_run_says_how_to_measure_the_same_model_again(renderer, tmp_path, cli, monkeypatch) -> None:
     monkeypatch.setattr("pdmd.sample.load_source", lambda *_: renderer)
     assert cli("bench", "--limit", 1, "--quiet") == 0
-    made = result.load(tmp_path / "bench" / "motion" / "sprites" / "result.json")
+    made = schema.load(tmp_path / "bench" / "motion" / "sprites" / "result.json")
     again = "pdmd bench --limit 1 --quiet --model sprites"
     assert made.provenance["command"] == again
     assert made.missing[0].command.endswith(f" && {again}")
@@ -208,7 +208,7 @@ def test_a_plain_run_says_how_to_measure_the_same_model_again(renderer, tmp_path
 def test_a_teacher_is_sampled_with_the_steps_and_the_guidance_asked_for(tmp_path, cli, capsys) -> None:
     words = ("bench", "--model", "sprites", "--limit", 1, "--batch-size", 1, "--quiet", "--out", tmp_path)
     assert cli(*words, "--steps", 2, "--guidance", 1.5) == 0
-    made = result.load(tmp_path / "sprites" / "result.json").generation["model"]
+    made = schema.load(tmp_path / "sprites" / "result.json").generation["model"]
     assert (made["steps"], made["guidance"]) == (2, 1.5)
     assert cli(*words, "--steps", 0) == 2
     assert "--steps 0: it must be at least 1" in capsys.readouterr().err

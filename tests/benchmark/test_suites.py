@@ -9,7 +9,7 @@ from importlib.resources import files
 import numpy as np
 import pytest
 
-from pdmd.benchmark.results import result
+from pdmd.benchmark.results import schema
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.running.networks import load_networks, make_scorer
 from pdmd.benchmark.samples.sample_folder import SampleFolder
@@ -75,7 +75,7 @@ def test_a_new_suite_of_images_measures_what_its_row_names(tmp_path) -> None:
         pixels = np.random.default_rng(i).integers(0, 256, (32, 32, 3), np.uint8)
         write_png(tmp_path / "images" / f"d0{i}.png", pixels)
     (path,) = run_suite(Request(suite, [], tmp_path / "out", media=[tmp_path / "images"], limit=3, quiet=True))
-    metrics = result.load(path).metrics
+    metrics = schema.load(path).metrics
     assert without_added(metric.name for metric in metrics) == ["pictures_alike", "sharpness"]
     assert {metric.n for metric in metrics} == {3}
 
@@ -136,4 +136,4 @@ def test_other_suites_run_without_rapidocr_and_onnxruntime(name, renderer, tmp_p
     for package in "rapidocr", "onnxruntime":
         monkeypatch.setitem(sys.modules, package, None)  # importing it now fails
     (path,) = run_suite(Request(get_suite(name), [renderer], tmp_path, limit=1, quiet=True))
-    assert result.load(path).metrics
+    assert schema.load(path).metrics

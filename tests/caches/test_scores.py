@@ -12,7 +12,7 @@ import pytest
 from pdmd.benchmark.features import estimators
 from pdmd.benchmark.features.optional import NetworkError
 from pdmd.benchmark.results import provenance
-from pdmd.benchmark.running.user_metrics import load_metrics
+from pdmd.benchmark.running.load_user_metrics import load_metrics
 from pdmd.benchmark.samples.manifest import Sample
 from pdmd.benchmark.samples.sample_folder import SampleFolder
 from pdmd.benchmark.score import score

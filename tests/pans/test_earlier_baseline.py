@@ -8,7 +8,7 @@ import pytest
 import pdmd
 from pdmd.benchmark.commands.report import report_on
 from pdmd.benchmark.compare.accept import accept
-from pdmd.benchmark.results.result import load
+from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.suites import suites_for
 
 

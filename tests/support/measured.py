@@ -7,7 +7,7 @@ from pdmd.benchmark.metrics.common.arithmetic import mean
 from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.report import write_report
 from pdmd.benchmark.result import make_result, write_result
-from pdmd.benchmark.results.result import Metric, Missing, Result
+from pdmd.benchmark.results.schema import Metric, Missing, Result
 from pdmd.benchmark.samples.sample_folder import SampleFolder
 from pdmd.benchmark.score import score
 from pdmd.benchmark.scoring.items import PromptScore, unscored

@@ -10,7 +10,7 @@ from typing import Any
 
 import numpy as np
 
-from pdmd.benchmark.results import result
+from pdmd.benchmark.results import schema
 from pdmd.benchmark.scoring.items import PromptScore
 from tests.support.measured import mean_of
 
@@ -50,8 +50,8 @@ def write(
         "media": {"fps": "8", "frames": None, "video": CODEC, "image": "PNG", "batch_size": 8},
     }
     provenance = {"created": "2026-11-21", "git": {"commit": "c" * 40, "changed": False}, "flow": FLOW_ESTIMATOR}
-    saved = result.Result(1, suite, folder.name, generation, provenance, n, tuple(metrics), (), {})
-    result.save(saved, folder / "result.json")
+    saved = schema.Result(1, suite, folder.name, generation, provenance, n, tuple(metrics), (), {})
+    schema.save(saved, folder / "result.json")
     edited = json.loads((folder / "result.json").read_text())
     change(edited)
     (folder / "result.json").write_text(json.dumps(edited))

@@ -9,7 +9,7 @@ import pytest
 import yaml
 from huggingface_hub.utils import validate_repo_id
 
-from pdmd.benchmark.results import result
+from pdmd.benchmark.results import schema
 from pdmd.benchmark.scoring.items import PromptScore
 from pdmd.export.formats import export
 from pdmd.teachers import Lora
@@ -97,8 +97,8 @@ def test_metrics_of_another_model_are_refused(private, tmp_path, refused, cli) -
     metric = mean_of("optical_flow", [PromptScore((), {"optical_flow": x}) for x in (1.0, 2.0, 3.0)], 3, "DIS", {})
     for name, sha256 in (("mine", PipelineFolder.read(folder).sha256), ("other", "0" * 64)):
         generation = {"model": {"name": name, "sha256": sha256}}
-        measured = result.Result(1, "motion", name, generation, {}, 3, (metric,), (), {})
-        result.save(measured, tmp_path / f"{name}.json")
+        measured = schema.Result(1, "motion", name, generation, {}, 3, (metric,), (), {})
+        schema.save(measured, tmp_path / f"{name}.json")
     assert "it measured another model, other" in refused("export", folder, "out", "--result", tmp_path / "other.json")
     assert cli("export", folder, tmp_path / "out", "--result", tmp_path / "mine.json") == 0
     assert "| mine | 3 of 3 |" in (tmp_path / "out" / "README.md").read_text()

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 import torch
 
-from pdmd.benchmark.results import result
+from pdmd.benchmark.results import schema
 from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.media import read_video, write_png
@@ -174,7 +174,7 @@ def test_sample_takes_an_image_where_the_model_does(folder, tmp_path, cli, refus
 def test_the_bench_runs_on_first_frames(folder, tmp_path, cli):
     words = ("--suite", "motion-i2v", "--model", folder, "--limit", 2, "--dtype", "bfloat16", "--quiet")
     assert cli("bench", *words, "--out", tmp_path) == 0
-    made = result.load(tmp_path / "i2v" / "result.json")
+    made = schema.load(tmp_path / "i2v" / "result.json")
     assert made.metric("optical_flow_dis").n == 2
     assert set(made.generation["first_frames"]["of"]) == {"v000", "v001"}
     assert made.generation["computed"] == {"device": "cpu", "dtype": "bfloat16"}

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from pdmd.benchmark.render.verdict.sampler_notes import other_sampling
-from pdmd.benchmark.results.result import Result
+from pdmd.benchmark.results.schema import Result
 from pdmd.config import make_config
 from pdmd.sample import load_source
 from pdmd.teachers.load import load_teacher

@@ -17,9 +17,9 @@ from ...judging.align.estimators import flow_of, networks_behind, networks_to_ma
 from ...judging.align.values import first_of
 from ...judging.gate_files import Gates, check_suite, needed
 from ...metrics.table import DIS, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS
-from ...results import result
+from ...results import schema
 from ...results.saved import SavedResult, is_result, locate, read_saved, saved_in
-from ...results.user_metrics import user_metrics_of
+from ...results.stored_user_metrics import user_metrics_of
 from ...samples.folder_files import has_numbered_folders, has_videos
 from ...samples.matching.file_names import listed
 from ...samples.sample_folder import SampleFolder, read_record
@@ -210,7 +210,7 @@ def suite_of(paths: Sequence[Path]) -> str:
     to diversity otherwise. Raises UserError for a path that is neither a result nor a folder."""
     for path in paths:
         if is_result(path):
-            return result.load(locate(path)).suite
+            return schema.load(locate(path)).suite
         if not path.is_dir():
             raise UserError(f"{path}: there is no such {'result' if path.suffix == '.json' else 'folder'}")
         if name := (read_record(path) or {}).get("suite", {}).get("name"):

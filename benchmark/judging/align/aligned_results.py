@@ -14,8 +14,8 @@ import numpy as np
 from ...artefacts.detectors import ItemRow, Samples, blank, looks, newly_static
 from ...artefacts.slow_drift import moves_visibly
 from ...results.judging import JUDGING
-from ...results.result import media_folder
 from ...results.saved import LEADING_COLUMNS, Key, SavedResult, key_of
+from ...results.schema import media_folder
 from ...samples.black import MIN_REMAINING, is_black_image
 from ...samples.frame_format import format_of, how_to_match, nearly
 from ...samples.manifest import grouped

@@ -22,9 +22,9 @@ from ...metrics.table import DIS, FLOW, SHARPNESS, spec
 from ...metrics.world.factor_diversity import open_entropies
 from ...results.compat import with_corrected_digests
 from ...results.judging import is_custom
-from ...results.result import HOW_TO_COMPLETE, SCHEMA_VERSION, Metric, Result, media_folder
 from ...results.saved import SavedResult, check_has_samples
-from ...results.user_metrics import measure_again, user_metrics_of
+from ...results.schema import HOW_TO_COMPLETE, SCHEMA_VERSION, Metric, Result, media_folder
+from ...results.stored_user_metrics import measure_again, user_metrics_of
 from ...samples.frame_format import FrameFormat, format_of, frame_format, is_rounded_rate, nearly, same_formats
 from ...samples.matching.file_names import compact, words
 from ...samples.matching.pairing import joint_table, paired_before

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from pdmd.libraries.installed import OPENCV, SAMPLING
 
 from ...metrics.table import spec
-from ...results.result import Result
+from ...results.schema import Result
 
 #: The keys of an estimator's provenance that hold a library's version. "package" is named like the estimator.
 VERSION_KEYS = ("opencv", "timm", "rapidocr", "package")

@@ -42,7 +42,7 @@ from ...results import embeddings
 from ...results.embeddings import Embeddings
 from ...results.judging import is_custom, judging_of
 from ...results.saved import Key, SavedResult, key_of
-from ...results.user_metrics import (
+from ...results.stored_user_metrics import (
     NAME_THE_PROMPTS,
     code_in,
     lacked_prompts,

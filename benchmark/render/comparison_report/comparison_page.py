@@ -22,7 +22,7 @@ from ...judging.checks import FAILED, UNDECIDED, word
 from ...judging.comparison import Change, Comparison
 from ...judging.paired_tests import Ratio
 from ...metrics.table import title
-from ...results.user_metrics import gate_spec_in, spec_in
+from ...results.stored_user_metrics import gate_spec_in, spec_in
 from ..formats.embedded_media import PageMedia, estimator_for_pictures
 from ..formats.flow_plot import flow_plot
 from ..result_report.featured_samples import choose_opening

@@ -11,8 +11,8 @@ from ...judging.base import nfe_of
 from ...judging.checks import FAILED
 from ...judging.comparison import Comparison
 from ...metrics.table import LIKENESS, SHARPNESS, title
-from ...results.result import is_teacher, is_undistilled
-from ...results.user_metrics import spec_in
+from ...results.schema import is_teacher, is_undistilled
+from ...results.stored_user_metrics import spec_in
 from ...samples.manifest import grouped
 from ...samples.speed import rounded, speedup
 from ..result_report.overview import ModelRow, Overview

@@ -8,8 +8,8 @@ from dataclasses import replace
 from ...judge import Verdict
 from ...judging.checks import word
 from ...judging.comparison import Comparison
-from ...results.result import is_undistilled
 from ...results.saved import SavedResult
+from ...results.schema import is_undistilled
 from ..result_report.overview import ABSENT, BASE, Answer, ModelRow, Overview
 from ..result_report.summary import EARLY_STOP
 from ..verdict import words

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from ...results.result import Metric, Result
+from ...results.schema import Metric, Result
 
 BINS = 24
 AXIS_STEPS = 4

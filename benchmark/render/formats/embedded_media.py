@@ -35,7 +35,7 @@ from pdmd.media import (
 
 from ...features.dis import VERSIONS, Dis, dis_version
 from ...features.estimators import FlowEstimator
-from ...results.result import Result
+from ...results.schema import Result
 from ...samples import preview as previews
 from ...samples.preview import SMALL, STRIP, ClipPreview, preview_of, shrunk
 from .markup import data_uri, relative_url

@@ -14,8 +14,8 @@ import numpy as np
 
 from ...judging.paired_tests import MIN_PROMPTS
 from ...metrics.table import TOPICS
-from ...results.result import is_undistilled
 from ...results.saved import SavedResult
+from ...results.schema import is_undistilled
 from ...results.values import without_blank
 from .charts import without_overlap
 

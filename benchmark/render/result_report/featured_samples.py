@@ -7,8 +7,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
 
-from ...results.result import is_undistilled
 from ...results.saved import SavedResult
+from ...results.schema import is_undistilled
 from ..formats.embedded_media import Shown
 
 ORDINARY = "Near the median"  # the heading of ordinary samples; "typical" names a row of the flow

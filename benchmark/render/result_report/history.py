@@ -18,9 +18,9 @@ from pdmd.io.outputs import write_output, write_plot
 from pdmd.io.strict import read
 
 from ...metrics.table import title
-from ...results import result
-from ...results.result import Metric, Result
+from ...results import schema
 from ...results.saved import SavedResult, read_saved, saved_in
+from ...results.schema import Metric, Result
 from ...samples.preview import evenly
 from ..formats import markup
 from ..formats.charts import Axis, axis
@@ -102,10 +102,10 @@ def histories(paths: Iterable[Path]) -> dict[str, list[Point]]:
             raise UserError(f"{path}: there is no result.json; pdmd bench and pdmd compare write them")
         results = []
         for file in files:
-            results += [(file, loaded) for loaded in result.load_all(file)]
+            results += [(file, loaded) for loaded in schema.load_all(file)]
         for file, loaded in results:
             if loaded.stopped_early:
-                warn(f"{file} is left out, since it stopped after {loaded.round}; {result.HOW_TO_COMPLETE}")
+                warn(f"{file} is left out, since it stopped after {loaded.round}; {schema.HOW_TO_COMPLETE}")
                 continue
             for point in _points(loaded, file):
                 known = by_suite.setdefault(loaded.suite, {})
@@ -139,7 +139,7 @@ def _points(loaded: Result, file: Path) -> Iterator[Point]:
             before = point(replaced.get("model"), replaced, [read(Metric, row, str(file)) for row in rows])
             yield replace(before, accepted=True, reason=reason)
     now = point(loaded.model, loaded.provenance, loaded.metrics)
-    yield replace(now, path=file, accepted=bool(entries), reason=reasons[-1], is_teacher=result.is_teacher(loaded))
+    yield replace(now, path=file, accepted=bool(entries), reason=reasons[-1], is_teacher=schema.is_teacher(loaded))
 
 
 def in_order(points: Sequence[Point]) -> list[Point]:

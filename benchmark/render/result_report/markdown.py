@@ -9,9 +9,9 @@ from pathlib import Path
 from pdmd.io.files import relative_path, without_path
 
 from ...metrics.table import title
-from ...results.result import Metric, Result
 from ...results.saved import SavedResult
-from ...results.user_metrics import spec_in
+from ...results.schema import Metric, Result
+from ...results.stored_user_metrics import spec_in
 from ..formats.markdown_text import code, escape, folded, grid, with_code
 from ..formats.markup import relative_url
 from .overview import Overview

@@ -14,7 +14,7 @@ from ...judging.comparison import ShareOfBase
 from ...metrics.sets.jackknife import Estimate
 from ...metrics.table import DIS, TOPICS, title
 from ...results.saved import SavedResult
-from ...results.user_metrics import spec_in, user_metrics_of
+from ...results.stored_user_metrics import spec_in, user_metrics_of
 from ...samples.matching.file_names import listed
 from ...samples.speed import Speed, Speedup, rounded
 from ..formats.charts import figure

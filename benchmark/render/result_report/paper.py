@@ -9,7 +9,7 @@ from fractions import Fraction
 from ...features.weights import can_run, with_size
 from ...metrics.table import DIS, FLOW, spec, title
 from ...results.causes import causes_of
-from ...results.result import Result
+from ...results.schema import Result
 from ...scoring.raft_time import raft_flops, raft_time
 
 CITATION = "Phased DMD, arXiv 2510.27684"

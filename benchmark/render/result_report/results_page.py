@@ -16,7 +16,7 @@ from ...judging.paired_tests import FLOW_FLOOR, Ratio
 from ...metrics.common.spec import MetricSpec
 from ...metrics.table import METRICS, TOPICS, spec, title
 from ...results.saved import SavedResult
-from ...results.user_metrics import user_metrics_of
+from ...results.stored_user_metrics import user_metrics_of
 from ...results.values import Values, values
 from ...samples.preview import evenly
 from ..formats import charts, markup

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from ...metrics.table import SHARPNESS, TOPICS, title
-from ...results.result import Metric, Result
-from ...results.user_metrics import user_metrics_of
+from ...results.schema import Metric, Result
+from ...results.stored_user_metrics import user_metrics_of
 from ..formats.charts import figure
 
 #: What a reader has to know about the figures of a result that --until-decided has stopped.

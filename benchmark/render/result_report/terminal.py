@@ -20,8 +20,8 @@ from pdmd.io.terminal import print_for_people, show
 
 from ...judging.checks import FAILED
 from ...metrics.table import title
-from ...results.result import NOT_AVERAGED, Result, load
 from ...results.saved import with_rows
+from ...results.schema import NOT_AVERAGED, Result, load
 from ..formats.charts import figure
 from ..formats.findings import bullets, with_commands
 from .overview import SECONDS, SPEEDUP, Overview

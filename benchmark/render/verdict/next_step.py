@@ -8,7 +8,7 @@ from ...artefacts.faults import SAME_SCENES, SAME_SCENES_ADVICE
 from ...judging.checks import FAILED, UNDECIDED, Check
 from ...judging.comparison import Comparison
 from ...judging.gates import Outcome
-from ...results.result import is_undistilled
+from ...results.schema import is_undistilled
 from ...samples.matching.file_names import listed
 from ...samples.speed import SPEED
 from ...suites import FIRST_FRAMES, SUITES, load_prompts

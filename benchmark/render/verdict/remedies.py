@@ -14,8 +14,8 @@ from pdmd.teachers.sources.run_layout import CHECKPOINTS
 from ...artefacts.faults import FAULTS
 from ...metrics.common.diagnoses import ALIKE, BURNT, DECAYS, FAR, OFF_PROMPT, STILL, UNFINISHED, UNSTABLE
 from ...metrics.table import gate_spec
-from ...results.result import Result, is_undistilled
-from ...results.user_metrics import gate_spec_in
+from ...results.schema import Result, is_undistilled
+from ...results.stored_user_metrics import gate_spec_in
 from ...suites import MIXTURE, UNCONDITIONAL
 
 HIGHEST_TRIED_SHIFT = 10.0

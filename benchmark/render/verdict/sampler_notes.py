@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ...results.result import Result
+from ...results.schema import Result
 
 #: The name of these remarks in an answer.
 SAMPLING = "sampling"

@@ -14,7 +14,7 @@ import torch
 
 from pdmd.benchmark.generating.generation import Generation
 from pdmd.benchmark.generating.shard import ALONE
-from pdmd.benchmark.results.result import load
+from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.running import timed
 from pdmd.benchmark.samples.speed import Speed, read_speed, speedup
 from pdmd.benchmark.suites import MOTION, load_prompts

@@ -9,7 +9,7 @@ import pytest
 
 from pdmd.benchmark.commands.models import _teacher_first
 from pdmd.benchmark.commands.undistilled import untrained_rows
-from pdmd.benchmark.results.result import load
+from pdmd.benchmark.results.schema import load
 from pdmd.errors import UserError
 from pdmd.sample import load_model
 from tests.acceptance import stand_ins

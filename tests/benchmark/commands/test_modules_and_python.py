@@ -10,7 +10,7 @@ import pytest
 import torch
 
 import pdmd
-from pdmd.benchmark.results.result import load
+from pdmd.benchmark.results.schema import load
 from pdmd.errors import UserError
 from tests.support import own_modules, wording
 from tests.support.two_folders import write_clips

@@ -13,7 +13,7 @@ import pytest
 import pdmd
 from pdmd.benchmark.generating import writer
 from pdmd.benchmark.generating.resume import note_finished
-from pdmd.benchmark.results.result import is_teacher, load
+from pdmd.benchmark.results.schema import is_teacher, load
 from pdmd.media import read_video
 from pdmd.sample.stopwatch import without_stalls
 from tests.support import wording

@@ -28,7 +28,7 @@ from pdmd.benchmark.judging.paired_tests import FLOW_FLOOR
 from pdmd.benchmark.render.comparison_report.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.verdict import more_seeds, words
 from pdmd.benchmark.report import overview_of
-from pdmd.benchmark.results import result
+from pdmd.benchmark.results import schema
 from pdmd.errors import UserError
 from tests.support.added_metrics import without_added
 from tests.support.result_folders import FLOW_ESTIMATOR, N, flow, put, write
@@ -446,12 +446,12 @@ def test_accept_replaces_the_baseline_and_writes_whose_and_why(old, tmp_path) ->
     code, text = run("compare", old, new, "--accept", "--reason", "the renderer changed")
     assert code == 0
     assert "FAILED: it keeps only 71 % of the prompt accuracy" in text
-    accepted = result.load(old / "result.json")
+    accepted = schema.load(old / "result.json")
     (entry,) = accepted.provenance["accepted"]
     assert entry["reason"] == "the renderer changed"
     assert entry["replaced"]["model"] == "old"
     assert entry["comparison"] == "gates failed: fidelity"
-    assert accepted.metrics == result.load(new / "result.json").metrics
+    assert accepted.metrics == schema.load(new / "result.json").metrics
     assert (old / "items.csv").read_bytes() == (new / "items.csv").read_bytes()
     assert verdicts(compare(old, new)) == dict.fromkeys(values, "same within margin")
     assert before != (old / "result.json").read_bytes()
@@ -464,7 +464,7 @@ def test_accept_keeps_the_history_and_needs_no_comparable_baseline(old, tmp_path
     second = write(tmp_path / "v2", flow(2), change=lambda content: put("generation", "suite", "version")(content, 2))
     done = accept(tmp_path / "base", second, "new prompts")
     assert "suite version differs" in done.entry["comparison"]
-    history = result.load(tmp_path / "base" / "result.json").provenance["accepted"]
+    history = schema.load(tmp_path / "base" / "result.json").provenance["accepted"]
     assert [entry["reason"] for entry in history] == ["the first", "new prompts"]
     assert compare(tmp_path / "base", second).passed
     with pytest.raises(UserError, match="reason"):
@@ -476,7 +476,7 @@ def test_accept_keeps_the_history_and_needs_no_comparable_baseline(old, tmp_path
     (tmp_path / "g.toml").write_text("[gate.fidelity]\n")
     with pytest.raises(UserError, match="margin is missing"):
         accept(tmp_path / "base", second, "why", tmp_path / "g.toml")
-    assert [e["reason"] for e in result.load(tmp_path / "base" / "result.json").provenance["accepted"]] == [
+    assert [e["reason"] for e in schema.load(tmp_path / "base" / "result.json").provenance["accepted"]] == [
         "the first",
         "new prompts",
     ]

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 import pdmd
 from pdmd.benchmark.metrics.common.spec import MetricSpec
-from pdmd.benchmark.results.user_metrics import NAME_THE_PROMPTS, USER_CODE
+from pdmd.benchmark.results.stored_user_metrics import NAME_THE_PROMPTS, USER_CODE
 from pdmd.errors import UserError
 from pdmd.media import write_video
 from tests.support import wording

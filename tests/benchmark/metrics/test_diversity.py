@@ -20,7 +20,7 @@ from pdmd.benchmark.metrics.common.arithmetic import pair_mean
 from pdmd.benchmark.metrics.common.similarity import cosines
 from pdmd.benchmark.metrics.world.factor_diversity import factor_entropies
 from pdmd.benchmark.render.result_report import markdown
-from pdmd.benchmark.results import result
+from pdmd.benchmark.results import schema
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.sample_folder import read_media
 from pdmd.benchmark.score import score
@@ -65,7 +65,7 @@ def copy(ran, tmp_path) -> Path:
 SCORER = Scorer(SUITE, {"dinov3": Pixels(), "sprites": SpritesEncoder()})
 
 
-def scored(folder: Path, **changes: object) -> result.Result:
+def scored(folder: Path, **changes: object) -> schema.Result:
     return measure(replace(read_media(folder, "diversity"), **changes), SCORER, folder, reports=False)
 
 
@@ -78,7 +78,7 @@ def rewrite_manifest(folder: Path, change) -> None:
 
 
 def test_every_file_is_there_and_the_numbers_agree(ran) -> None:
-    made = result.load(ran / "result.json")
+    made = schema.load(ran / "result.json")
     items, prompts = pd.read_csv(ran / "items.csv"), pd.read_csv(ran / "prompts.csv")
     own = ["sprites_similarity", "sprites_distance"]
     assert without_added(prompts.columns) == ["id", "fidelity", "lpips", *own, "factor_diversity", "sharpness"]
@@ -100,7 +100,7 @@ def test_every_file_is_there_and_the_numbers_agree(ran) -> None:
 
 
 def test_the_report_has_fidelity_first_and_the_prompts_from_least_to_most_diverse(ran) -> None:
-    made, text = result.load(ran / "result.json"), (ran / "report.md").read_text()
+    made, text = schema.load(ran / "result.json"), (ran / "report.md").read_text()
     header = next(line for line in text.splitlines() if line.startswith("| model"))
     assert header.index("prompt accuracy") < header.index("LPIPS") < header.index("diversity")
     assert all(markdown.number(metric) in text for metric in made.metrics)
@@ -118,7 +118,7 @@ def test_clips_are_read_whole_and_compared_by_their_middle_frames(tmp_path, make
     again = "pdmd bench --suite diversity --clips --limit 1"
     suite = get_suite("diversity", clips=True)
     (path,) = run_suite(Request(suite, [make_renderer("one")], tmp_path, limit=1, quiet=True, command=again))
-    made, items = result.load(path), pd.read_csv(path.with_name("items.csv"))
+    made, items = schema.load(path), pd.read_csv(path.with_name("items.csv"))
     assert made.generation["media"]["frames"] is None
     assert set(items["frames"]) == {5}
     assert set(made.metric("factor_diversity").details["by_factor"]) >= {"motion", "ground"}

@@ -18,7 +18,7 @@ from pdmd.benchmark.features import raft as raft_module
 from pdmd.benchmark.features.raft import Raft
 from pdmd.benchmark.features.vbench import INSTALL, VBench
 from pdmd.benchmark.metrics.dynamic_degree import Dynamic
-from pdmd.benchmark.results import result
+from pdmd.benchmark.results import schema
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.manifest import Sample
 from pdmd.benchmark.samples.sample_folder import SampleFolder
@@ -132,7 +132,7 @@ def test_the_command_line_takes_vbenchs_verdict_and_the_result_names_it(checkpoi
     what = ["bench", "--suite", "motion", "--media", str(tmp_path / "clips"), "--out", str(tmp_path / "out"), "--quiet"]
     ran = CliRunner().invoke(app, [*what, "--dynamic-degree", "vbench", "--weights", f"raft={checkpoint}"])
     assert ran.exit_code == 0, ran.output
-    saved = result.load(tmp_path / "out" / "clips" / "result.json")
+    saved = schema.load(tmp_path / "out" / "clips" / "result.json")
     assert saved.metric("dynamic_degree").estimator == VBench(checkpoint).label()
     assert saved.metric("optical_flow").estimator != saved.metric("dynamic_degree").estimator
     assert saved.provenance["dynamic_degree"]["name"] == "vbench.dynamic_degree.DynamicDegree"

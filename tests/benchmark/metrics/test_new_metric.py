@@ -19,7 +19,7 @@ from pdmd.benchmark.metrics.common.diagnoses import UNFINISHED
 from pdmd.benchmark.metrics.common.inputs import ClipView, PairFlow, SeedsView
 from pdmd.benchmark.metrics.common.spec import MetricSpec, bounded
 from pdmd.benchmark.render.verdict.remedies import diagnosis_of, remedy
-from pdmd.benchmark.results import result
+from pdmd.benchmark.results import schema
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.sample_folder import read_media
 from pdmd.benchmark.suites import Suite, get_suite
@@ -125,7 +125,7 @@ def test_the_documented_metric_is_in_results_reports_and_comparisons(program, ma
     exec(program, {})
     models = [make_renderer("one"), make_renderer("two")]
     paths = run_suite(Request(get_suite("motion"), models, tmp_path, limit=2, quiet=True))
-    metric = result.load(paths[0]).metric("exposure")
+    metric = schema.load(paths[0]).metric("exposure")
     media = read_media(tmp_path / "one", "motion")
     means = [media.read_through(sample, lambda clip: clip.whole().mean()) for sample in media.samples]
     assert metric.value == pytest.approx(sum(means) / 255 / 2)
@@ -182,7 +182,7 @@ def test_a_new_metric_of_seeds(alone, make_renderer, tmp_path, monkeypatch) -> N
     images = np.stack([media.middle(sample)[1] for sample in media.samples])
     expected = [by_seed.std(axis=0).mean() / 255 for by_seed in np.split(images, 2)]
     assert pd.read_csv(tmp_path / "one" / "prompts.csv")["pixel_spread"].tolist() == pytest.approx(expected)
-    assert result.load(paths[0]).metric("pixel_spread").value == pytest.approx(np.mean(expected))
+    assert schema.load(paths[0]).metric("pixel_spread").value == pytest.approx(np.mean(expected))
     assert "Higher is more varied" in (tmp_path / "one" / "report.md").read_text()
     assert "pixel spread: no change" in str(compare(*paths, gate_on("pixel_spread", suite, tmp_path)))
 
@@ -196,7 +196,7 @@ def test_a_new_metric_of_flow(alone, make_renderer, tmp_path, monkeypatch) -> No
 
     values = pd.read_csv(tmp_path / "one" / "items.csv")["largest_flow_dis"]
     assert values.max() > 0
-    assert result.load(paths[0]).metric("largest_flow_dis").value == pytest.approx(values.mean())
+    assert schema.load(paths[0]).metric("largest_flow_dis").value == pytest.approx(values.mean())
     assert "Higher is faster" in (tmp_path / "one" / "report.md").read_text()
     assert "largest flow (DIS): no change" in str(compare(*paths, gate_on("largest_flow_dis", suite, tmp_path)))
 

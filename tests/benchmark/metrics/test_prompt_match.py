@@ -18,7 +18,7 @@ from pdmd.benchmark.compare import compare
 from pdmd.benchmark.features import qwen_vl, weights
 from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.features.qwen_vl import QwenVL
-from pdmd.benchmark.results import result
+from pdmd.benchmark.results import schema
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.running import networks as scorers
 from pdmd.benchmark.samples.sample_folder import SampleFolder
@@ -103,7 +103,7 @@ def test_every_suite_has_it(folder, tmp_path, suite: str) -> None:
                 write_video(tmp_path / "made" / f"{prompt.id}.mkv", np.roll(clip(5), 8 * i, axis=2), 8, LOSSLESS)
     given = {"media": [tmp_path / "made"], "weights": {"qwen_vl": folder}}
     (path,) = run_suite(Request(get_suite(suite), [], tmp_path / "out", limit=2, quiet=True, reports=False, **given))
-    metric, items = result.load(path).metric("prompt_match"), pd.read_csv(path.with_name("items.csv"))
+    metric, items = schema.load(path).metric("prompt_match"), pd.read_csv(path.with_name("items.csv"))
     assert (metric.n, metric.value) == (2, pytest.approx(items["prompt_match"].mean()))
     assert metric.estimator.startswith("VQAScore (vqa-1) by qwen2_5_vl of width 32, weights ")
     frames = read_video(tmp_path / "made" / items["file"][0])

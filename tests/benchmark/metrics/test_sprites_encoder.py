@@ -16,7 +16,7 @@ from pdmd.benchmark.compare import compare
 from pdmd.benchmark.features.sprites import SpritesEncoder
 from pdmd.benchmark.metrics.sets.frechet_distance import frechet_distance
 from pdmd.benchmark.metrics.world.frechet_sprites import jackknife
-from pdmd.benchmark.results import embeddings, result
+from pdmd.benchmark.results import embeddings, schema
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.scoring import world as sprites
 from pdmd.benchmark.suites import get_suite, load_prompts
@@ -147,9 +147,9 @@ def test_damage_collapse_and_frozen_clips_are_seen_and_another_draw_is_not(encod
             by_prompt.setdefault(prompt.id, {})[s] = encoder.clip(change(video))
         return by_prompt
 
-    def distance(model: embeddings.Embeddings, base: embeddings.Embeddings) -> result.Metric:
+    def distance(model: embeddings.Embeddings, base: embeddings.Embeddings) -> schema.Metric:
         metric = sprites.distance_metric(model, base, len(base), "base", "")
-        assert isinstance(metric, result.Metric)
+        assert isinstance(metric, schema.Metric)
         return metric
 
     base = embedded("diversity", 1, n=96)
@@ -178,7 +178,7 @@ def test_a_run_sets_the_others_against_the_first_teacher(make_renderer, tmp_path
     suite, base = get_suite("diversity"), make_renderer("base")
     base.identity = {"kind": "teacher"}
     paths = run_suite(Request(suite, [Late("student"), base], tmp_path, limit=4, quiet=True))
-    results = {path.parent.name: result.load(path) for path in paths}
+    results = {path.parent.name: schema.load(path) for path in paths}
     assert list(results) == ["student", "base"]
     metric = results["student"].metric("frechet_sprites")
     assert (metric.n, metric.missing, metric.details["base"], metric.details["samples"]) == (4, 0, "base", 32)

@@ -14,7 +14,7 @@ import pytest
 import pdmd
 from pdmd.benchmark.features.raft import Raft
 from pdmd.benchmark.features.vbench import INSTALL, VBench
-from pdmd.benchmark.results.result import load
+from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.scoring.flow_pass import dynamic_verdict
 from pdmd.media import read_video, write_png, write_video
 from tests.support.blank_clips import BLANK_CLIPS

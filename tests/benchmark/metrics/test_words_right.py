@@ -11,7 +11,7 @@ from PIL import Image, ImageDraw, ImageFont
 
 from pdmd.benchmark.compare import compare
 from pdmd.benchmark.metrics.quality.words_right import asked_words, word_accuracy, words_right
-from pdmd.benchmark.results import result
+from pdmd.benchmark.results import schema
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.suites import get_suite
@@ -76,8 +76,8 @@ def test_images_of_words_of_nothing_and_of_other_scripts(tmp_path) -> None:
     assert metric is not None
     assert (metric.value, metric.n, metric.missing) == (0.25, 2, 2)
     assert metric.details["cvtg_2k_word_accuracy"] == pytest.approx(0.25)
-    assert "does not know 'Х', which the prompt asks for" in result.load(path).problems["c"]["words_right"]
-    assert "has no words in quotation marks" in result.load(path).problems["d"]["words_right"]
+    assert "does not know 'Х', which the prompt asks for" in schema.load(path).problems["c"]["words_right"]
+    assert "has no words in quotation marks" in schema.load(path).problems["d"]["words_right"]
     assert "Fresh | braed" in path.with_name("report.html").read_text(encoding="utf-8")
     comparison = compare(path, path)
     assert comparison.passed

@@ -23,8 +23,8 @@ from pdmd.benchmark.render.formats.embedded_media import Shown
 from pdmd.benchmark.render.result_report.featured_samples import ORDINARY, Opening, opening_scenes
 from pdmd.benchmark.render.result_report.terminal import show_overview, show_result
 from pdmd.benchmark.render.verdict.words import ROW_WORDS, SAME_FILES
-from pdmd.benchmark.results.result import load
 from pdmd.benchmark.results.saved import read_saved
+from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.samples.sample_folder import read_media
 from pdmd.benchmark.scoring.scorer import Scorer
 from pdmd.benchmark.suites import MOTION

@@ -16,7 +16,7 @@ from pdmd.benchmark.render.result_report import tradeoff_plot
 from pdmd.benchmark.render.result_report.featured_samples import ORDINARY
 from pdmd.benchmark.render.result_report.terminal import show_overview
 from pdmd.benchmark.render.verdict.remedies import remedy
-from pdmd.benchmark.results.result import load
+from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.samples.speed import Speed, Speedup, read_speed, speedup
 from tests.support import wording
 from tests.support.overviews import overview_of, screen

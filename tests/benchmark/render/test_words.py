@@ -23,7 +23,7 @@ from pdmd.benchmark.metrics.table import spec, title
 from pdmd.benchmark.render.comparison_report.comparison_page import prompts_to_show
 from pdmd.benchmark.render.result_report.featured_samples import ORDINARY
 from pdmd.benchmark.render.verdict import words
-from pdmd.benchmark.results.user_metrics import NAME_THE_PROMPTS
+from pdmd.benchmark.results.stored_user_metrics import NAME_THE_PROMPTS
 from tests.support import wording
 from tests.support.result_folders import write
 

@@ -13,7 +13,7 @@ import pytest
 from pdmd.benchmark.commands.dry_run.planned import plan_model
 from pdmd.benchmark.commands.dry_run.sources import find_without_weights
 from pdmd.benchmark.generating.generation import Generation
-from pdmd.benchmark.results import result
+from pdmd.benchmark.results import schema
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.running.first_frames import Renders, attach, check_model, described, named_files, prepare
 from pdmd.benchmark.samples.manifest import read_manifest
@@ -83,7 +83,7 @@ def test_models_start_from_rendered_first_frames(make_renderer, make_heir, tmp_p
     blind = make_renderer("blind")
     blind.first_frames = True  # it takes the first frame and shows another
     paths = run_suite(Request(SUITE, [make_heir("heir"), blind], tmp_path, limit=4, quiet=True))
-    heir, other = (result.load(path) for path in paths)
+    heir, other = (schema.load(path) for path in paths)
     assert heir.metric("fidelity").value > 0.9  # after H.264
     assert other.metric("fidelity").value < 0.9 * heir.metric("fidelity").value  # both show what the text states
     assert heir.metric("optical_flow_dis").n == 4
@@ -98,7 +98,7 @@ def test_models_start_from_rendered_first_frames(make_renderer, make_heir, tmp_p
     for record in ("generation.json", None):  # measured again, by its own record and by file names
         clips = {"media": [tmp_path / "heir"], "domain": "sprites", "reports": False}
         (again,) = run_suite(Request(SUITE, [], tmp_path / "again", limit=4, quiet=True, **clips))
-        assert result.load(again).metric("fidelity").value == heir.metric("fidelity").value
+        assert schema.load(again).metric("fidelity").value == heir.metric("fidelity").value
         if record:
             (tmp_path / "heir" / record).unlink()
             (tmp_path / "heir" / "manifest.jsonl").unlink()
@@ -112,7 +112,7 @@ def test_a_model_written_for_the_first_release_gets_the_frame_with_its_prompt(ma
     paths = run_suite(
         Request(SUITE, [make_heir("heir"), Older("older")], tmp_path, limit=1, batch_size=1, quiet=True, reports=False)
     )
-    assert len({result.load(path).metric("fidelity").value for path in paths}) == 1
+    assert len({schema.load(path).metric("fidelity").value for path in paths}) == 1
 
 
 def test_another_first_frame_is_another_sample(make_heir, tmp_path) -> None:

@@ -15,7 +15,7 @@ import torch
 import pdmd
 from pdmd.benchmark.features import raft, weights
 from pdmd.benchmark.judging.align.estimators import weights_of
-from pdmd.benchmark.results.result import load
+from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.suites import get_suite
 from pdmd.errors import UserError

@@ -20,7 +20,7 @@ from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.judging.align.comparable import check_comparable
 from pdmd.benchmark.judging.align.paired_values import pair_values
 from pdmd.benchmark.metrics.table import spec
-from pdmd.benchmark.results import provenance, result
+from pdmd.benchmark.results import provenance, schema
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.results.values import values
 from pdmd.benchmark.run import Request, run_suite
@@ -208,7 +208,7 @@ def test_odd_files_are_named_in_a_line_each_and_the_run_continues(odd, tmp_path,
     assert state(odd) == before
     folder = tmp_path / "out" / "theirs"
     assert "2 of other sizes or frame rates are not in the means" in capsys.readouterr().out
-    made = result.load(folder / "result.json")
+    made = schema.load(folder / "result.json")
     lines = {key: set(problems.values()) for key, problems in made.problems.items()}
     assert all(len(reasons) == 1 for key, reasons in lines.items() if key != "m003-3")  # no fidelity at its size
     for key, says in {
@@ -354,7 +354,7 @@ def test_images_of_several_seeds(tmp_path) -> None:
             drawn = world.sample_scene(np.random.default_rng(seed), scene)
             media.write_png(folder / f"{prompt.id}_seed{seed}.png", world.render(drawn, 1)[0])
     (path,) = measured(DIVERSITY, folder, tmp_path / "out", domain="sprites", limit=2)
-    made = result.load(path)
+    made = schema.load(path)
     assert (made.metric("factor_diversity").n, made.metric("fidelity").value) == (2, 1)
     assert made.metric("factor_diversity").details["seeds_a_prompt"] == 3
     found = match(folder, DIVERSITY, domain="open")  # the ids of both worlds are the same
@@ -400,13 +400,13 @@ def test_a_folder_of_ours_scores_the_same_as_when_it_was_made(renderer, tmp_path
     (path,) = run_suite(Request(MOTION, [renderer], tmp_path / "bench", limit=4, quiet=True, reports=False))
     copy = Path(shutil.copytree(path.parent, tmp_path / "copy"))
     (again,) = measured(MOTION, copy, tmp_path / "again")
-    ours, theirs = result.load(path), result.load(again)
+    ours, theirs = schema.load(path), schema.load(again)
     assert theirs.metrics == ours.metrics
     assert theirs.generation["prompts"] == ours.generation["prompts"]
     assert theirs.expected == ours.expected == 4
     (fewer,) = measured(MOTION, copy, tmp_path / "fewer", limit=3)
-    assert (result.load(fewer).expected, result.load(fewer).generation["prompts"]["n"]) == (3, 3)
-    assert len(result.load(fewer).problems) == 0
+    assert (schema.load(fewer).expected, schema.load(fewer).generation["prompts"]["n"]) == (3, 3)
+    assert len(schema.load(fewer).problems) == 0
     own = tmp_path / "own.jsonl"
     own.write_text('{"id": "m000", "text": "a red circle on sand"}\n')
     for suite, said, options in (

@@ -13,7 +13,7 @@ import pytest
 import pdmd
 from pdmd.benchmark.metrics.sets.jackknife import SMOOTH, pseudo_values
 from pdmd.benchmark.metrics.sets.kernel_distance import kernel_distance
-from pdmd.benchmark.results.result import load, load_all
+from pdmd.benchmark.results.schema import load, load_all
 from pdmd.benchmark.stats import t_interval
 from pdmd.io.markers import owned
 from tests.support.embeddings import draw

@@ -14,8 +14,8 @@ from ..metrics.common.spec import MetricSpec
 from ..metrics.table import DIS, gate_spec, spec
 from ..samples.matching.file_names import prompt_in
 from .judging import is_custom, recorded_judging
-from .result import Result
 from .saved import SavedResult
+from .schema import Result
 
 #: The key in a result's provenance. Only results with such metrics have it.
 USER_METRICS = "user_metrics"

@@ -28,9 +28,9 @@ from ..metrics.common.spec import DefaultVersion, MetricSpec
 from ..metrics.table import DIS, METRICS
 from ..results.judging import recorded_judging
 from ..results.saved import SavedResult
-from ..results.user_metrics import USER_CODE, MetricCode, other_code, record_of, user_metrics_of
+from ..results.stored_user_metrics import USER_CODE, MetricCode, other_code, record_of, user_metrics_of
+from ..scoring.call_user_metrics import UserMetric
 from ..scoring.items import Item
-from ..scoring.user_metrics import UserMetric
 from .metric_code import code_in_file, code_in_memory, definition_of, plain_values, weights_in
 
 CHECKSUM_LENGTH = 12

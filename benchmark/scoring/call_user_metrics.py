@@ -26,7 +26,7 @@ from pdmd.media import Frames
 
 from ..metrics.common.inputs import ClipsByPrompt, ClipView, PairFlow, SampleView, SeedsView
 from ..metrics.common.spec import MetricSpec
-from ..results.user_metrics import LACKED_PROMPT, NAME_THE_PROMPTS, MetricCode
+from ..results.stored_user_metrics import LACKED_PROMPT, NAME_THE_PROMPTS, MetricCode
 from ..samples.matching.file_names import prompt_in
 from .items import Item, PromptScore
 
