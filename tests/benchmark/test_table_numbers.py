@@ -25,7 +25,7 @@ from pdmd.benchmark.render.formats.reporter import Medium
 from pdmd.benchmark.render.verdict import tables
 from pdmd.benchmark.report import overview_of
 from pdmd.benchmark.results.saved import read_saved
-from pdmd.benchmark.samples.speed import Speed
+from pdmd.benchmark.samples.speed import Speed, speedup
 from pdmd.benchmark.stats import Interval
 from tests.support.result_folders import write
 
@@ -501,3 +501,11 @@ def test_an_end_near_the_margin_has_enough_digits_to_show_its_side(high, printed
     """Otherwise an undecided row could read as if it had passed."""
     row = tables.TableRow("similarity", (0.4, 0.41), "difference", 0.01, Interval(-0.0123, high, 0.9, ""), allowed=0.03)
     assert numbers_in(row.cells[3]) == [0.01, -0.012, printed]
+
+
+def test_against_a_function_the_speed_up_compares_whole_times():
+    """A function has no separate time for denoising, so the pipeline's 9 of 12 seconds must not be set against it."""
+    pipeline, function = SPEEDS["better"], Speed(None, 3.0, None, None, 10, 2, "a CPU", "float32", "2026-11-21", "c")
+    assert speedup(pipeline, function).denoising == speedup(pipeline, function).end_to_end == 12 / 3
+    assert speedup(function, pipeline).denoising == 3 / 12
+    assert speedup(pipeline, SPEEDS["worse"]).denoising == 9 / 1.2

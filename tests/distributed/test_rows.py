@@ -15,8 +15,12 @@ from pdmd.distributed.processes import RowSplit
 from pdmd.errors import UserError
 from pdmd.sample import noise
 from pdmd.teachers.load import load_teacher
+from pdmd.train import subclass_state
 from pdmd.train.batches import Batches
+from pdmd.train.run_trainer import RunTrainer
+from pdmd.train.task import Task
 from pdmd.train.validation_metrics import critic_lag
+from pdmd.trainer import Trainer
 from tests.support.thread_ranks import on_ranks
 from tests.support.trainers import finish, trainer_at
 
@@ -254,3 +258,27 @@ def test_several_ranks_train_and_log_as_one_process(count, context, batch, monke
             assert row == pytest.approx(expected_row, rel=1e-3)
         assert run.lag == pytest.approx(expected.lag, rel=1e-3)
         assert (run.weights - expected.weights).abs().mean() < 1e-6  # a hundredth of an update
+
+
+class WithRunningMean(Trainer):
+    running_mean = 0.0
+
+    def state_dict(self):
+        return super().state_dict() | {"running_mean": self.running_mean}
+
+    def load_state_dict(self, state):
+        super().load_state_dict(state)
+        self.running_mean = state["running_mean"]
+
+
+@pytest.mark.parametrize("count", COUNTS)
+def test_each_rank_resumes_with_the_state_that_its_subclass_saved(count, tmp_path):
+    """A running mean comes from a rank's own rows, so it differs between the ranks."""
+    task = Task(make_config("dmd", "mixture", None, ()), load_teacher("mixture"), None, trainer=WithRunningMean)
+    trainers = [RunTrainer(task) for _ in range(count)]
+    for rank, trainer in enumerate(trainers):
+        trainer.running_mean = rank + 1.0
+        (tmp_path / subclass_state.file_name(rank)).write_bytes(subclass_state.packed(trainer))
+        trainer.running_mean = 0.0
+    on_ranks(count, lambda rank: subclass_state.restore(trainers[rank], tmp_path))
+    assert [trainer.running_mean for trainer in trainers] == list(range(1, count + 1))

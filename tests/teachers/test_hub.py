@@ -134,7 +134,9 @@ def test_a_new_process_finds_a_model(hub, tmp_path) -> None:
     """huggingface_hub imports its parts lazily, and the other tests have imported them all."""
     commit = hub.publish(MODEL, unet(tmp_path / "files"))
     hub.mirror, hub.faults = True, {"/api/": 404}
-    program = f"from pdmd.teachers.sources.model_source import find_model; print(find_model({MODEL!r}).downloaded().pin)"
+    program = (
+        f"from pdmd.teachers.sources.model_source import find_model; print(find_model({MODEL!r}).downloaded().pin)"
+    )
     env = os.environ | {"HF_ENDPOINT": constants.ENDPOINT, "HF_HUB_OFFLINE": "0", "HF_HUB_CACHE": str(tmp_path / "new")}
     env |= {"HF_HUB_DISABLE_IMPLICIT_TOKEN": "1", "HF_HUB_DISABLE_TELEMETRY": "1"}
     done = subprocess.run([sys.executable, "-c", program], env=env, capture_output=True, text=True)
