@@ -113,7 +113,9 @@ def _result_folders(options: Options, suites: Sequence[Suite]) -> list[tuple[Pat
     """The folders into which the benchmark may write results, each with its suite."""
     if options.action or options.dry_run:
         return []
-    names = [suite.name for suite in suites] + ([] if options.suite else [UNCONDITIONAL, MIXTURE])
+    names = [suite.name for suite in suites]
+    if not options.suite:  # the models may turn out to take no prompts
+        names += [UNCONDITIONAL, MIXTURE]
     return [(options.folder_of(name), name) for name in names]
 
 
@@ -125,58 +127,91 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     from ..results import provenance
     from ..running.networks import fetching_the_rest
 
-    is_program, call = call is not None, call or Call()
+    is_program = call is not None
+    call = call or Call()
+
+    # 1. Refuse the bad input that shows at once.
     check_models_exist(options, list(call.in_memory))
     _compute(options)  # refuses an unknown device or dtype
     module_name = options.teacher if FUNCTION_NAME.fullmatch(options.teacher or "") else None
     if options.dry_run and (module_name or call.teacher):
         raise UserError("--dry-run cannot estimate your own module; time a short run with --limit 2")
+
+    # 2. Find the models.
     command = provenance.command()
     if not options.model and not options.media:
-        name = _newest_model(module_name)
-        options, command = replace(options, model=[name]), provenance.command("--model", name)
-    names = [name for name in options.model or [] if name not in call.in_memory]
-    options = replace(options, model=with_each_checkpoint(options.model)) if options.model else options
+        default_model = _newest_model(module_name)
+        options = replace(options, model=[default_model])
+        command = provenance.command("--model", default_model)
+    names_to_load = [name for name in options.model or [] if name not in call.in_memory]
+    if options.model:
+        options = replace(options, model=with_each_checkpoint(options.model))
     teacher, moved = read_teacher_option(call.teacher or options.teacher)
     sources = _find_models(options, call, teacher, moved)
+
+    # Models that take no prompts have separate benchmarks, and no suite.
     forces_suite = is_program and options.prompts  # with its own prompts, a program may put any model through a suite
     for kind, bench_of_kind in WITHOUT_PROMPTS.items():
-        of_kind = [source for source in sources if source.kind == kind]
-        if of_kind and not forces_suite:
-            return bench_of_kind(options, of_kind)
+        sources_of_kind = [source for source in sources if source.kind == kind]
+        if sources_of_kind and not forces_suite:
+            return bench_of_kind(options, sources_of_kind)
+
+    # 3. Make a request for each suite, and load the models.
     requests = _requests(options, suites, command, call)  # refuses bad input before a model is loaded
-    if names and not (options.quiet or options.dry_run):
-        show(f"loading {', '.join(names)}")  # it can take minutes
-    models = _plan(options, sources, call, is_program) if sources else []
-    if any(source.module for source in sources) and all(model.frames > 1 for model in models):  # it has one length
-        requests = [replace(request, suite=for_clips_only(request.suite)) for request in requests]
-    if options.batch_size is None:
-        requests = [_with_default_batch_size(request, models) for request in requests]
+    if names_to_load and not (options.quiet or options.dry_run):
+        show(f"loading {', '.join(names_to_load)}")  # it can take minutes
+    models = _models_to_measure(options, sources, call, is_program) if sources else []
+    requests = _with_length_and_batch_size(requests, options, sources, models)
     if options.action:
         _prepare_i2v(models[0].load(), requests[0], options.out or Path("bench/first-frames"))
         return Measured({}, [])
+
+    # 4. Complete the requests. That validates all of them before the first one runs.
+    requests = _with_models(requests, options, models)
+    if teacher and teacher.module and teacher.module.condition and not options.prompts:
+        requests = [_with_module_prompts(teacher.module, request) for request in requests]
+    requests = [_with_base(request, sources, options.dry_run) for request in requests]
+    if options.dry_run:
+        print_cost(options, requests, models)
+        return Measured({}, [])
+    if call.prompts:  # written this late, so that a refused call leaves no file
+        file = prompt_file(call.prompts, options.out or Path("bench", options.suite or ""))
+        requests = [replace(request, prompts=file) for request in requests]
+
+    # 5. Run each suite. It gets the later requests too, so that their networks are fetched even if a download fails.
+    paths = []
+    run_suite = partial(_run, sources=sources) if call.shows_results else _run_silently
+    for index in range(len(requests)):
+        paths += fetching_the_rest(requests[index:], run_suite)
+    return Measured({str(path): parse_json(path.read_bytes()) for path in paths}, paths)
+
+
+def _with_length_and_batch_size(
+    requests: list[Request], options: Options, sources: Sequence[ModelSource], models: Sequence[LazyModel]
+) -> list[Request]:
+    """Return the requests with a length of samples and a batch size that suit the models.
+
+    A module makes samples of only one length. If those are clips, the diversity suite compares clips and not images.
+    """
+    has_module = any(source.module for source in sources)
+    if has_module and all(model.frames > 1 for model in models):
+        requests = [replace(request, suite=for_clips_only(request.suite)) for request in requests]
+    if options.batch_size is None:
+        requests = [_with_default_batch_size(request, models) for request in requests]
+    return requests
+
+
+def _with_models(requests: list[Request], options: Options, models: Sequence[LazyModel]) -> list[Request]:
+    """Return the requests with the models in them. With --suite all, only the suites that fit the models remain."""
     if options.suite == ALL:
         clips = all(model.frames != 1 for model in models)
         fitting = suites_for([model.domain for model in models], models[0].first_frames, clips)
         suite_names = {suite.name for suite in fitting}
         requests = [request for request in requests if request.suite.name in suite_names]
-    if any(model.first_frames and model.frames == 1 for model in models):
+    edits_images = any(model.first_frames and model.frames == 1 for model in models)
+    if edits_images:
         requests = [replace(request, suite=for_editing(request.suite)) for request in requests]
-    checked = [replace(request, models=models) for request in requests]  # validates all before the first runs
-    if teacher and teacher.module and teacher.module.condition and not options.prompts:
-        checked = [_with_prompts_of(teacher.module, request) for request in checked]
-    checked = [_with_base(request, sources, options.dry_run) for request in checked]
-    if options.dry_run:
-        print_cost(options, checked, models)
-        return Measured({}, [])
-    if call.prompts:  # only now, so that a refused call leaves no file
-        file = prompt_file(call.prompts, options.out or Path("bench", options.suite or ""))
-        checked = [replace(request, prompts=file) for request in checked]
-    paths = []
-    run_suite = partial(_run, sources=sources) if call.shows_results else _run_silently
-    for index in range(len(checked)):
-        paths += fetching_the_rest(checked[index:], run_suite)
-    return Measured({str(path): parse_json(path.read_bytes()) for path in paths}, paths)
+    return [replace(request, models=models) for request in requests]
 
 
 def _compute(options: Options) -> Compute:
@@ -236,11 +271,12 @@ def _find_model(name: str, options: Options, teacher: ModelSource | None, moved:
     return find_trained(name, options.device, module=teacher.module)  # it raises any other error again
 
 
-def _with_prompts_of(module: FlowModel, request: Request) -> Request:
+def _with_module_prompts(module: FlowModel, request: Request) -> Request:
     """The request with a module's own prompts, since it may know no others. They are cut or repeated to as many as the
     suite has, because gates need some dozens. Each has its own seeds."""
     count = len(load_prompts(request.suite, "open").prompts)
-    texts = list(islice(cycle(filter(str.strip, module.prompts)), count))
+    module_prompts = [text for text in module.prompts if text.strip()]
+    texts = list(islice(cycle(module_prompts), count))
     return replace(request, prompts=prompt_file(texts, request.out))
 
 
@@ -271,32 +307,35 @@ def _table_name(source: ModelSource) -> str:
     return f"{source.folder.stem}-{source.spec}" if source.kind == FUNCTION else source.short_name
 
 
-def _plan(options: Options, sources: Sequence[ModelSource], call: Call, is_program: bool) -> list[LazyModel]:
+def _models_to_measure(
+    options: Options, sources: Sequence[ModelSource], call: Call, is_program: bool
+) -> list[LazyModel]:
     """The models to measure. Prints how each is sampled."""
     from pdmd.io.terminal import show
 
     from .models import SamplingOptions, UndistilledBaselines, plan_models
 
     overrides = SamplingOptions(
-        _compute(options),
-        options.steps or (),
-        options.guidance,
-        options.negative_prompt,
-        options.lora or (),
-        options.lora_strength or (),
-        options.scheduler,
-        spacing_options(options.shift, options.timesteps),
-        options.height,
-        options.width,
-        options.dtype,
-        call.modules,
-        is_program,
-        options.dry_run,
+        compute=_compute(options),
+        steps=options.steps or (),
+        guidance=options.guidance,
+        negative_prompt=options.negative_prompt,
+        lora=options.lora or (),
+        strengths=options.lora_strength or (),
+        scheduler=options.scheduler,
+        spacing=spacing_options(options.shift, options.timesteps),
+        height=options.height,
+        width=options.width,
+        dtype=options.dtype,
+        in_place=call.modules,
+        is_program=is_program,
+        dry_run=options.dry_run,
     )
     untrained = UndistilledBaselines(options.untrained_calls or (), options.untrained_solver or ())
     models = plan_models(sources, overrides, options.with_teacher, untrained if options.wants_untrained else None)
     for model in models:
-        if not options.quiet and model.sampling and not model.identity.get("untrained"):  # their names say it
+        is_undistilled_baseline = model.identity.get("untrained")  # its name already says how it is sampled
+        if not options.quiet and model.sampling and not is_undistilled_baseline:
             show(f"{model.name}: {model.sampling}")
     return models
 
@@ -307,7 +346,8 @@ def _newest_model(teacher: str | None) -> str:
 
     from ..generating.shard import own_shard
 
-    newest, fallback = newest_finished(), teacher or "sprites"
+    newest = newest_finished()
+    fallback = teacher or "sprites"
     if own_shard().rank == 0:
         origin = "the newest finished run" if newest else "no finished run in runs/"
         print(f"benchmarking {visible(newest or fallback)} ({origin})")
@@ -345,8 +385,11 @@ def _requests(options: Options, suites: Sequence[Suite], command: str, call: Cal
 
 def _names_media_first() -> bool:
     """Whether the command line has --media before --model. typer does not keep the order of two options."""
-    options = [word.partition("=")[0] for word in sys.argv]
-    return next((option for option in options if option in ("--media", "--model")), None) == "--media"
+    for word in sys.argv:
+        option = word.partition("=")[0]
+        if option in ("--media", "--model"):
+            return option == "--media"
+    return False
 
 
 def _run_silently(request: Request) -> list[Path]:

@@ -35,29 +35,46 @@ def with_base(request: Request, model_names: Mapping[Path, str], is_dry_run: boo
         request = replace(request, base=_default_base(request))
     if request.until_decided:
         _check_has_students(request)
-    if request.base_file and request.base not in request.names and (request.stored_base or request.until_decided):
-        _fit_to(read_saved(request.base_file), request, is_dry_run)
+
+    # The base's result.json, if this run does not measure the base itself.
+    stored_file = None if request.base in request.names else request.base_file
+    if stored_file and (request.stored_base or request.until_decided):
+        _fit_to_stored_base(read_saved(stored_file), request, is_dry_run)
+
     if request.gates:
         request = _with_gated_metrics(request, request.gates)
     elif request.until_decided:
-        default_gates(request.suite.name)  # refuses a suite without any
-    if request.base_file and request.base not in request.names and not is_dry_run:  # which loads no --metric
-        gates = read_gates(request.gates) if request.gates else None
-        codes = {metric.name: metric.code for metric in request.metrics}
-        gated = [metric.name for metric in request.metrics if metric.spec.margin]
-        check_planned_gates(read_saved(request.base_file), gates, codes, gated)
+        default_gates(request.suite.name)  # refuses a suite without default gates
+    if stored_file and not is_dry_run:  # a dry run loads no --metric
+        _check_user_metrics(stored_file, request)
     return request
+
+
+def _check_user_metrics(base_file: Path, request: Request) -> None:
+    """Raise UserError if a gate on a metric from --metric could not be judged against the stored base."""
+    gates = read_gates(request.gates) if request.gates else None
+    codes = {metric.name: metric.code for metric in request.metrics}
+    gated = [metric.name for metric in request.metrics if metric.spec.margin]
+    check_planned_gates(read_saved(base_file), gates, codes, gated)
 
 
 def _with_named_base(request: Request, base: str, model_names: Mapping[Path, str]) -> Request:
     """--base is a folder in `out`, a model or a folder as --model or --media names it, or a result anywhere else."""
+    # A row of this run, by its name in the table.
     if base in request.names:
         return request
-    names = {**model_names, **dict(zip(request.media, request.media_names, strict=True))}
-    if (name := names.get(Path(base))) in request.names:
-        return replace(request, base=name)
+
+    # A row of this run, as it was typed after --model or --media.
+    name_by_path = {**model_names, **dict(zip(request.media, request.media_names, strict=True))}
+    row_name = name_by_path.get(Path(base))
+    if row_name in request.names:
+        return replace(request, base=row_name)
+
+    # An earlier result in the output folder, by the name of its subfolder.
     if suite_in(request.out / base) == request.suite.name:
         return request
+
+    # The path of a result. If this run replaces that result, the base is the row that does so.
     if not is_result(Path(base)):
         raise UserError(
             f"--base {base}: name a model or a folder of this run, or a stored result; {suggest(base, request.names)}"
@@ -91,7 +108,7 @@ def _check_has_students(request: Request) -> None:
         raise UserError("--until-decided needs the same prompts for all models, but theirs differ; add --prompts FILE")
 
 
-def _fit_to(stored: SavedResult, request: Request, is_dry_run: bool) -> None:
+def _fit_to_stored_base(stored: SavedResult, request: Request, is_dry_run: bool) -> None:
     """Raises UserError if a model's samples could not be compared with the stored base. A function gets the prompts of
     the base's test world, as it would beside the base's model."""
     domain = stored.result.generation.get("prompts", {}).get("domain")

@@ -13,11 +13,21 @@ from .bench_options import Options
 def checked_suites(options: Options) -> list[Suite]:
     """The suites to run. Raises UserError for options that do not go together, and if a prompt file or a LoRA does not
     exist."""
-    from pdmd.prompt_files.prompt_file import read_rows
-    from pdmd.teachers.sources.sampling import STRENGTHS, check_lora, check_sides, spacing_options
+    _check_action_and_dry_run(options)
+    _check_combinations(options)
+    _check_sampling_has_a_model(options)
+    _check_numbers(options)
+    names = SUITES if options.suite == ALL else [options.suite or MOTION.name]
+    suites = [get_suite(name, options.clips) for name in names]
+    if options.seeds is not None:
+        suites = [suite.with_seeds(options.seeds) for suite in suites]
+    _check_inputs(options, suites[0])
+    return suites
 
-    models, media, prompts = options.model or [], options.media or [], options.prompts
-    if options.action and (options.action != "prepare-i2v" or media or len(models) > 1):
+
+def _check_action_and_dry_run(options: Options) -> None:
+    """Refuse an unknown action, and the options that mean nothing for prepare-i2v or for a dry run."""
+    if options.action and (options.action != "prepare-i2v" or options.media or len(options.model or []) > 1):
         raise UserError(
             f"pdmd bench {options.action}: the only action is prepare-i2v, with one --model and without --media"
         )
@@ -33,26 +43,45 @@ def checked_suites(options: Options) -> list[Suite]:
         raise UserError("pdmd bench prepare-i2v judges nothing: leave out --until-decided and --gates")
     if options.action and options.metric:
         raise UserError("pdmd bench prepare-i2v measures nothing: leave out --metric")
-    if options.until_decided and media and not models:
+
+
+def _check_combinations(options: Options) -> None:
+    """Refuse options about what to measure that do not go together, and an unknown solver for the baselines."""
+    has_only_media = options.media and not options.model
+    if options.until_decided and has_only_media:
         raise UserError("--until-decided saves sampling, but --media is already there; use pdmd compare")
-    if options.wants_untrained and media and not models:
+    if options.wants_untrained and has_only_media:
         raise UserError("--with-untrained samples a teacher: name a student or a teacher with --model")
     for solver in options.untrained_solver or ():
         check_known(f"--untrained-solver {solver}", solver, UNTRAINED_SOLVERS)
-    if options.suite == ALL and (prompts or media):
-        raise UserError(f"{'--prompts' if prompts else '--media'} belongs to one suite; name it instead of --suite all")
-    if options.names and not media:
+    if options.suite == ALL and (options.prompts or options.media):
+        option = "--prompts" if options.prompts else "--media"
+        raise UserError(f"{option} belongs to one suite; name it instead of --suite all")
+    if options.names and not options.media:
         raise UserError("--names says how the files of --media are named; add --media, or leave out --names")
-    if media and (options.steps, options.guidance, options.negative_prompt) != (None, None, None):
+
+
+def _check_sampling_has_a_model(options: Options) -> None:
+    """Refuse options for sampling if there is no model that they could apply to."""
+    from pdmd.teachers.sources.sampling import spacing_options
+
+    has_only_media = options.media and not options.model
+    if options.media and (options.steps, options.guidance, options.negative_prompt) != (None, None, None):
         raise UserError("--steps, --guidance, --negative-prompt are for sampling a teacher; --media is already there")
-    if not models and (options.lora or options.lora_strength or options.scheduler):
+    if not options.model and (options.lora or options.lora_strength or options.scheduler):
         raise UserError("--lora, --lora-strength and --scheduler change a pipeline; name it with --model")
-    if spacing_options(options.shift, options.timesteps) and not models:
+    if spacing_options(options.shift, options.timesteps) and not options.model:
         raise UserError("--shift and --timesteps change a pipeline; name it with --model")
-    if media and not models and (options.height or options.width):
+    if has_only_media and (options.height or options.width):
         raise UserError("--height and --width are for sampling a model; --media is already there")
-    if options.seeds is not None and (options.action or (media and not models)):
+    if options.seeds is not None and (options.action or has_only_media):
         raise UserError("--seeds is for benchmarking a --model, not for --media or prepare-i2v; leave it out")
+
+
+def _check_numbers(options: Options) -> None:
+    """Refuse numbers that are out of range."""
+    from pdmd.teachers.sources.sampling import STRENGTHS, check_sides
+
     check_sides(options.height, options.width)
     for strength in options.lora_strength or ():
         check_number("--lora-strength", strength, STRENGTHS.low, STRENGTHS.high)
@@ -62,18 +91,22 @@ def checked_suites(options: Options) -> list[Suite]:
         check_number("--steps", steps)
     for calls in options.untrained_calls or ():
         check_number("--untrained-calls", calls)
-    names = SUITES if options.suite == ALL else [options.suite or MOTION.name]
-    suites = [get_suite(name, options.clips) for name in names]
-    if options.seeds is not None:
-        suites = [suite.with_seeds(options.seeds) for suite in suites]
+
+
+def _check_inputs(options: Options, suite: Suite) -> None:
+    """Check the first frames, prompts, gates, metrics and LoRAs that the options name. Prompts and gates are read here
+    only to find their errors and warnings."""
+    from pdmd.prompt_files.prompt_file import read_rows
+    from pdmd.teachers.sources.sampling import check_lora
+
     if options.first_frames and not options.first_frames.is_dir():
         problem = "it is a file; give a folder" if options.first_frames.is_file() else "there is no such folder"
         raise UserError(f"--first-frames {options.first_frames}: {problem}")
     check_known(f"--domain {options.domain}", options.domain, MOTION.prompt_files)
-    if prompts or options.domain:
-        load_prompts(suites[0], options.domain or "open", prompts)
-    if prompts:
-        read_rows(prompts, warn)
+    if options.prompts or options.domain:
+        load_prompts(suite, options.domain or "open", options.prompts)
+    if options.prompts:
+        read_rows(options.prompts, warn)
     if options.gates:
         from ..judging.gate_files import read_gates  # slow to import
 
@@ -85,7 +118,6 @@ def checked_suites(options: Options) -> list[Suite]:
             file_and_name(metric)
     for name in options.lora or ():
         check_lora(name)
-    return suites
 
 
 def check_models_exist(options: Options, in_memory: Sequence[str] = ()) -> None:
@@ -99,7 +131,8 @@ def check_models_exist(options: Options, in_memory: Sequence[str] = ()) -> None:
             if not folder.is_dir():
                 problem = "it is a file; give a folder" if folder.is_file() else "there is no such folder"
                 hint = nearest(folder.name, [path.name for path in folder.parent.glob("[!.]*") if path.is_dir()])
-                raise UserError("; ".join(filter(None, [f"--media {folder}: {problem}", hint])))
+                message = f"--media {folder}: {problem}"
+                raise UserError(f"{message}; {hint}" if hint else message)
     for name in options.model or ():
         if name not in in_memory:
             with working_on(name):

@@ -34,9 +34,11 @@ def print_cost(options: Options, requests: Sequence[Request], models: Sequence[L
     from ..running.like_base import with_chosen_flow
     from .dry_run.cost import dry_run
 
-    planned = [model.load() for model in models]
+    planned = [model.load() for model in models]  # in a dry run this returns a PlannedModel, and reads no weights
     gates = read_gates(options.gates) if options.gates else None
-    requests = [with_chosen_flow(replace(each, models=planned), each.match_media(), gates) for each in requests]
-    any_batch_size = lacks_gpu(options) and options.batch_size is None
-    for line in dry_run(requests, options.device, options.dtype or "bfloat16", any_batch_size):
+    planned_requests = []
+    for request in requests:  # the estimator of optical flow decides whether RAFT's time and download count
+        planned_requests.append(with_chosen_flow(replace(request, models=planned), request.match_media(), gates))
+    any_batch_size = lacks_gpu(options) and options.batch_size is None  # the default depends on the absent GPU
+    for line in dry_run(planned_requests, options.device, options.dtype or "bfloat16", any_batch_size):
         print_for_people(Text(visible(line)))

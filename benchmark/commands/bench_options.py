@@ -193,7 +193,9 @@ class Options:
 
     def folder_of(self, suite: str) -> Path:
         """The folder for a suite's results."""
-        return self.out if self.out and self.suite != ALL else (self.out or Path("bench")) / suite
+        if self.out and self.suite != ALL:
+            return self.out
+        return (self.out or Path("bench")) / suite
 
     @property
     def last_steps(self) -> int | None:

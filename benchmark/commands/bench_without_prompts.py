@@ -54,9 +54,10 @@ def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> Mea
     from ..generating.shard import own_shard
     from ..metrics.sets.pairs import MAX_IMAGES, MIN_IMAGES
 
-    _check(options, [source.name for source in sources], "without prompts", UNCONDITIONAL_OPTIONS)
+    _check_options(options, [source.name for source in sources], "without prompts", UNCONDITIONAL_OPTIONS)
     check_number("--limit", options.limit, MIN_IMAGES, MAX_IMAGES)
-    out, weights = options.folder_of(UNCONDITIONAL), named_files("--weights", options.weights or [])
+    out = options.folder_of(UNCONDITIONAL)
+    weights = named_files("--weights", options.weights or [])
     check_place("--out", out, folder=True)
     features.weights.check_paths(weights)
     if (out / "result.json").exists():
@@ -68,8 +69,10 @@ def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> Mea
     encoder = features.load("dinov2", weights, options.device, fetch=True)  # nothing can be measured without it
     compute = compute_in(options.device, options.dtype or faster_dtype(options.device))
     images = options.limit or unconditional.IMAGES
-    steps, batch_size = options.last_steps, options.batch_size or BATCH_SIZE
-    comparison = unconditional.bench(sources, encoder, compute, out, images, steps, batch_size, options.quiet)
+    batch_size = options.batch_size or BATCH_SIZE
+    comparison = unconditional.bench(
+        sources, encoder, compute, out, images, options.last_steps, batch_size, options.quiet
+    )
     report.write(comparison, out)
     reporter = report.SetsReporter(comparison)
     reporter.show()
@@ -90,7 +93,9 @@ def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> Measured
     from ..unpaired.saving import result_folders, save
 
     names = [source.name for source in sources]
-    _check(options, names, "of the teacher mixture", MIXTURE_OPTIONS)
+    _check_options(options, names, "of the teacher mixture", MIXTURE_OPTIONS)
+
+    # Load the models. With --with-teacher, --steps is meant for the teacher that is added.
     steps = None if options.with_teacher else options.last_steps
     models = []
     for source in sources:
@@ -98,6 +103,8 @@ def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> Measured
             models.append(load_source(source.with_options(steps=steps)))
     if options.with_teacher and "mixture" not in names:
         models.append(load_model("mixture", options.last_steps))
+
+    # Measure each model, and save its result.
     out = options.folder_of(MIXTURE)
     folders = result_folders([model.name for model in models], out, MIXTURE)
     measured = []
@@ -105,6 +112,8 @@ def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> Measured
         spread, result = measure_points(model)
         save(result, folder)
         measured.append((model.name, spread))
+
+    # Print a line for each model, and plot them together.
     width = max(len(name) for name, _ in measured)
     for name, spread in measured:
         # Scripts read this line, so it keeps its released word for a mode.
@@ -121,16 +130,24 @@ def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> Measured
 WITHOUT_PROMPTS = {teachers.MIXTURE: bench_mixtures, teachers.UNCONDITIONAL: bench_unconditional}
 
 
-def _check(options: Options, names: Sequence[str], kind: str, used: Sequence[str]) -> None:
+def _check_options(options: Options, names: Sequence[str], kind: str, used: Sequence[str]) -> None:
     """Check the options for a `kind` of model that takes no prompts. Raises UserError if other models are named too, or
     options that need prompts. Prints a note about options that are set but not `used`."""
     if len(names) < len(options.model or []):
         raise UserError(f"{names[0]} is {kind}: leave out all other models")
     changed = [field.name for field in fields(Options) if getattr(options, field.name) != field.default]
-    flags = {name: options.action if name == "action" else f"--{name.replace('_', '-')}" for name in changed}
-    if refused := [str(flags[name]) for name in changed if name in PROMPT_OPTIONS]:
+    refused = [_as_typed(options, name) for name in changed if name in PROMPT_OPTIONS]
+    if refused:
         raise UserError(f"{names[0]} is {kind}: leave out {', '.join(refused)}")
     if len(options.steps or ()) > 1:
         print(f"note: models {kind} make no sweep; only --steps {options.last_steps} is used", file=sys.stderr)
-    if unused := [str(flags[name]) for name in changed if name not in used]:
+    unused = [_as_typed(options, name) for name in changed if name not in used]
+    if unused:
         print(f"note: models {kind} have no use for {', '.join(unused)}", file=sys.stderr)
+
+
+def _as_typed(options: Options, name: str) -> str:
+    """Return a field of Options as it appears on the command line, such as --dry-run for `dry_run`."""
+    if name == "action":  # an argument, and not an option
+        return str(options.action)
+    return f"--{name.replace('_', '-')}"

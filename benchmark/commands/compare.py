@@ -148,13 +148,14 @@ def compare(
     from ..same_seed.result import SameSeedComparison
 
     sides = baseline, new
-    by_sample = same_seed or any(map(is_sample, sides))
-    page_of_pairs = same_seed_page(sides, out) if by_sample and not html else None
-    remove_answers([markdown, html, junit, json, page_of_pairs])
-    with (
-        removing_pages_on_error(() if html or accept or by_sample else sides, out, suite),
-        json_output(json) as write_json,
-    ):
+    by_sample = same_seed or any(map(is_sample, sides))  # whether this will be a SameSeedComparison
+
+    # Remove an earlier comparison's files, so that CI cannot publish them after an error.
+    default_same_seed_page = same_seed_page(sides, out) if by_sample and not html else None
+    remove_answers([markdown, html, junit, json, default_same_seed_page])
+    uses_default_pages = not (html or accept or by_sample)
+    with removing_pages_on_error(sides if uses_default_pages else (), out, suite), json_output(json) as write_json:
+        # Check the options.
         if (by_sample or tolerance is not None or allow) and (accept or blind):
             raise UserError(
                 "--accept and --blind need an ordinary comparison; to replace a reference, copy the new file"
@@ -168,20 +169,40 @@ def compare(
         _warn_of_shared_files({"--markdown": markdown, "--junit": junit, "--json": json, "--html": html})
         ballots = read_ballots(votes) if votes else None
         outputs = Outputs(markdown, html, blind, junit, write_json, fail_if_undecided and not accept)
-        if reason is not None:
+
+        if reason is not None:  # --reason always comes with --accept
             _accept(baseline, new, reason, outputs, gates=gates, same_noise=not other_noise, metrics=metric or ())
             return
-        settings: dict[str, Any] = {"suite": suite, "clips": clips, "prompts": prompts, "out": out, "device": device}
-        settings |= {"weights": named_files("--weights", weights or []), "fetch": fetch, "name_patterns": names or ()}
-        settings |= {"downscale": downscale, "same_seed": same_seed, "tolerance": tolerance, "allow": allow or ()}
-        settings |= {"quiet": quiet, "flow": flow} | ({"metrics": metric} if metric else {})
-        needs_pairs, as_sets = bool(blind) or as_ == "pairs", as_ == "sets"
+
+        # Compare the two sides.
+        settings: dict[str, Any] = {
+            "suite": suite,
+            "clips": clips,
+            "prompts": prompts,
+            "out": out,
+            "device": device,
+            "weights": named_files("--weights", weights or []),
+            "fetch": fetch,
+            "name_patterns": names or (),
+            "downscale": downscale,
+            "same_seed": same_seed,
+            "tolerance": tolerance,
+            "allow": allow or (),
+            "quiet": quiet,
+            "flow": flow,
+        }
+        if metric:
+            settings["metrics"] = metric
+        needs_pairs = bool(blind) or as_ == "pairs"
+        as_sets = as_ == "sets"
         comparison = as_pairs_or_sets(*sides, gates, not other_noise, ballots, needs_pairs, as_sets, **settings)
+
+        # Print and write the answer.
         if isinstance(comparison, Comparison):
-            _report_prompts(comparison, outputs, sides, question)
+            _report_by_prompt(comparison, outputs, sides, question)
         elif isinstance(comparison, SameSeedComparison):
             needs_page = out or same_seed or not comparison.passed
-            _report_same_seed(comparison, outputs, page_of_pairs if needs_page else None)
+            _report_same_seed(comparison, outputs, default_same_seed_page if needs_page else None)
         else:
             _report_sets(comparison, outputs, out)
     if code := comparison.exit_code(fail_if_undecided):
@@ -234,7 +255,7 @@ def _accept(baseline: Path, new: Path, reason: str, outputs: Outputs, **options:
         print(f"from now on, small losses add up from {accepted.anew}")
 
 
-def _report_prompts(comparison: Comparison, outputs: Outputs, sides: Sequence[Path], question: str | None) -> None:
+def _report_by_prompt(comparison: Comparison, outputs: Outputs, sides: Sequence[Path], question: str | None) -> None:
     """If a side was measured just now, a page goes beside its result even if none was asked for."""
     from ..judging.blind_pairs import QUESTION, blind_pairs
     from ..render.comparison_report.blind_page import write_blind_page
@@ -245,7 +266,8 @@ def _report_prompts(comparison: Comparison, outputs: Outputs, sides: Sequence[Pa
     if outputs.blind:
         blind_pairs(comparison.results)  # if there is nothing to vote on, this raises before any answer is written
     folder = None if outputs.html else _folder_of_new_results(comparison, sides)
-    reporter = ComparisonReporter(comparison, outputs.fail_if_undecided, bool(outputs.html or folder), folder)
+    has_page = bool(outputs.html or folder)
+    reporter = ComparisonReporter(comparison, outputs.fail_if_undecided, has_page, folder)
     outputs.write(reporter)
     if outputs.html:
         write_page(reporter, outputs.html)

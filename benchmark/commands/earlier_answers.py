@@ -56,7 +56,12 @@ def _result_folders(sides: Sequence[Path], out: Path | None, suite: str | None) 
         return [out]
     try:
         existing = [side for side in sides if side.exists()]
-        names = [suite] if suite else [suite_of(existing)] if existing else list(SUITES)
+        if suite:
+            names = [suite]
+        elif existing:
+            names = [suite_of(existing)]
+        else:
+            names = list(SUITES)
     except UserError:  # an archive of images, or a damaged result
         names = [DIVERSITY.name]
     return [Path("bench", name) for name in names]
@@ -69,18 +74,30 @@ def _pages_of(sides: Sequence[Path], folder: Path) -> list[Path]:
     from ..running.request import distinct_names
     from ..unpaired.report import sides_id
 
+    # A comparison of pairs names its page after both results. It writes that page only if it had to measure a side.
     unmeasured = [side for side in sides if not _is_saved(side)]
-    name_of = dict(zip(unmeasured, distinct_names(unmeasured, folder), strict=True))
-    names = [name_of.get(side) or (side.parent if side.is_file() else side).resolve().name for side in sides]
-    named_page, latest_page, sets_page = folder / file_name(names), folder / LATEST_PAGE, folder / SETS_PAGE
-    pages = [named_page] if unmeasured and _text(named_page) else []
-    if pages and _text(latest_page) == _text(named_page):
-        pages.append(latest_page)
+    new_names = dict(zip(unmeasured, distinct_names(unmeasured, folder), strict=True))
+    named_page = folder / file_name([new_names.get(side) or _folder_name(side) for side in sides])
+    latest_page = folder / LATEST_PAGE
+    pages = []
+    if unmeasured and _comparison_text(named_page):
+        pages.append(named_page)
+        if _comparison_text(latest_page) == _comparison_text(named_page):
+            pages.append(latest_page)
+
+    # All comparisons of sets share one file name, so only the page's text tells which sides it shows.
     base, student = distinct_names(sides)
-    text = _text(sets_page)
+    sets_page = folder / SETS_PAGE
+    text = _comparison_text(sets_page)
     if sides_id(base, student) in text or is_page_of_sets(text, base, student):
         pages.append(sets_page)
     return pages
+
+
+def _folder_name(result: Path) -> str:
+    """Return the name of a stored result's folder, given that folder or the result.json in it."""
+    folder = result.parent if result.is_file() else result
+    return folder.resolve().name
 
 
 def _is_saved(side: Path) -> bool:
@@ -92,5 +109,5 @@ def _is_saved(side: Path) -> bool:
         return True
 
 
-def _text(page: Path) -> str:
+def _comparison_text(page: Path) -> str:
     return page.read_text("utf-8", "replace") if owned(page).kind == COMPARISON else ""

@@ -51,29 +51,36 @@ def bench(
     from .bench import Call, prompt_file, run_bench
     from .bench_options import Options
 
-    of_command = [field.name for field in fields(Options) if field.name not in ("model", "metric")]
-    values = checked("pdmd.bench", settings, [*of_command, "metrics", *REQUEST_SETTINGS])
+    # Sort the settings into the command's options, the fields of the Request, and a teacher that is a FlowModel.
+    option_names = [field.name for field in fields(Options) if field.name not in ("model", "metric")]
+    values = checked("pdmd.bench", settings, [*option_names, "metrics", *REQUEST_SETTINGS])
     values["metric"] = values.pop("metrics", None) or None
     request = {"shard": ALONE, "media_first": False}
-    request |= {name: values.pop(name) for name in REQUEST_SETTINGS if name in values}
+    for name in REQUEST_SETTINGS:
+        if name in values:
+            request[name] = values.pop(name)
     values["weights"] = [f"{name}={file}" for name, file in values.get("weights", {}).items()] or None
     module = values.pop("teacher") if isinstance(values.get("teacher"), FlowModel) else None
     values["teacher"] = optional(as_name, "teacher", values.get("teacher"))
-    names, in_memory = _named(models)
+
+    # Build the options.
+    names, in_memory = _names_and_sources(models)
     if not names and not values.get("media"):
         raise UserError("pdmd.bench takes a list of models, such as [teacher, student]")
-
-    suite, folder = optional(as_text, "suite", suite), optional(as_path, "out", out)
+    suite = optional(as_text, "suite", suite)
+    folder = optional(as_path, "out", out)
     options = Options(suite=suite, model=names, out=folder if out else None, clips=as_flag("clips", clips), **values)
-    is_file = prompts is None or isinstance(prompts, str | os.PathLike)
-    texts = [] if is_file else _texts(prompts)
+
+    # Run the benchmark. The options take prompts only as a file, so a list is written into a temporary file.
+    is_list = prompts is not None and not isinstance(prompts, str | os.PathLike)
+    texts = _prompt_texts(prompts) if is_list else []
     call = Call(in_memory, module, texts, request, shows_results=not options.quiet)
     with restoring_bars(), tempfile.TemporaryDirectory() as scratch:
-        file = optional(as_path, "prompts", prompts) if is_file else prompt_file(texts, Path(scratch))
+        file = prompt_file(texts, Path(scratch)) if is_list else optional(as_path, "prompts", prompts)
         return run_bench(replace(options, prompts=file), call)
 
 
-def _named(models: Any) -> tuple[list[str], dict[str, ModelSource]]:
+def _names_and_sources(models: Any) -> tuple[list[str], dict[str, ModelSource]]:
     """A name for each model, and by these names the sources of the models that are objects."""
     try:
         listed = as_list("models", models, unchanged)
@@ -107,7 +114,7 @@ def _source_of(model: Any) -> ModelSource:
     return InMemory.of(model, getattr(model, "__name__", "the function"), FUNCTION)
 
 
-def _texts(prompts: Any) -> list[str]:
+def _prompt_texts(prompts: Any) -> list[str]:
     """A collection of prompts as a list. Raises UserError unless all are text."""
     texts = as_items("prompts", prompts, unchanged)
     if not texts or not all(isinstance(text, str) and text.strip() for text in texts):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -70,7 +71,7 @@ class SamplingOptions:
     dry_run: bool = False
 
     @property
-    def change_sampling(self) -> bool:
+    def changes_sampling(self) -> bool:
         """Whether there is any option that a model may refuse."""
         values = self.guidance, self.negative_prompt, self.scheduler, self.height, self.width
         collections = self.steps, self.lora, self.strengths, self.spacing
@@ -81,17 +82,18 @@ class SamplingOptions:
         module = source.module
         if module is None:
             return self.compute
-        return compute_in(module.device if module in self.in_place else self.compute.device, self.dtype or module.dtype)
+        device = module.device if module in self.in_place else self.compute.device
+        return compute_in(device, self.dtype or module.dtype)
 
-    def applied_to(self, source: ModelSource) -> PlannedModel:
+    def applied_to(self, source: ModelSource) -> Row:
         """A model with the steps, the guidance and the negative prompt."""
         steps = self.steps[0] if len(set(self.steps)) == 1 else None
         source = source.with_options(steps=steps, guidance=self.guidance, negative_prompt=self.negative_prompt)
-        return PlannedModel(source, sweep=self.steps)
+        return Row(source, sweep=self.steps)
 
 
 @dataclass(frozen=True)
-class PlannedModel:
+class Row:
     """A model of the table, with all its settings in `source`. With several steps in `sweep` it stands for several
     rows. `name` replaces the model's own, and `suffix` is added to it."""
 
@@ -100,7 +102,7 @@ class PlannedModel:
     name: str = ""
     suffix: str = ""
 
-    def matching(self, **options: Any) -> PlannedModel:
+    def matching(self, **options: Any) -> Row:
         """The row with options that it needs to match the other models."""
         return replace(self, source=self.source.with_options(Origin.OTHER_MODELS, **options))
 
@@ -125,36 +127,49 @@ def plan_models(
     Each model is loaded once here, so that none fails after hours of sampling the others. Raises UserError if a model
     cannot be loaded, if an override fits no model, or if the teacher cannot be found.
     """
+    # Plan the rows. A missing teacher is found out here, before minutes of loading.
     has_students = any(source.student for source in sources)
     has_lora = bool(overrides.lora) or any(source.loras for source in sources)
-    with_teacher = with_teacher or bool(untrained and (has_students or has_lora))
-    rows = _rows(sources, overrides, teacher_takes_overrides=with_teacher and has_students)
-    teacher = _teacher_row(rows, overrides) if with_teacher else None  # before minutes of loading
+    if untrained and (has_students or has_lora):  # the baselines are made from the teacher, so it has to be added
+        with_teacher = True
+    rows = _rows_of_named_models(sources, overrides, teacher_takes_overrides=with_teacher and has_students)
+    teacher = _teacher_row(rows, overrides) if with_teacher else None
     if teacher and has_students:
-        rows = [_sampled_as(teacher.source, row) for row in rows]
+        rows = [_matched_to_teacher(teacher.source, row) for row in rows]
     if untrained and teacher:
         teacher = _with_euler_steps(teacher)
     elif untrained:  # the first model is the teacher
         rows[0] = _with_euler_steps(rows[0])
 
-    memory, described = Memory(), list[list[LazyModel]]()
-    for row in reversed(rows):  # so that the first is still in memory when its turn comes
+    # Load the models from last to first, so that the first is still in memory when its turn comes.
+    memory = Memory()
+    models_by_row: list[list[LazyModel]] = []
+    for row in reversed(rows):
         has_untrained = row is rows[0] and not teacher
-        described.insert(0, _describe(row, memory, overrides, untrained if has_untrained else None))
-    models = [model for of_row in described for model in of_row]
+        models_by_row.insert(0, _describe(row, memory, overrides, untrained if has_untrained else None))
+    models = list(chain.from_iterable(models_by_row))
     if teacher:
-        student = next((of_row[0] for row, of_row in zip(rows, described, strict=True) if row.source.student), None)
-        if student and teacher.source.kind != MODULE:  # a module has only one size
-            height, width = student.size
-            teacher = teacher.matching(height=height, width=width, frames=student.frames, fps=student.fps)
+        teacher = _sized_like_first_student(teacher, rows, models_by_row)
         models = _teacher_first(_describe(teacher, memory, overrides, untrained), models)
-    _complete_functions(models)
+    _give_functions_a_domain(models)
     return models
 
 
-def _rows(
+def _sized_like_first_student(teacher: Row, rows: Sequence[Row], models_by_row: Sequence[Sequence[LazyModel]]) -> Row:
+    """Return the teacher's row with the size, length and frame rate of the first student, if there is a student."""
+    if teacher.source.kind == MODULE:  # a module has only one size
+        return teacher
+    for row, models in zip(rows, models_by_row, strict=True):
+        if row.source.student:
+            student = models[0]
+            height, width = student.size
+            return teacher.matching(height=height, width=width, frames=student.frames, fps=student.fps)
+    return teacher
+
+
+def _rows_of_named_models(
     sources: Sequence[ModelSource], overrides: SamplingOptions, teacher_takes_overrides: bool
-) -> list[PlannedModel]:
+) -> list[Row]:
     """A row for each named model and LoRA strength. The overrides apply to pipelines and to the teacher. If there is
     neither, students and functions get the overrides, and refuse them. The size applies to all."""
     sources = [source.with_options(height=overrides.height, width=overrides.width) for source in sources]
@@ -172,7 +187,7 @@ def _rows(
         elif _is_pipeline(source):
             rows += _rows_of_pipeline(_fitted_to_others(source, sources, overrides.is_program), overrides)
         elif pipelines or teacher_takes_overrides:
-            rows.append(PlannedModel(source))
+            rows.append(Row(source))
         else:
             rows.append(overrides.applied_to(source))
     return rows
@@ -183,7 +198,7 @@ def _is_pipeline(source: ModelSource) -> bool:
     return not source.student and source.kind not in (FUNCTION, LOADED)
 
 
-def _rows_of_pipeline(source: ModelSource, overrides: SamplingOptions) -> list[PlannedModel]:
+def _rows_of_pipeline(source: ModelSource, overrides: SamplingOptions) -> list[Row]:
     if overrides.lora or source.loras:  # its base is the model as it was named
         source = replace(source, alias_of=source.alias_of or source)
     source = source.with_options(lora=overrides.lora, scheduler=overrides.scheduler, **overrides.spacing)
@@ -203,43 +218,55 @@ def _fitted_to_others(pipeline: ModelSource, sources: Sequence[ModelSource], is_
     program, the noise never depends on the other models. A student that edits has the shape of its training images,
     which its base takes too unless it states a size.
     """
-    students = [source.pipeline for source in sources if source.student]
+    student_pipelines = [source.pipeline for source in sources if source.student]
     has_function = any(source.kind == FUNCTION for source in sources)
-    if pipeline.kind == PIPELINE and has_function and not students and not is_program:
+    if pipeline.kind == PIPELINE and has_function and not student_pipelines and not is_program:
         return pipeline.with_options(Origin.OTHER_MODELS, noise="pipeline")
+
     settings = pipeline.pipeline.settings
-    if {"height", "width"} & {*settings, *(settings.get("call") or {}), *pipeline.options}:
+    stated_keys = {*settings, *(settings.get("call") or {}), *pipeline.options}
+    if "height" in stated_keys or "width" in stated_keys:
         return pipeline
-    for student in students:
-        edits = student.settings.get("image") and student.settings.get("frames") == 1
-        if edits and student.files.class_name == pipeline.pipeline.files.class_name:
+    for student in student_pipelines:
+        edits_images = student.settings.get("image") and student.settings.get("frames") == 1
+        if edits_images and student.files.class_name == pipeline.pipeline.files.class_name:
             height, width = student.settings.get("height"), student.settings.get("width")
             return pipeline.with_options(Origin.OTHER_MODELS, height=height, width=width)
     return pipeline
 
 
-def _teacher_row(rows: Sequence[PlannedModel], overrides: SamplingOptions) -> PlannedModel:
+def _teacher_row(rows: Sequence[Row], overrides: SamplingOptions) -> Row:
     """The teacher of the students. Without students, the base to which the other models add a LoRA or other settings.
     Raises UserError if they have different ones."""
     students = [row.source for row in rows if row.source.student]
-    if not students:
-        first, *others = [row.source for row in rows if row.source.alias_of]
-        for other in others:
-            if other.spec != first.spec:
-                advice = "name one first with --model instead"
-                raise UserError(f"{first.name} and {other.name} have different bases; {advice}")
-        return PlannedModel(origin_of(first))
+    if students:
+        return _teacher_of_students(students, overrides)
+    first, *others = [row.source for row in rows if row.source.alias_of]
+    for other in others:
+        if other.spec != first.spec:
+            advice = "name one first with --model instead"
+            raise UserError(f"{first.name} and {other.name} have different bases; {advice}")
+    return Row(origin_of(first))
 
-    of_teacher = SamplingOptions(overrides.compute) if overrides.lora else overrides  # with --lora, they are the LoRA's
+
+def _teacher_of_students(students: Sequence[ModelSource], overrides: SamplingOptions) -> Row:
+    """Return the row of the students' common teacher, with the fine-tune and the CFG of their training.
+
+    Raises UserError if the students differ in their teacher's weights, fine-tune, settings or guidance.
+    """
+    # With --lora, the overrides are meant for the pipeline with the LoRA, and not for the teacher.
+    teacher_overrides = SamplingOptions(overrides.compute) if overrides.lora else overrides
     teachers, identities = [], []
     for source in students:
         assert source.student
-        teachers.append(of_teacher.applied_to(origin_of(source)))
-        recorded = {key: source.student.teacher.get(key) for key in ("sha256", "fine_tune", "settings")}
-        if of_teacher.negative_prompt is None:
-            recorded["negative_prompt"] = source.student.teacher.get("negative_prompt")
-        identities.append(recorded | {"guidance": teachers[-1].source.options.get("guidance")})
-        if identities[-1] != identities[0]:
+        teacher = teacher_overrides.applied_to(origin_of(source))
+        identity = {key: source.student.teacher.get(key) for key in ("sha256", "fine_tune", "settings")}
+        if teacher_overrides.negative_prompt is None:
+            identity["negative_prompt"] = source.student.teacher.get("negative_prompt")
+        identity["guidance"] = teacher.source.options.get("guidance")
+        teachers.append(teacher)
+        identities.append(identity)
+        if identity != identities[0]:
             raise UserError(
                 f"{students[0].name} and {source.name} differ in their teacher, its fine-tune or its guidance; "
                 "measure one at a time, or name a teacher with --model in place of --with-teacher"
@@ -249,13 +276,15 @@ def _teacher_row(rows: Sequence[PlannedModel], overrides: SamplingOptions) -> Pl
     return teachers[0]
 
 
-def _sampled_as(teacher: ModelSource, row: PlannedModel) -> PlannedModel:
+def _matched_to_teacher(teacher: ModelSource, row: Row) -> Row:
     """If a row names the students' teacher itself, it takes the teacher's Euler steps, and so is measured once."""
-    names_it = row.source.spec == teacher.spec and not (row.source.options.keys() & SAMPLING_KEYS or teacher.loras)
-    return _with_euler_steps(row) if names_it and _is_pipeline(row.source) else row
+    if row.source.spec != teacher.spec or not _is_pipeline(row.source):
+        return row
+    is_sampled_differently = row.source.options.keys() & SAMPLING_KEYS or teacher.loras
+    return row if is_sampled_differently else _with_euler_steps(row)
 
 
-def _with_euler_steps(row: PlannedModel) -> PlannedModel:
+def _with_euler_steps(row: Row) -> Row:
     """A pipeline with the steps of pdmd's training, which the untrained rows have too, unless it states a scheduler."""
     if row.source.kind != PIPELINE or row.source.options.get("scheduler"):
         return row
@@ -263,36 +292,34 @@ def _with_euler_steps(row: PlannedModel) -> PlannedModel:
 
 
 def _describe(
-    row: PlannedModel, memory: Memory, overrides: SamplingOptions, untrained: UndistilledBaselines | None
+    row: Row, memory: Memory, overrides: SamplingOptions, untrained: UndistilledBaselines | None
 ) -> list[LazyModel]:
     """Load each model of a row, the first one last, and return what is known of them. The `untrained` rows follow the
     first model."""
     name = row.name if overrides.lora and row.name else row.source.name  # with a LoRA it is another model
     runs_user_code = row.source.kind in (FUNCTION, LOADED, MODULE)
+    load_row = _plan_without_loading if overrides.dry_run else _load
     variants = _sweep(row)
     models: list[LazyModel] = []
-    with working_on(name, has_options=overrides.change_sampling or untrained is not None):
+    with working_on(name, has_options=overrides.changes_sampling or untrained is not None):
         for variant in reversed(variants):
-            its_untrained = untrained if variant is variants[0] else None
-            load = partial(
-                _plan if overrides.dry_run else _load, variant, overrides.compute_of(row.source), its_untrained
-            )
-            models[:0] = memory.describe(Group(load, runs_user_code))
+            baselines = untrained if variant is variants[0] else None
+            load = partial(load_row, variant, overrides.compute_of(row.source), baselines)
+            models = memory.describe(Group(load, runs_user_code)) + models
     return models
 
 
-def _sweep(row: PlannedModel) -> list[PlannedModel]:
+def _sweep(row: Row) -> list[Row]:
     """A row for each number of steps. Each is loaded as with that option alone, because other settings may depend on
     the steps."""
     if len(set(row.sweep)) < 2:
         return [row]
     return [
-        PlannedModel(row.source.with_options(steps=n), name=row.name, suffix=f"-{n}-steps")
-        for n in dict.fromkeys(row.sweep)
+        Row(row.source.with_options(steps=n), name=row.name, suffix=f"-{n}-steps") for n in dict.fromkeys(row.sweep)
     ]
 
 
-def _load(row: PlannedModel, compute: Compute, untrained: UndistilledBaselines | None) -> list[Model]:
+def _load(row: Row, compute: Compute, untrained: UndistilledBaselines | None) -> list[Model]:
     from pdmd.sample import load_model, load_source
 
     source = row.source
@@ -307,7 +334,7 @@ def _load(row: PlannedModel, compute: Compute, untrained: UndistilledBaselines |
         return _with_undistilled(model, untrained) if untrained else [model]
 
 
-def _plan(row: PlannedModel, compute: Compute, untrained: UndistilledBaselines | None) -> list[Any]:
+def _plan_without_loading(row: Row, compute: Compute, untrained: UndistilledBaselines | None) -> list[Any]:
     """As `_load`, for a dry run."""
     from .dry_run.planned import plan_loaded, plan_model, with_untrained_rows
 
@@ -334,7 +361,7 @@ def _teacher_first(teacher: Sequence[LazyModel], models: Sequence[LazyModel]) ->
     """The teacher's rows, then the other models. A model that is one of these rows is measured once."""
     others = list(models)
     for row in teacher:
-        duplicates = [model for model in others if _same(row, model)]
+        duplicates = [model for model in others if _make_same_samples(row, model)]
         if duplicates:
             others.remove(duplicates[0])
             row.name = duplicates[0].name
@@ -343,17 +370,21 @@ def _teacher_first(teacher: Sequence[LazyModel], models: Sequence[LazyModel]) ->
     return [*teacher, *others]
 
 
-def _complete_functions(models: Sequence[LazyModel]) -> None:
+def _give_functions_a_domain(models: Sequence[LazyModel]) -> None:
     """Give functions the prompts of a test world if the other models have them, so that they can be compared."""
-    other = next((model for model in models if model.identity.get("kind") != FUNCTION), None)
+    others = [model for model in models if model.identity.get("kind") != FUNCTION]
+    if not others:
+        return
     for model in models:
-        if other and model.identity.get("kind") == FUNCTION and model.domain == "open":
-            model.domain = other.domain
+        if model.identity.get("kind") == FUNCTION and model.domain == "open":
+            model.domain = others[0].domain
 
 
-def _same(first: Model, second: Model) -> bool:
+def _make_same_samples(first: Model, second: Model) -> bool:
     """Whether two models make the same samples."""
-    return json_sha256(without_path(first.identity), True) == json_sha256(without_path(second.identity), True)
+    first_checksum = json_sha256(without_path(first.identity), sort_keys=True)
+    second_checksum = json_sha256(without_path(second.identity), sort_keys=True)
+    return first_checksum == second_checksum
 
 
 def how_to_compare(request: Request, sources: Sequence[ModelSource], results: Sequence[Result]) -> str:
@@ -361,11 +392,13 @@ def how_to_compare(request: Request, sources: Sequence[ModelSource], results: Se
     if request.media or not sources or any(map(is_teacher, results)) or not sources[0].student:
         return ""
     advice = "To see what the student gains and keeps against its teacher, add --with-teacher"
-    speed, calls = results[0].speed, sources[0].student.teacher.get("network_calls")
+    speed = results[0].speed
+    teacher_calls = sources[0].student.teacher.get("network_calls")
     if speed is None or speed.network_calls is None:
         return f"{advice}."
-    if not isinstance(calls, int) or not 0 < calls < 10**6:
-        calls = DEFAULT_TEACHER_CALLS
-    seconds = speed.seconds + speed.denoising_seconds * (calls / speed.network_calls - 1)
-    samples = results[0].expected * len(request.suite.seeds) / request.shard.count
-    return f"{advice}: its samples take about {duration(samples * seconds)}."
+    if not isinstance(teacher_calls, int) or not 0 < teacher_calls < 10**6:
+        teacher_calls = DEFAULT_TEACHER_CALLS
+    # Only the denoising takes longer for the teacher, in proportion to its network calls.
+    seconds_per_sample = speed.seconds + speed.denoising_seconds * (teacher_calls / speed.network_calls - 1)
+    samples_per_rank = results[0].expected * len(request.suite.seeds) / request.shard.count
+    return f"{advice}: its samples take about {duration(samples_per_rank * seconds_per_sample)}."

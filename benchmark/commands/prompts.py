@@ -39,14 +39,18 @@ def prompts(
         raise UserError(f"--out {out}: it must end in {', '.join(FORMAT_BY_SUFFIX)}, or add --format")
     check_known(f"--domain {domain}", domain, SUITES[suite].prompt_files)
     chosen = load_prompts(SUITES[suite], domain).prompts
-    text = as_text(chosen, format or FORMAT_BY_SUFFIX[out.suffix.lower() if out else ".txt"])
+    if not format:
+        format = FORMAT_BY_SUFFIX[out.suffix.lower()] if out else "text"
+    text = as_text(chosen, format)
     if out is None:
         print(text, end="")
         return
     check_output("--out", out)
     write_output(out, text, kind="")
     sample = f"{chosen[0].id}_0.png" if SUITES[suite].frames == 1 else f"{chosen[0].id}.mp4"
-    command = f"pdmd bench --suite {suite} --media samples" + f" --domain {domain}" * (domain != "open")
+    command = f"pdmd bench --suite {suite} --media samples"
+    if domain != "open":
+        command += f" --domain {domain}"
     print(f"{len(chosen)} prompts: {visible(out)}")
     print(f"next: make samples named after their ids, such as samples/{sample}, then run\n  {command}")
 
@@ -55,7 +59,13 @@ def as_text(chosen: Sequence[Prompt], format: str) -> str:
     """Prompts as text, one a line; as csv, with a header; or as jsonl, which `pdmd bench --prompts` reads."""
     if format == "text":
         return "".join(f"{p.text}\n" for p in chosen)
-    rows = [{"id": p.id, "text": p.text, **({"image": p.image} if p.image else {}), "tags": p.tags} for p in chosen]
+    rows = []
+    for prompt in chosen:
+        row: dict[str, Any] = {"id": prompt.id, "text": prompt.text}
+        if prompt.image:
+            row["image"] = prompt.image
+        row["tags"] = prompt.tags
+        rows.append(row)
     if format == "jsonl":
         return "".join(json.dumps(row, ensure_ascii=False) + "\n" for row in rows)
     columns = [key for key in rows[0] if key != "tags"]

@@ -55,8 +55,10 @@ def report_on(paths: Sequence[Path], out: Path, base: str | None = None) -> tupl
     results = with_base_first(paths, base)
     base_result = next(iter(results.values()))
     results = {label: with_flow_of_base(base_result, saved) for label, saved in results.items()}
-    one_file = len(paths) == 1  # if it has several results, it is an earlier sets.json, which has no samples to pair
-    overview = None if one_file else overview_of(results, judge_all(results), guessed_base=base is None)
+    if len(paths) > 1:
+        overview = overview_of(results, judge_all(results), guessed_base=base is None)
+    else:  # a single file with several results is an earlier version's sets.json, which has no samples to pair
+        overview = None
     return write_joint_report(results, overview, out), overview
 
 

@@ -32,7 +32,8 @@ class Unguided(Guided):
         return self.steps
 
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
-        teacher, grid = self.teacher, self.teacher.grid(self.steps)
+        teacher = self.teacher
+        grid = teacher.grid(self.steps)
         experts = [expert_at(t, teacher.bounds) for t in grid[:-1]]
         return expert_flow(teacher, teacher.experts, experts, teacher.from_noise(x, grid[0]), cond, grid, self.progress)
 
@@ -65,44 +66,56 @@ def untrained_rows(teacher: Guided, calls: Sequence[int] = (), solvers: Sequence
 
 
 def plan_rows(
-    name: str, steps: int, calls_of: Callable[[int], int], calls: Sequence[int], solvers: Sequence[str]
+    name: str, steps: int, nfe_of_steps: Callable[[int], int], calls: Sequence[int], solvers: Sequence[str]
 ) -> list[UntrainedRow]:
     """A teacher of this many `steps` with each of the `solvers` at each NFE in `calls`; by default with all solvers at
-    DEFAULT_CALLS. Given only `calls`, it takes the two solvers with CFG, as version 0.4.0 did. `calls_of` gives the
+    DEFAULT_CALLS. Given only `calls`, it takes the two solvers with CFG, as version 0.4.0 did. `nfe_of_steps` gives the
     teacher's NFE for a number of steps.
 
     Raises UserError for an NFE that is too low for one step, or no lower than the teacher's own.
     """
-    all_calls = calls_of(steps)
-    has_cfg = all_calls > steps
-    solvers = solvers or (UNTRAINED_SOLVERS if has_cfg and not calls else SOLVERS)
-    calls = sorted(set(calls)) or [default for default in DEFAULT_CALLS if default < all_calls]
+    teacher_nfe = nfe_of_steps(steps)
+    has_cfg = teacher_nfe > steps
+
+    # Fill in the defaults.
+    if not solvers:
+        solvers = UNTRAINED_SOLVERS if has_cfg and not calls else SOLVERS
+    calls = sorted(set(calls)) or [default for default in DEFAULT_CALLS if default < teacher_nfe]
+
+    # Refuse baselines that the teacher cannot provide.
     if steps == 1 and not calls:
         raise OptionError(f"--with-untrained: {name} takes one step already; leave it out")
     if not calls:
-        raise OptionError(f"--with-untrained: {name} takes only {all_calls} NFE; choose fewer with --untrained-calls N")
+        raise OptionError(
+            f"--with-untrained: {name} takes only {teacher_nfe} NFE; choose fewer with --untrained-calls N"
+        )
     if UNGUIDED in solvers and not has_cfg:
         raise OptionError(f"--untrained-solver {UNGUIDED}: {name} has no CFG to leave out; choose euler")
     for wanted in calls:
-        if not calls_of(1) <= wanted < all_calls:
+        if not nfe_of_steps(1) <= wanted < teacher_nfe:
             raise OptionError(
-                f"--untrained-calls {wanted}: {name} takes {calls_of(1)} NFE for one step and {all_calls} for all; "
-                "choose at least the first and fewer than the second"
+                f"--untrained-calls {wanted}: {name} takes {nfe_of_steps(1)} NFE for one step and {teacher_nfe} for "
+                "all; choose at least the first and fewer than the second"
             )
-    guided_steps = sorted({_steps_within(calls_of, wanted) for wanted in calls})
+
+    # Make a row for each solver and NFE.
+    guided_steps = sorted({_steps_within(nfe_of_steps, wanted) for wanted in calls})
     rows = []
     for solver in dict.fromkeys(solvers):
-        for row_steps in calls if solver == UNGUIDED else guided_steps:
-            row_calls = row_steps if solver == UNGUIDED else calls_of(row_steps)
+        if solver == UNGUIDED:  # without CFG, each step is one call
+            steps_and_calls = [(count, count) for count in calls]
+        else:
+            steps_and_calls = [(count, nfe_of_steps(count)) for count in guided_steps]
+        for row_steps, row_calls in steps_and_calls:
             rows.append(UntrainedRow(f"{name}-{solver}-{row_calls}-calls", solver, row_steps, row_calls))
     return rows
 
 
-def _steps_within(calls_of: Callable[[int], int], calls: int) -> int:
+def _steps_within(nfe_of_steps: Callable[[int], int], calls: int) -> int:
     """The most steps that take an NFE of at most `calls`."""
     steps = 1
-    while calls_of(steps + 1) <= calls:
+    while nfe_of_steps(steps + 1) <= calls:
         steps += 1
-    if calls_of(steps) < calls:
-        log(f"--untrained-calls {calls}: a step with CFG takes 2 NFE, so the rows with CFG have {calls_of(steps)}")
+    if nfe_of_steps(steps) < calls:
+        log(f"--untrained-calls {calls}: a step with CFG takes 2 NFE, so the rows with CFG have {nfe_of_steps(steps)}")
     return steps

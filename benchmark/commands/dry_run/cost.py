@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from fractions import Fraction
@@ -18,7 +19,7 @@ from ...running.networks import networks_of_metrics
 from ...running.request import Request
 from ...samples.rounds import EARLY_ROUNDS, ids_in, rounds_of
 from ...scoring.raft_time import flops_of_folder, raft_flops, raft_time
-from ...suites import load_prompts
+from ...suites import Suite, load_prompts
 from .downloads import Download, downloads
 from .existing import existing_samples
 from .planned import PlannedModel
@@ -64,27 +65,33 @@ class SuiteWork:
 
 def work_of(request: Request, any_batch_size: bool) -> SuiteWork:
     """What a request's planned models have to sample. Raises UserError if their prompts cannot be read."""
-    suite, count = request.suite, 0
+    suite = request.suite
+    most_prompts = 0
     first_round: list[Work] = []
     whole: list[Work] = []
-    for planned in request.models:
-        model = cast(PlannedModel, planned)
+    for request_model in request.models:
+        model = cast(PlannedModel, request_model)
         prompts = load_prompts(suite, model.domain, request.prompts, request.limit)
-        generation = Generation(
-            suite, prompts, planned, 1 if model.one_at_a_time else request.batch_size, request.codec
-        )
+        batch_size = 1 if model.one_at_a_time else request.batch_size
+        generation = Generation(suite, prompts, request_model, batch_size, request.codec)
         existing = existing_samples(generation, model, request, any_batch_size)
-        flops = None
-        if model.architecture and model.network_calls:
-            flops = sample_flops(model.architecture, model.network_calls, suite.frames)
-        pixels = (suite.frames or model.frames) * math.prod(model.size) or None
         rounds = rounds_of(len(prompts.prompts))
-        for works, round in (first_round, rounds[0]), (whole, rounds[-1]):
-            ids = ids_in(round, prompts, suite, request.batch_size)
-            reused = None if existing is None else sum(existing[key] for key in ids)
-            works.append(Work(model, len(ids) * len(suite.seeds), reused, flops, pixels))
-        count = max(count, len(prompts.prompts))
-    return SuiteWork(suite.name, count, first_round, whole)
+        first_ids = ids_in(rounds[0], prompts, suite, request.batch_size)
+        all_ids = ids_in(rounds[-1], prompts, suite, request.batch_size)
+        first_round.append(_work_for_prompts(model, suite, first_ids, existing))
+        whole.append(_work_for_prompts(model, suite, all_ids, existing))
+        most_prompts = max(most_prompts, len(prompts.prompts))
+    return SuiteWork(suite.name, most_prompts, first_round, whole)
+
+
+def _work_for_prompts(model: PlannedModel, suite: Suite, ids: frozenset[str], existing: Counter[str] | None) -> Work:
+    """Return a model's work for the prompts with these `ids`. `existing` counts its reusable samples by prompt id."""
+    flops = None
+    if model.architecture and model.network_calls:
+        flops = sample_flops(model.architecture, model.network_calls, suite.frames)
+    pixels = (suite.frames or model.frames) * math.prod(model.size)  # 0 if the length or the size is not known
+    reused = None if existing is None else sum(existing[prompt_id] for prompt_id in ids)
+    return Work(model, len(ids) * len(suite.seeds), reused, flops, pixels or None)
 
 
 def dry_run(requests: Sequence[Request], device: str, dtype: str, any_batch_size: bool) -> list[str]:
@@ -100,7 +107,7 @@ def dry_run(requests: Sequence[Request], device: str, dtype: str, any_batch_size
             works += suite.whole
         if any(model.architecture for model in models):
             lines += [*_table_of_gpus(suites, dtype), ""]
-        lines += _unknowns(suites[0].whole)
+        lines += _notes_on_unknowns(suites[0].whole)
     if requests[0].media:
         lines.append("The folders of --media need no sampling. Only RAFT's time to measure them is estimated.")
     if time := raft_time(sum(map(_flops_of_raft, requests)), device):
@@ -108,7 +115,7 @@ def dry_run(requests: Sequence[Request], device: str, dtype: str, any_batch_size
     needed = downloads(requests, models, device)
     lines.append("Downloads:" if needed else "Downloads: none")
     lines += [f"  {download.description}" for download in needed]
-    return lines + _disk(needed, works)
+    return lines + _disk_lines(needed, works)
 
 
 def _flops_of_raft(request: Request) -> float:
@@ -123,18 +130,18 @@ def _flops_of_raft(request: Request) -> float:
     return flops
 
 
-def _disk(needed: Sequence[Download], works: Sequence[Work]) -> list[str]:
+def _disk_lines(needed: Sequence[Download], works: Sequence[Work]) -> list[str]:
     """The disk space of the downloads and of the missing samples. Only the run can tell how well samples compress."""
     lines = []
     if needed:
-        lines.append(f"  the downloads: {_total([download.size for download in needed])}")
+        lines.append(f"  the downloads: {_total_size([download.size for download in needed])}")
     if works:
         sizes = [None if work.pixels is None else BYTES_PER_PIXEL * work.pixels * work.remaining for work in works]
-        lines.append(f"  the missing samples, before compression: {_total(sizes)}")
+        lines.append(f"  the missing samples, before compression: {_total_size(sizes)}")
     return ["Disk, at most:", *lines] if lines else []
 
 
-def _total(sizes: Sequence[float | None]) -> str:
+def _total_size(sizes: Sequence[float | None]) -> str:
     """A sum of bytes in words. None stands for a size that is not known."""
     known = [size for size in sizes if size is not None]
     if not known:
@@ -145,20 +152,22 @@ def _total(sizes: Sequence[float | None]) -> str:
 
 def _table_of_models(suite: SuiteWork, dtype: str) -> list[str]:
     gpu = typical_gpu(read_gpus()[0])
-    sections = {f"all {suite.prompts} prompt{'s' * (suite.prompts != 1)}": suite.whole}
+    sections = {}
     if suite.prompts > FIRST_ROUND:
-        sections = {f"first round, {FIRST_ROUND} prompts": suite.first_round} | sections
-    lines = _row(f"{suite.suite}, on one {gpu.name}", list(MODEL_COLUMNS))
+        sections[f"first round, {FIRST_ROUND} prompts"] = suite.first_round
+    noun = "prompt" if suite.prompts == 1 else "prompts"
+    sections[f"all {suite.prompts} {noun}"] = suite.whole
+    lines = _table_row(f"{suite.suite}, on one {gpu.name}", list(MODEL_COLUMNS))
     for title, works in sections.items():
         lines.append(title)
         for work in works:
             existing = UNKNOWN if work.existing is None else f"{work.existing:,}"
             counts = [str(work.model.network_calls or UNKNOWN), f"{work.samples:,}", existing]
-            lines += _row(f"  {work.model.name}", [*counts, *_time_and_dollars(work.remaining_flops, gpu, dtype)])
+            lines += _table_row(f"  {work.model.name}", [*counts, *_time_and_dollars(work.remaining_flops, gpu, dtype)])
     return lines
 
 
-def _row(name: str, cells: Sequence[str]) -> list[str]:
+def _table_row(name: str, cells: Sequence[str]) -> list[str]:
     """A row of the table of models. The cells of a long name go into the next line."""
     columns = "".join(f"{cell:>{width}}" for cell, width in zip(cells, MODEL_COLUMNS.values(), strict=True))
     return [name.ljust(NAME_WIDTH) + columns] if len(name) <= NAME_WIDTH else [name, " " * NAME_WIDTH + columns]
@@ -170,9 +179,10 @@ def _table_of_gpus(suites: Sequence[SuiteWork], dtype: str) -> list[str]:
     for suite in suites:
         first_round += sum(work.remaining_flops or 0 for work in suite.first_round)
         whole += sum(work.remaining_flops or 0 for work in suite.whole)
-    sums = {"all prompts": whole}
+    sums = {}
     if any(suite.prompts > FIRST_ROUND for suite in suites):
-        sums = {"first round": first_round} | sums
+        sums["first round"] = first_round
+    sums["all prompts"] = whole
     is_complete = all(work.flops is not None for work in suites[0].whole)
     gpus, utilisation = read_gpus()
     title = "together" if is_complete else "together, at least"
@@ -191,12 +201,13 @@ def _table_of_gpus(suites: Sequence[SuiteWork], dtype: str) -> list[str]:
 def _time_and_dollars(flops: float | None, gpu: GPU, dtype: str) -> tuple[str, str]:
     if flops is None:
         return UNKNOWN, UNKNOWN
-    seconds = flops / gpu.speed(dtype, read_gpus()[1])
+    _, utilisation = read_gpus()
+    seconds = flops / gpu.speed(dtype, utilisation)
     time = "< 1 s" if 0 < seconds < 1 else duration(seconds)
     return time, "-" if gpu.price is None else f"{gpu.price * seconds / HOUR:,.2f}"
 
 
-def _unknowns(works: Sequence[Work]) -> list[str]:
+def _notes_on_unknowns(works: Sequence[Work]) -> list[str]:
     """A line for each model with an UNKNOWN value."""
     lines = []
     for work in works:

@@ -34,48 +34,50 @@ def downloads(requests: Sequence[Request], models: Sequence[PlannedModel], devic
     """Each download of a benchmark on this device, once."""
     needed = []
     for model in models:
-        needed += _of_model(model)
+        needed += _model_downloads(model)
     for request in requests:
-        needed += _of_metrics(request, device) if request.fetch else []
+        if request.fetch:
+            needed += _metric_downloads(request, device)
     return list(dict.fromkeys(needed))
 
 
-def _of_unknown_size(name: str) -> Download:
+def _unsized_download(name: str) -> Download:
     return Download(f"{name} (size unknown)")
 
 
-def _of_pipeline(name: str, architecture: Size | None) -> Download:
+def _pipeline_download(name: str, architecture: Size | None) -> Download:
     if architecture is None:
-        return _of_unknown_size(name)
+        return _unsized_download(name)
     size = download_bytes(architecture)
     return Download(f"{name} ({size / GB:.3g} GB, or half that in bfloat16)", size)
 
 
-def _of_network(source: WeightsSource, remark: str = "") -> Download:
+def _network_download(source: WeightsSource, remark: str = "") -> Download:
     number, unit = source.size.split()
     return Download(source.with_size + remark, float(number) * UNITS[unit] if unit in UNITS else None)
 
 
-def _of_model(model: PlannedModel) -> list[Download]:
+def _model_downloads(model: PlannedModel) -> list[Download]:
     needed = []
     source: ModelSource = model.source.alias_of or model.source
     if source.student and source.student.lora:
-        needed += [_of_unknown_size(source.spec)] if source.needs_download else []
+        if source.needs_download:
+            needed.append(_unsized_download(source.spec))
         source = source.base.alias_of or source.base
     if source.needs_download:
-        needed.append(_of_pipeline(source.spec, model.architecture))
-    return needed + [_of_unknown_size(lora) for lora in model.record.lora if local_lora_file(lora) is None]
+        needed.append(_pipeline_download(source.spec, model.architecture))
+    return needed + [_unsized_download(lora) for lora in model.record.lora if local_lora_file(lora) is None]
 
 
-def _of_metrics(request: Request, device: str) -> list[Download]:
+def _metric_downloads(request: Request, device: str) -> list[Download]:
     needed = networks_of_metrics(request, request.match_media())
     missing = {}
     for name in SOURCES:
         if name in needed and local_weights(name, request.weights) is None:
             missing[name] = source_of(name, request.weights)
     if "qwen_vl" not in missing or has_room(device):
-        return [_of_network(source) for source in missing.values()]
-    judge = missing.pop("qwen_vl")
-    others = [_of_network(source) for source in missing.values()]
+        return [_network_download(source) for source in missing.values()]
+    qwen_vl = missing.pop("qwen_vl")
+    others = [_network_download(source) for source in missing.values()]
     gpu_is_elsewhere = device.startswith("cuda") and not torch.cuda.is_available()
-    return [*others, _of_network(judge, ", on a large GPU")] if gpu_is_elsewhere else others
+    return [*others, _network_download(qwen_vl, ", on a large GPU")] if gpu_is_elsewhere else others

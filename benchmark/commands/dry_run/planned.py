@@ -63,14 +63,14 @@ def plan_model(source: ModelSource, compute: Compute) -> PlannedModel:
     if source.kind == FUNCTION:
         if source.options:
             raise OptionError(f"{source.name} samples by its own code, so it takes no {' or '.join(source.options)}")
-        return _of_function(source)
+        return _plan_function(source)
     record = resolve(source, downloads=False)
     is_student = source.student and not source.teacher_of
     identity: dict[str, Any] = {"kind": "student" if is_student else "teacher"}
     identity |= {"spec": source.spec, "lora": list(record.lora)}  # they stand for the checksums of its weights
     identity |= {key: compute.stated.get(key) for key in ("dtype", "device")}
     model = PlannedModel(source.short_name, source, identity, record=record)
-    return _of_module(model) if source.kind == MODULE else _of_pipeline(model)
+    return _plan_module(model) if source.kind == MODULE else _plan_pipeline(model)
 
 
 def plan_loaded(source: ModelSource, model: Any) -> PlannedModel:
@@ -83,7 +83,7 @@ def plan_loaded(source: ModelSource, model: Any) -> PlannedModel:
     return planned
 
 
-def _of_function(source: ModelSource) -> PlannedModel:
+def _plan_function(source: ModelSource) -> PlannedModel:
     """A function by the text of its file, because running the file may load weights."""
     identity = {"kind": FUNCTION, "spec": source.name, UNKNOWN_PARAMETERS: True}
     name = f"{source.folder.stem}-{source.spec}"
@@ -121,7 +121,7 @@ def _text_assigned(statement: ast.stmt, target: str) -> str:
     return str(statement.value.value) if target in map(source_of, statement.targets) else ""
 
 
-def _of_module(model: PlannedModel) -> PlannedModel:
+def _plan_module(model: PlannedModel) -> PlannedModel:
     source, record, module = model.source, model.record, model.source.module
     assert module
     steps = record.steps or module.steps
@@ -136,9 +136,10 @@ def _of_module(model: PlannedModel) -> PlannedModel:
     )
 
 
-def _of_pipeline(model: PlannedModel) -> PlannedModel:
+def _plan_pipeline(model: PlannedModel) -> PlannedModel:
     """If the pipeline can be a teacher, take that teacher's defaults and size."""
-    source, record = _as_teacher(model.source, model.record), model.record
+    record = model.record
+    source = _as_teacher(model.source, record)
     takes_euler_steps = record.sampler == EULER
     changes = {**record.overrides, **record.values("guidance", "shift", "negative_prompt", *SIZE_KEYS)}
     if "call" in {**source.pipeline.settings, **record.overrides}:
@@ -146,9 +147,12 @@ def _of_pipeline(model: PlannedModel) -> PlannedModel:
     try:
         if source.pipeline.folder.is_file():
             raise UserError("a single file would have to be converted first")
-        teacher, architecture = planned_teacher(source, changes), size_of(source, changes)
+        teacher = planned_teacher(source, changes)
+        architecture = size_of(source, changes)
     except UserError as error:
-        if isinstance(error, hub.HubError) or (isinstance(error, OptionError) and takes_euler_steps):
+        # Only a teacher can take pdmd's Euler steps, so the real run would refuse the setting too.
+        refuses_setting = isinstance(error, OptionError) and takes_euler_steps
+        if isinstance(error, hub.HubError) or refuses_setting:
             raise
         model = _with_settings(model, _defaults_of_call(source, record))
         return replace(model, unknown=str(error))
@@ -171,7 +175,8 @@ def _as_teacher(source: ModelSource, record: SamplingRecord) -> ModelSource:
 def _with_settings(model: PlannedModel, settings: Settings) -> PlannedModel:
     """A pipeline's plan, completed by its settings and their defaults."""
     record, architecture = model.record, model.architecture
-    steps, takes_euler_steps = record.steps or settings.steps, record.sampler == EULER
+    steps = record.steps or settings.steps
+    takes_euler_steps = record.sampler == EULER
     ignores_guidance = model.source.pipeline.files.index.get("is_distilled") and not takes_euler_steps
     has_cfg = not ignores_guidance and (architecture is None or architecture.guided)
     identity = model.identity | {"steps": steps}
@@ -192,12 +197,16 @@ def _with_settings(model: PlannedModel, settings: Settings) -> PlannedModel:
 
 def _defaults_of_call(source: ModelSource, record: SamplingRecord) -> Settings:
     """The stated settings of a pipeline, or else the defaults in the signature of its call. 0 steps are unknown."""
-    kind = record.pipeline_class
-    steps = arguments.default(kind, "num_inference_steps") if kind else None
-    guidance = arguments.default(kind, arguments.guidance_argument(kind)) if kind else None
+    pipeline_class = record.pipeline_class
+    steps = guidance = None
+    if pipeline_class:
+        steps = arguments.default(pipeline_class, "num_inference_steps")
+        guidance = arguments.default(pipeline_class, arguments.guidance_argument(pipeline_class))
     frames = 1 if source.pipeline.makes_only_images else 0
     takes_image = bool(TAKES_IMAGE.search(source.pipeline.files.class_name))
-    defaults = Settings("open", frames, 0, 0, 0, guidance or 1.0, steps or 0, image=takes_image)
+    defaults = Settings(
+        "open", frames, fps=0, height=0, width=0, guidance=guidance or 1.0, steps=steps or 0, image=takes_image
+    )
     return replace(defaults, **record.values("domain", "guidance", "negative_prompt", "image", *SIZE_KEYS))
 
 
@@ -215,13 +224,13 @@ def _sampling_identity(source: ModelSource, record: SamplingRecord, settings: Se
 
 def with_untrained_rows(teacher: PlannedModel, calls: Sequence[int], solvers: Sequence[str]) -> list[PlannedModel]:
     """A teacher and its undistilled baselines. Raises UserError as `untrained_rows` does."""
-    steps, all_calls = teacher.identity.get("steps"), teacher.network_calls
-    if teacher.identity["kind"] != "teacher" or teacher.one_at_a_time or not (steps and all_calls):
+    steps, teacher_nfe = teacher.identity.get("steps"), teacher.network_calls
+    if teacher.identity["kind"] != "teacher" or teacher.one_at_a_time or not (steps and teacher_nfe):
         raise OptionError(
             f"--with-untrained needs a teacher with pdmd's own steps as the first model, not {teacher.name}"
         )
     models = [teacher]
-    for row in plan_rows(teacher.name, steps, lambda n: n * all_calls // steps, calls, solvers):
+    for row in plan_rows(teacher.name, steps, lambda n: n * teacher_nfe // steps, calls, solvers):
         sampler = "predictor-corrector" if row.solver == PREDICTOR_CORRECTOR else EULER
         identity = teacher.identity | {"sampler": sampler, "steps": row.steps, "untrained": True}
         if row.solver == UNGUIDED:

@@ -26,7 +26,7 @@ from pdmd.train.run_config import read_config, recorded_teacher, trains_module
 def find_without_weights(name: str, moved: MovedTeacher | None = None) -> ModelSource:
     """As `find_trained`, but the result cannot be loaded. Raises UserError if there is no such model."""
     if names_checkpoint(name):
-        return _of_checkpoint(checkpoints.named(Path(name), warn), moved)
+        return _checkpoint_source(checkpoints.named(Path(name), warn), moved)
     if FUNCTION_NAME.fullmatch(name):
         return find_sampled(name)
     source = find_planned(name)
@@ -35,12 +35,13 @@ def find_without_weights(name: str, moved: MovedTeacher | None = None) -> ModelS
     return replace(find_model(name) if has_files else source, moved_teacher=moved)
 
 
-def _of_checkpoint(checkpoint: Path, moved: MovedTeacher | None) -> ModelSource:
+def _checkpoint_source(checkpoint: Path, moved: MovedTeacher | None) -> ModelSource:
     """A checkpoint's student, described as adapters without files on its run's teacher. They take the same work."""
     config, content = read_config(run_of_checkpoint(checkpoint))
     if trains_module(content):
         raise needs_module(checkpoint)
-    plan, teacher = config.plan(), recorded_teacher(content)
+    plan = config.plan()
+    teacher = recorded_teacher(content)
     adapters = LoraFiles(config.teacher, files=[], on=[])
     student = StudentFile(list(plan.grid), list(plan.experts), teacher, adapters)
     source = find_teacher(config.teacher, teacher, checkpoint, moved)
