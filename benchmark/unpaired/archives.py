@@ -45,14 +45,18 @@ class Batch:
         version = np.lib.format.read_magic(array)
         read_header = np.lib.format.read_array_header_1_0 if version == (1, 0) else np.lib.format.read_array_header_2_0
         shape, is_fortran, dtype = read_header(array)
-        if dtype != np.uint8 or is_fortran or len(shape) != 4 or not {shape[1], shape[3]} & {1, 3}:
+        has_shape_of_images = len(shape) == 4 and (shape[1] in (1, 3) or shape[3] in (1, 3))
+        if dtype != np.uint8 or is_fortran or not has_shape_of_images:
             raise UserError(f"{path} holds {dtype} {shape}; save the images as one array, uint8 (n, height, width, 3)")
-        self.array, self.start, self.shape = array, array.tell(), shape[1:]
+        self.array = array
+        self.start = array.tell()  # where the pixels begin
+        self.shape = shape[1:]  # of one image
         self.left_out: list[str] = []
         if others:
             arrays = listed([name.removesuffix(".npy") for name in others], ", ")
             self.left_out.append(f"{arrays}, because only one array counts; join batches with np.concatenate")
-        self.count, self.image_bytes = shape[0], math.prod(self.shape)
+        self.count = shape[0]
+        self.image_bytes = math.prod(self.shape)
         _check_size(path, self.count * max(1, self.image_bytes), self.image_bytes)
 
     def read(self, index: int) -> np.ndarray:
@@ -71,6 +75,8 @@ class Zipped:
         self.path, self.archive, self.scratch = path, archive, scratch
         self.members: list[zipfile.ZipInfo] = []
         self.left_out: list[str] = []
+
+        # Leave out what the names and sizes rule out, and check the total size before anything is unpacked.
         to_open = []
         for member in sorted(archive.infolist(), key=lambda member: member.filename):
             if member.is_dir() or EARLIER_FILE.fullmatch(member.filename):
@@ -85,6 +91,8 @@ class Zipped:
                 to_open.append(member)
         sizes = [member.file_size for member in to_open]
         _check_size(path, sum(sizes), max(sizes, default=0))
+
+        # Keep the images. A file with an unknown suffix is unpacked to see what it is.
         for member in to_open:
             kind = "image" if _suffix(member) in IMAGE_SUFFIXES else kind_of(self._unpacked(member))
             if kind == "image":
@@ -106,7 +114,8 @@ class Zipped:
 
     def _unpacked(self, member: zipfile.ZipInfo) -> Path:
         """A member as a file, which the next member may replace."""
-        file = self.scratch / f"image{_suffix(member) if _suffix(member) in IMAGE_SUFFIXES else ''}"
+        suffix = _suffix(member) if _suffix(member) in IMAGE_SUFFIXES else ""
+        file = self.scratch / f"image{suffix}"
         file.write_bytes(self.archive.read(member))
         return file
 

@@ -22,26 +22,35 @@ def artefacts_of_nearly_all(base: Sequence[np.ndarray], student: Sequence[np.nda
     """A failed check for each artefact that nearly all of the student's images have, and that the base's lack."""
     base_rows = [_statistics(image, number) for number, image in enumerate(base)]
     student_rows = [_statistics(image, number) for number, image in enumerate(student)]
-    typical = {"id": ""}
-    for name in base_rows[0].keys() - {"id", "look"}:
-        typical[name] = str(round(statistics.median(float(row[name]) for row in base_rows if name in row), 4))
+    typical = _median_row(base_rows)
     in_base = find_artefacts(Samples(base_rows, [typical] * len(base_rows)), student=False)
     in_student = find_artefacts(Samples(student_rows, [typical] * len(student_rows)))
     checks = []
     for name in _widespread(in_base, in_student):
-        says = "look like another image of their set" if name == "twin" else FAULTS[name].says
+        description = "look like another image of their set" if name == "twin" else FAULTS[name].says
         counted = f"{in_student[name].sum()} of {len(student)} checked images"
-        text = f"{counted} {says} (base: {in_base[name].sum()} of {len(base)})"
+        text = f"{counted} {description} (base: {in_base[name].sum()} of {len(base)})"
         checks.append(Check(name, FAILED, text, fault=FAULTS[name]))
     return checks
 
 
+def _median_row(rows: Sequence[ItemRow]) -> ItemRow:
+    """Return a row with the median of each statistic. The column "look" is a thumbnail, and has no median."""
+    medians = {"id": ""}
+    for name in rows[0].keys() - {"id", "look"}:
+        values = [float(row[name]) for row in rows if name in row]
+        medians[name] = str(round(statistics.median(values), 4))
+    return medians
+
+
 def _widespread(in_base: Mapping[str, np.ndarray], in_student: Mapping[str, np.ndarray]) -> list[str]:
     """The artefacts that nearly all of the student's images have, alone or else together."""
-    risen = [name for name in in_student if in_student[name].mean() > in_base[name].mean()]
-    alone = [name for name in risen if of_nearly_all(in_base[name], in_student[name])]
-    if alone or not risen:
-        return alone
-    any_in_base = np.any([in_base[name] for name in risen], axis=0)
-    any_in_student = np.any([in_student[name] for name in risen], axis=0)
-    return risen if of_nearly_all(any_in_base, any_in_student) else []
+    more_frequent = [name for name in in_student if in_student[name].mean() > in_base[name].mean()]
+    if not more_frequent:
+        return []
+    widespread_alone = [name for name in more_frequent if of_nearly_all(in_base[name], in_student[name])]
+    if widespread_alone:
+        return widespread_alone
+    any_in_base = np.any([in_base[name] for name in more_frequent], axis=0)
+    any_in_student = np.any([in_student[name] for name in more_frequent], axis=0)
+    return more_frequent if of_nearly_all(any_in_base, any_in_student) else []

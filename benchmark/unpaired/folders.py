@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import numpy as np
@@ -35,52 +36,91 @@ SHARED_SUBJECTS = (
 MIN_DISTINCT = 0.95
 
 
+@dataclass
+class _Remarks:
+    """What reading the two sides has shown.
+
+    notes     lines for below the table, such as which files were left out
+    repeats   a line for each set that has many identical images
+    failures  a failed check for each set that has too many unreadable images
+    """
+
+    notes: list[str]
+    repeats: list[str] = field(default_factory=list)
+    failures: list[Check] = field(default_factory=list)
+
+
 def compare_folders(
     folders: Sequence[Path], names: Sequence[str], encoder: Dinov2, quiet: bool, why_sets: str = ""
 ) -> SetComparison:
     """The images of the second folder or archive against those of the first. `why_sets` is a sentence that says why the
     files were not paired, unless the user chose sets. Raises UserError if a side has too few images."""
     rng = np.random.default_rng(0)
-    sets, notes, repeats, failures = [], [f"{why_sets} {NO_GATE}".strip()], [], []
+
+    # Read and embed both sides.
+    remarks = _Remarks(notes=[f"{why_sets} {NO_GATE}".strip()])
+    sets = []
     with progress_bars(quiet) as bars:
         for folder, name in zip(folders, names, strict=True):
             with _opened(folder, folders) as side:
                 if side.count > MAX_IMAGES:
-                    notes.append(f"{name} has {side.count:,} images; {MAX_IMAGES:,} of them were drawn at random.")
+                    note = f"{name} has {side.count:,} images; {MAX_IMAGES:,} of them were drawn at random."
+                    remarks.notes.append(note)
                 shuffled = rng.permutation(side.count)[:MAX_IMAGES].tolist()  # folders are often sorted by subject
                 read = read_set(side.read, shuffled, name, encoder, add_bar(bars, name))
-            count = len(read.images.embeddings)
-            left_out = read.unread + side.left_out
-            if count < MIN_IMAGES:
-                why = f". Left out: {left_out[0]}" if left_out else ""
-                raise UserError(f"{folder} has {count} readable images; a set needs {MIN_IMAGES}{why}")
-            if left_out:
-                notes.append(f"Left out of {name}: {listed(left_out, '; ')}")
-            if len(read.unread) > MAX_DAMAGED_SHARE * len(shuffled):
-                counted = f"{len(read.unread)} of {len(shuffled)} images of {name}"
-                failures.append(Check(MISSING, FAILED, f"{counted} cannot be read", fault=FAULTS[MISSING]))
-            distinct = len(set(read.checksums))
-            if distinct < MIN_DISTINCT * count:
-                repeats.append(
-                    f"{name} repeats itself: only {distinct} of its {count} images differ, which distorts the "
-                    "numbers; did several processes use one seed?"
-                )
+            _check_set(folder, read, side.left_out, len(shuffled), remarks)
             sets.append(read)
-    base, student = (read.images for read in sets)
-    row, floor = score_set(base.embeddings, student), _by_chance(base, student, rng)
-    too_close = row.metrics[KERNEL].high < 0 or share_subjects(base.embeddings, student.embeddings, rng)
-    shared = _copies(*sets) or ([SHARED_SUBJECTS] if too_close else [])
-    failures += artefacts_of_nearly_all(base.shown, student.shown)
+    base_read, student_read = sets
+    base, student = base_read.images, student_read.images
+
+    # Measure the student, and what chance alone would give.
+    scores = score_set(base.embeddings, student)
+    chance_scores = _by_chance(base, student, rng)
+
+    # Check whether the sets are too close to be independent draws. A kernel distance below 0 is one sign of that.
+    too_close = scores.metrics[KERNEL].high < 0 or share_subjects(base.embeddings, student.embeddings, rng)
+    overlap = _lines_on_copies(base_read, student_read)
+    if too_close and not overlap:
+        overlap = [SHARED_SUBJECTS]
+
+    # Put the answer into words, with the failures first.
+    failures = remarks.failures + artefacts_of_nearly_all(base.shown, student.shown)
+    failure_lines = [check.under(check.name) for check in failures]
     return SetComparison(
         title=f"{student.name} against {base.name}, as sets of {len(student.embeddings)} and {len(base.embeddings)} "
         f"images that are not paired{': FAILED' if failures else ''}",
-        summary=[check.under(check.name) for check in failures] + shared + repeats + in_words(row, floor),
+        summary=failure_lines + overlap + remarks.repeats + in_words(scores, chance_scores),
         reference=base,
-        rows=[row, floor],
-        notes=notes,
+        rows=[scores, chance_scores],
+        notes=remarks.notes,
         details={"encoder": encoder.provenance()},
         checks=failures,
     )
+
+
+def _check_set(folder: Path, read: ReadSet, skipped: list[str], drawn: int, remarks: _Remarks) -> None:
+    """Add a side's missing, unreadable and repeated images to `remarks`. `skipped` describes the files that were not
+    taken for images, and `drawn` is the number of images that pdmd tried to read.
+
+    Raises UserError if too few images could be read.
+    """
+    name = read.images.name
+    count = len(read.images.embeddings)
+    left_out = read.unread + skipped
+    if count < MIN_IMAGES:
+        why = f". Left out: {left_out[0]}" if left_out else ""
+        raise UserError(f"{folder} has {count} readable images; a set needs {MIN_IMAGES}{why}")
+    if left_out:
+        remarks.notes.append(f"Left out of {name}: {listed(left_out, '; ')}")
+    if len(read.unread) > MAX_DAMAGED_SHARE * drawn:
+        counted = f"{len(read.unread)} of {drawn} images of {name}"
+        remarks.failures.append(Check(MISSING, FAILED, f"{counted} cannot be read", fault=FAULTS[MISSING]))
+    distinct = len(set(read.checksums))
+    if distinct < MIN_DISTINCT * count:
+        remarks.repeats.append(
+            f"{name} repeats itself: only {distinct} of its {count} images differ, which distorts the "
+            "numbers; did several processes use one seed?"
+        )
 
 
 class Folder:
@@ -101,7 +141,7 @@ def _opened(side: Path, sides: Sequence[Path]) -> AbstractContextManager[Folder 
     return open_archive(side) if is_archive(side) else nullcontext(Folder(side, sides))
 
 
-def _copies(base: ReadSet, student: ReadSet) -> list[str]:
+def _lines_on_copies(base: ReadSet, student: ReadSet) -> list[str]:
     """A line that counts the student's images that the base has too, pixel for pixel; no line if there are none."""
     in_base, count = set(base.checksums), len(student.checksums)
     copies = sum(checksum in in_base for checksum in student.checksums)
@@ -119,12 +159,12 @@ def _by_chance(base: ImageSet, student: ImageSet, rng: np.random.Generator) -> S
     return score_set(first, ImageSet("by chance", second, ()))
 
 
-def in_words(row: SetScores, floor: SetScores) -> list[str]:
+def in_words(scores: SetScores, chance_scores: SetScores) -> list[str]:
     """Whether the sets differ, and the coverage beside what chance gives."""
-    differ = row.metrics[KERNEL].low > 0
-    coverage, by_chance = row.metrics["coverage"], floor.metrics["coverage"]
+    differ = scores.metrics[KERNEL].low > 0
+    coverage, by_chance = scores.metrics["coverage"], chance_scores.metrics["coverage"]
     return [
         "the sets differ by more than chance" if differ else "no clear difference between the sets",
-        f"{row.images.name} reaches {coverage.value:.0%} of the base ({coverage.low:.0%} to {coverage.high:.0%}); "
+        f"{scores.images.name} reaches {coverage.value:.0%} of the base ({coverage.low:.0%} to {coverage.high:.0%}); "
         f"an equal set would reach about {by_chance.value:.0%}",
     ]

@@ -48,17 +48,23 @@ class ImageSet:
 
 def generated(model: Model, name: str, seeds: range, encoder: Dinov2, batch_size: int, progress: Update) -> ImageSet:
     """One image of an unconditional model for each seed. Shipped and cached images are not generated again."""
-    ready = shipped.find(shipped.sampler_record(model.identity, encoder.digest, seeds[0]))
-    embeddings = [ready.embeddings[: len(seeds)]] if ready else []
-    shown = list(ready.pixels[: len(seeds)]) if ready else []
-    for start in range(len(ready.embeddings) if ready else 0, len(seeds), CHUNK):
+    embeddings: list[np.ndarray] = []
+    shown: list[np.ndarray] = []
+    first_missing = 0
+    shipped_set = shipped.find(shipped.sampler_record(model.identity, encoder.digest, seeds[0]))
+    if shipped_set:
+        embeddings.append(shipped_set.embeddings[: len(seeds)])
+        shown += list(shipped_set.pixels[: len(seeds)])
+        first_missing = len(shipped_set.embeddings)
+
+    for start in range(first_missing, len(seeds), CHUNK):
         progress(start, len(seeds))
-        pixels, vectors = _cached_or_new(model, seeds[start : start + CHUNK], encoder, batch_size)
-        embeddings.append(vectors)
-        if len(shown) == start:
+        pixels, chunk_embeddings = _cached_or_new(model, seeds[start : start + CHUNK], encoder, batch_size)
+        embeddings.append(chunk_embeddings)
+        if len(shown) == start:  # the shown images must belong to the first seeds, without a gap
             shown += list(pixels[: SHOWN - len(shown)])
     progress(len(seeds), len(seeds))
-    return ImageSet(name, np.concatenate(embeddings), shown, ready.provenance if ready else None)
+    return ImageSet(name, np.concatenate(embeddings), shown, shipped_set.provenance if shipped_set else None)
 
 
 def generated_and_timed(
@@ -78,10 +84,10 @@ def generated_and_timed(
 def _cached_or_new(model: Model, seeds: range, encoder: Dinov2, batch_size: int) -> tuple[np.ndarray, np.ndarray]:
     """The images for these seeds and their embeddings."""
     path = _cache_file(model.identity, seeds, encoder)
-    if cached := _read(path) or _cached_earlier(model, seeds, encoder):
+    if cached := _read_cache(path) or _cached_by_earlier_version(model, seeds, encoder):
         return cached
     pixels, embeddings = _generate(model, seeds, encoder, batch_size)
-    _write(path, pixels, embeddings)
+    _write_cache(path, pixels, embeddings)
     return pixels, embeddings
 
 
@@ -90,15 +96,20 @@ def _cache_file(identity: Mapping[str, Any], seeds: range, encoder: Dinov2) -> P
     return cache_folder("samples") / f"{key}.npz"
 
 
-def _cached_earlier(model: Model, seeds: range, encoder: Dinov2) -> tuple[np.ndarray, np.ndarray] | None:
+def _cached_by_earlier_version(model: Model, seeds: range, encoder: Dinov2) -> tuple[np.ndarray, np.ndarray] | None:
     """The images and embeddings that an earlier version of pdmd cached under a key without the teacher's configuration.
     They are used only if the model still reproduces the first image."""
-    identity = {key: value for key, value in model.identity.items() if key != CONFIGURATION}
-    cached = _read(_cache_file(identity, seeds, encoder)) if identity != model.identity else None
+    earlier_identity = {key: value for key, value in model.identity.items() if key != CONFIGURATION}
+    if earlier_identity == model.identity:
+        return None
+    cached = _read_cache(_cache_file(earlier_identity, seeds, encoder))
     if cached is None:
         return None
-    first, now = cached[0][0].astype(int), model.generate([""], seeds[:1])[0, 0]
-    return cached if first.shape == now.shape and np.abs(first - now).mean() < ROUNDING else None
+    cached_pixels, _ = cached
+    cached_image = cached_pixels[0].astype(int)
+    new_image = model.generate([""], seeds[:1])[0, 0]
+    is_reproduced = cached_image.shape == new_image.shape and np.abs(cached_image - new_image).mean() < ROUNDING
+    return cached if is_reproduced else None
 
 
 def _generate(model: Model, seeds: range, encoder: Dinov2, batch_size: int) -> tuple[np.ndarray, np.ndarray]:
@@ -109,7 +120,7 @@ def _generate(model: Model, seeds: range, encoder: Dinov2, batch_size: int) -> t
     return np.concatenate(batches), np.concatenate([encoder.embed(batch) for batch in batches])
 
 
-def _read(path: Path) -> tuple[np.ndarray, np.ndarray] | None:
+def _read_cache(path: Path) -> tuple[np.ndarray, np.ndarray] | None:
     """Cached images and their embeddings; None if the file is missing or damaged."""
     try:
         with np.load(io.BytesIO(read_cached(path)), allow_pickle=False) as file:
@@ -118,7 +129,7 @@ def _read(path: Path) -> tuple[np.ndarray, np.ndarray] | None:
         return None
 
 
-def _write(path: Path, pixels: np.ndarray, embeddings: np.ndarray) -> None:
+def _write_cache(path: Path, pixels: np.ndarray, embeddings: np.ndarray) -> None:
     content = io.BytesIO()
     np.savez(content, pixels=pixels, embeddings=embeddings)
     with contextlib.suppress(OSError, UserError):  # the benchmark works without a cache
@@ -140,8 +151,10 @@ def read_set(
 ) -> ReadSet:
     """Read and embed the images with the indices in `order`. The set follows `order`, but `read` is called with
     ascending indices, which is fastest for a compressed archive."""
-    embeddings, shown, unread, checksums = dict[int, np.ndarray](), dict[int, np.ndarray](), [], []
-    first = set(order[:SHOWN])
+    embeddings: dict[int, np.ndarray] = {}
+    shown: dict[int, np.ndarray] = {}
+    unread, checksums = [], []
+    indices_to_show = set(order[:SHOWN])
     for done, index in enumerate(sorted(order)):
         progress(done, len(order))
         try:
@@ -151,8 +164,9 @@ def read_set(
             continue
         embeddings[index] = encoder.embed(image[None])[0]
         checksums.append(hashlib.sha256(image.tobytes()).digest())
-        if index in first:
+        if index in indices_to_show:
             shown[index] = image
     progress(len(order), len(order))
-    in_order = np.array([embeddings[index] for index in order if index in embeddings])
-    return ReadSet(ImageSet(name, in_order, [shown[index] for index in order if index in shown]), unread, checksums)
+    embeddings_in_order = np.array([embeddings[index] for index in order if index in embeddings])
+    shown_in_order = [shown[index] for index in order if index in shown]
+    return ReadSet(ImageSet(name, embeddings_in_order, shown_in_order), unread, checksums)

@@ -22,6 +22,8 @@ def measure_points(model: Model) -> tuple[Modes, MeasuredSet]:
     another teacher, or if a sample is not finite."""
     mixture, points = modes.mixture_samples(model)
     spread = mixture.measure(points)
+
+    # Get each metric's interval from a jackknife, which leaves out one group of points at a time.
     groups = torch.arange(len(points)) % GROUPS
     without_one_group = [_metrics(mixture.measure(points[groups != group])) for group in range(GROUPS)]
     estimator = f"{len(points)} points against the mixture {json_sha256(asdict(mixture))[:12]}"
@@ -30,10 +32,13 @@ def measure_points(model: Model) -> tuple[Modes, MeasuredSet]:
         replicates = np.array([values[metric] for values in without_one_group])
         estimate = SMOOTH.interval(value, replicates, low=0)
         metrics[metric] = GroupedMetric(estimate, pseudo_values(value, replicates), estimator)
+
+    # Store the points' coordinates as the columns x0, x1 and so on.
     columns = {}
     for axis, coordinates in enumerate(points.T.tolist()):
         columns[f"x{axis}"] = [f"{coordinate:.6g}" for coordinate in coordinates]
-    identity, seeds = without_path(model.identity), range(len(points))
+    identity = without_path(model.identity)
+    seeds = range(len(points))
     return spread, MeasuredSet(MIXTURE, model.name, identity, seeds, metrics, columns=columns)
 
 

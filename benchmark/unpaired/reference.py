@@ -54,7 +54,7 @@ class Reference:
     def _without_one_group(self, scores: SetScores, metric: str) -> np.ndarray:
         """The jackknife replicates that leave out one group each. Precision and coverage are computed again, because
         their replicates in `scores` leave out several groups."""
-        row = SET_METRICS[metric]
-        if row.jackknife == SMOOTH:
+        spec = SET_METRICS[metric]
+        if spec.jackknife == SMOOTH:  # the jackknife that leaves out one group at a time
             return scores.replicates[metric]
-        return row.replicates(SMOOTH, self.images.embeddings, scores.images.embeddings)
+        return spec.replicates(SMOOTH, self.images.embeddings, scores.images.embeddings)

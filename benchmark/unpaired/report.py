@@ -33,7 +33,8 @@ def cells(row: SetScores) -> list[tuple[str, str]]:
     """Each metric's value and interval, as text."""
     texts = []
     for name in row.shown:
-        estimate, style = row.metrics[name], "z" + SET_METRICS[name].style
+        estimate = row.metrics[name]
+        style = "z" + SET_METRICS[name].style  # "z" prints -0 as 0
         texts.append((f"{estimate.value:{style}}", f"{estimate.low:{style}} to {estimate.high:{style}}"))
     return texts
 
@@ -48,7 +49,8 @@ class SetsReporter(Reporter[SetComparison]):
 
     def findings(self, medium: Medium) -> Findings:
         """The table has a row for each set, and a column for each metric. The summary begins with the failures."""
-        comparison, rows = self.comparison, []
+        comparison = self.comparison
+        rows = []
         for row in comparison.rows:
             rows.append([row.images.name, *(f"{value} ({interval})" for value, interval in cells(row))])
         return Findings(
@@ -68,7 +70,8 @@ class SetsReporter(Reporter[SetComparison]):
         return [Check("sets", comparison.verdict, "; ".join([comparison.title, *comparison.summary]))]
 
     def record(self) -> dict[str, Any]:
-        comparison, sets = self.comparison, {}
+        comparison = self.comparison
+        sets = {}
         for row in comparison.rows:
             metrics = {name: asdict(estimate) for name, estimate in row.metrics.items()}
             sets[row.images.name] = {"n": len(row.images.embeddings), **metrics}
@@ -114,11 +117,20 @@ def sheet(images: Sequence[np.ndarray], columns: int) -> np.ndarray:
 
 def write(comparison: SetComparison, out: Path) -> None:
     """Write sets.json, report.md with samples.png, and report.html into a folder."""
-    reporter, rows = SetsReporter(comparison), [row.images for row in comparison.rows]
-    picture = out / "samples.png"  # beside an earlier sets.json, it is pdmd's own
-    with nullcontext(picture) if owned(out / SETS_FILE).kind else keeping_earlier(picture) as file:
-        write_png(file, sheet([image for images in rows for image in images.shown[:16]], 16))
-    caption = f"The same noise in each column. From the top: {escape('; '.join(images.name for images in rows))}."
+    reporter = SetsReporter(comparison)
+    image_sets = [row.images for row in comparison.rows]
+
+    # Beside an earlier sets.json, an existing samples.png is pdmd's own. Otherwise it may be the user's, and is kept.
+    picture = out / "samples.png"
+    has_earlier_report = owned(out / SETS_FILE).kind
+    with nullcontext(picture) if has_earlier_report else keeping_earlier(picture) as file:
+        tiles: list[np.ndarray] = []
+        for images in image_sets:
+            tiles.extend(images.shown[:16])
+        write_png(file, sheet(tiles, 16))
+
+    names = "; ".join(images.name for images in image_sets)
+    caption = f"The same noise in each column. From the top: {escape(names)}."
     write_output(out / "report.md", f"{reporter.markdown()}\n![samples](samples.png)\n\n{caption}\n")
     write_output(out / "report.html", reporter.page())
     write_output(out / SETS_FILE, reporter.json(), kind="")

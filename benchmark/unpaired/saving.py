@@ -10,7 +10,6 @@ import re
 import shutil
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -69,10 +68,15 @@ def result_folders(names: Sequence[str], out: Path, suite: str) -> list[Path]:
     folders: list[Path] = []
     for name in names:
         stem = re.sub(r"[/\\:]+", "-", readable_name(name)).strip(".-") or "model"
-        candidates = (out / (f"{stem}-{number}" if number > 1 else stem) for number in count(1))
-        folders.append(next(folder for folder in candidates if folder not in folders))
-        if (other_suite := suite_in(folders[-1])) not in (None, suite):
-            raise UserError(f"{folders[-1]} holds a result of suite {other_suite!r}; give another --out")
+        folder = out / stem
+        number = 1
+        while folder in folders:
+            number += 1
+            folder = out / f"{stem}-{number}"
+        other_suite = suite_in(folder)
+        if other_suite not in (None, suite):
+            raise UserError(f"{folder} holds a result of suite {other_suite!r}; give another --out")
+        folders.append(folder)
     return folders
 
 
@@ -94,11 +98,10 @@ def save(measured: MeasuredSet, folder: Path) -> None:
 def _as_result(measured: MeasuredSet) -> Result:
     metrics = []
     for name, grouped in measured.metrics.items():
-        estimate, row = grouped.estimate, spec(name)
+        estimate = grouped.estimate
+        unit, direction = spec(name).unit, spec(name).direction
         interval = Interval(estimate.low, estimate.high, LEVEL, "jackknife")
-        metrics.append(
-            Metric(name, estimate.value, row.unit, row.direction, GROUPS, 0, interval, grouped.estimator, False)
-        )
+        metrics.append(Metric(name, estimate.value, unit, direction, GROUPS, 0, interval, grouped.estimator, False))
     return Result(
         schema_version=schema.SCHEMA_VERSION,
         suite=measured.suite,
@@ -153,8 +156,9 @@ def _items_csv(measured: MeasuredSet, files: Sequence[str]) -> str:
     rows: list[list[object]] = [[*ITEM_COLUMNS, "why", *measured.columns]]
     for index, seed in enumerate(measured.seeds):
         file = files[index] if index < len(files) else ""
-        own_columns = [column[index] for column in measured.columns.values()]
-        rows.append([_group_id(index), seed, "", file, 1, height, width, "", MANIFEST, *own_columns])
+        extra_cells = [column[index] for column in measured.columns.values()]
+        # A sample has no prompt, one frame and no frame rate.
+        rows.append([_group_id(index), seed, "", file, 1, height, width, "", MANIFEST, *extra_cells])
     return spreadsheet_text(rows)
 
 

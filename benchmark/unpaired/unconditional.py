@@ -92,8 +92,10 @@ def samplers_of(teacher: Guided, converged: bool = True) -> TeacherSamplers:
 def teacher_among(sources: Sequence[ModelSource]) -> ModelSource:
     """The first teacher among the models, or else the first student's own teacher. Raises UserError if that teacher is
     a local folder that cannot be found."""
-    teacher = next((source for source in sources if not source.student), None)
-    return teacher or origin_of(sources[0])
+    for source in sources:
+        if not source.student:
+            return source
+    return origin_of(sources[0])
 
 
 def bench(
@@ -109,6 +111,7 @@ def bench(
     """Measure unconditional models against their teacher, and save a result for each of them and for the teacher in
     `out`. With `steps`, the reference is the teacher with that many Euler steps. Raises UserError if a model cannot be
     loaded."""
+    # Load the teacher, and sample all sets.
     source = teacher_among(sources)
     with working_on(source.name, has_options=steps is not None):
         teacher = load_source(source.with_options(steps=steps), compute)
@@ -119,28 +122,25 @@ def bench(
     sets = _sample_sets(models, teacher, samplers, encoder, images, batch_size, quiet)
 
     # Measure the sets, and place each model on the ladders.
-    reference = sets.reference.embeddings
-    twins = sets.teacher[samplers.reference].embeddings if samplers.converged else None
-    rows = [score_set(reference, image_set, twins) for image_set in sets.models]
-    teacher_rows = {sampler: score_set(reference, image_set, twins) for sampler, image_set in sets.teacher.items()}
+    second_draw = sets.teacher[samplers.reference].embeddings if samplers.converged else None
+    rows = [score_set(sets.reference.embeddings, image_set, second_draw) for image_set in sets.models]
+    teacher_rows = {}
+    for sampler, image_set in sets.teacher.items():
+        teacher_rows[sampler] = score_set(sets.reference.embeddings, image_set, second_draw)
     ladders = _ladders(samplers, teacher_rows)
-    standings: dict[str, dict[str, EquivalentSteps]] = {}
+    standings: dict[str, dict[str, EquivalentSteps]] = {}  # by the ladder's key, and then by the model's name
     for key, ladder in ladders.items():
         standings[key] = {row.images.name: ladder.standing(row) for row in rows}
 
     # Save a result for each model, which can be compared with that of another benchmark.
-    against = Reference(sets.reference, samplers.reference.identity, encoder)
+    reference = Reference(sets.reference, samplers.reference.identity, encoder)
     for row, name, folder in zip(rows, models, folders, strict=True):
-        save(against.as_result(row, name, sets.identities[name], sets.speeds[name]), folder)
+        save(reference.as_result(row, name, sets.identities[name], sets.speeds[name]), folder)
     teacher_identity = without_path(teacher.identity) | pin_record(teacher.pin)
-    save(against.as_result(teacher_rows[teacher], teacher.name, teacher_identity, sets.teacher_speed), teacher_folder)
+    save(reference.as_result(teacher_rows[teacher], teacher.name, teacher_identity, sets.teacher_speed), teacher_folder)
 
     # Put the result into words.
-    summary = []
-    for name in models:
-        places = [ladder.in_words(standings[key][name]) for key, ladder in ladders.items()]
-        summary.append(f"{name}: {' and '.join(places)}; {speedup(sets.teacher_speed, sets.speeds[name])}")
-    summary += [_against_the_first(row, rows[0]) for row in rows[1:]]
+    summary = _summary(rows, ladders, standings, sets)
     notes = _notes(samplers, models, bool(sets.shipped))
     notes += [f"{name}: {speed.in_detail()}." for name, speed in {**sets.speeds, "teacher": sets.teacher_speed}.items()]
     details = {
@@ -170,7 +170,9 @@ def _sample_sets(
 ) -> SampledSets:
     """Sample and time all sets. The models come first, so that a damaged model is found at once."""
     seeds = range(SECOND_DRAW, SECOND_DRAW + images)
-    identities, speeds, model_sets, teacher_sets = {}, {}, [], {}
+    identities, speeds = {}, {}
+    model_sets = []
+    teacher_sets = {}
     with progress_bars(quiet) as bars:
         for name, source in models.items():
             with working_on(source.name):
@@ -180,11 +182,12 @@ def _sample_sets(
             image_set, speeds[name] = generated_and_timed(model, name, seeds, encoder, batch_size, add_bar(bars, name))
             model_sets.append(image_set)
         for name, sampler in samplers.by_name().items():
-            job = sampler, name, seeds, encoder, batch_size, add_bar(bars, name)
+            bar = add_bar(bars, name)
             if sampler is teacher:
-                teacher_sets[sampler], teacher_speed = generated_and_timed(*job)
+                image_set, teacher_speed = generated_and_timed(sampler, name, seeds, encoder, batch_size, bar)
             else:
-                teacher_sets[sampler] = generated(*job)
+                image_set = generated(sampler, name, seeds, encoder, batch_size, bar)
+            teacher_sets[sampler] = image_set
         name = "teacher, converged" if samplers.converged else f"teacher, {teacher.steps} steps"
         reference = generated(samplers.reference, name, range(images), encoder, batch_size, add_bar(bars, name))
     return SampledSets(reference, model_sets, teacher_sets, identities, speeds, teacher_speed)
@@ -198,6 +201,22 @@ def _ladders(samplers: TeacherSamplers, rows: Mapping[Guided, SetScores]) -> dic
         best = {steps: rows[sampler] for steps, sampler in samplers.best_solver.items()}
         ladders["best_solver_standings"] = Ladder("the best solver", 2, best)
     return ladders
+
+
+def _summary(
+    rows: Sequence[SetScores],
+    ladders: Mapping[str, Ladder],
+    standings: Mapping[str, Mapping[str, EquivalentSteps]],
+    sets: SampledSets,
+) -> list[str]:
+    """Return a line with each model's places on the ladders and its speed-up, and then a line that compares each later
+    model with the first."""
+    lines = []
+    for row in rows:
+        name = row.images.name
+        places = [ladder.in_words(standings[key][name]) for key, ladder in ladders.items()]
+        lines.append(f"{name}: {' and '.join(places)}; {speedup(sets.teacher_speed, sets.speeds[name])}")
+    return lines + [_against_the_first(row, rows[0]) for row in rows[1:]]
 
 
 def _against_the_first(row: SetScores, first: SetScores) -> str:
