@@ -50,10 +50,14 @@ def export(
     own_teacher, moved = read_teacher_option(teacher)
     if own_teacher:
         raise UserError(f"--teacher {teacher}: the student of your own module cannot be exported; use its run folder")
-    source, tables = find_trained(model, device, find_model, moved=moved), []
+    source = find_trained(model, device, find_model, moved=moved)
     check_is_used(moved, [source])
+
+    # Make a table from each result file. A file may hold several models, and only this student's numbers are taken.
+    tables = []
     for path in dict.fromkeys(result or []):
         results = load_all(locate(path) if path.is_dir() or path.suffix == ".json" else path)
-        index = find_measured(source, path, [measured.generation.get("model", {}) for measured in results])
+        identities = [measured.generation.get("model", {}) for measured in results]
+        index = find_measured(source, path, identities)
         tables.append(table([results[index]]))
     print(visible(export_student(source, to, format, tables, compute)))

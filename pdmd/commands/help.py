@@ -116,7 +116,8 @@ class GroupedCommand(TyperCommand):
             return super().parse_args(ctx, args)
         except Exception as error:  # newer versions of typer keep the class of this error private
             option = getattr(error, "option_name", "") if type(error).__name__ == "NoSuchOption" else ""
-            if pointer := option and pointer_for(str(self.name), option):
+            pointer = pointer_for(str(self.name), option) if option else ""
+            if pointer:
                 raise UserError(f"{self.name} has no option {option}; {pointer}") from error
             raise
 

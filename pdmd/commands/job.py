@@ -6,9 +6,10 @@ Most bad input is refused before torch is loaded, so the imports stand in the fu
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from contextlib import closing
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from pdmd.commands.training import preflight
 from pdmd.commands.training.progress import run_with_progress
@@ -72,7 +73,8 @@ def _begin(job: Job) -> tuple[Run, Task]:
 def _resume(job: Job) -> tuple[Run, Task | None]:
     """Train an interrupted run to its end, or a finished run further."""
     assert job.out
-    folder, changes = job.out, job.changes()
+    folder = job.out
+    changes = job.changes()
     job.log(f"loading {folder}")
     from pdmd.train.checkpoints import last_step
     from pdmd.train.compat import first_expert_warning
@@ -87,12 +89,7 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
         is_finished = has_student(run.student) and config.generator_steps == run.config.generator_steps
         preflight.check_changes_are_used(folder, config, changes, is_finished)
         if is_finished:
-            has_moved = bool(changes.keys() & {"teacher", "teacher_lora"})
-            if job.module or {"teacher", "prompts"} <= changes.keys():  # or the caller would get another run's student
-                task = _load(job, config, teacher_of_run(job, run, config), run, checkpointed=step > 0)
-                check_same_teacher(run, task)
-            if has_moved and not job.module:
-                record_moved_teacher(job, run, config)
+            _confirm_finished(job, run, config, changes, checkpointed=step > 0)
             job.log(f"{folder} is finished: its student is {run.student}")
             return run, None
 
@@ -100,13 +97,28 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
         task = _load(job, config, teacher_of_run(job, run, config), run, checkpointed=step > 0)
         if task.teacher.kind == MODULE:
             check_same_teacher(run, task)
-        if step and (warning := first_expert_warning(run, task.teacher.bounds)):
+        warning = first_expert_warning(run, task.teacher.bounds) if step else ""
+        if warning:
             warn_on_rank_0(warning)
 
         # 3. Train.
         origin = f"its own settings, resuming after step {step}" if step else "its own settings"
         _train(job, run, task, resume=True, origin=origin)
         return run, task
+
+
+def _confirm_finished(job: Job, run: Run, config: Config, changes: Mapping[str, Any], checkpointed: bool) -> None:
+    """Check that a finished run is the run that the job means, and record its teacher's new place if it has moved.
+
+    A job with a module, or with both another teacher and other prompts, may describe a different run. Its teacher is
+    loaded and compared, since the caller would otherwise get the student of the wrong run.
+    """
+    if job.module or ("teacher" in changes and "prompts" in changes):
+        task = _load(job, config, teacher_of_run(job, run, config), run, checkpointed)
+        check_same_teacher(run, task)
+    has_moved = "teacher" in changes or "teacher_lora" in changes
+    if has_moved and not job.module:
+        record_moved_teacher(job, run, config)
 
 
 def _load(

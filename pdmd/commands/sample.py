@@ -21,6 +21,8 @@ from pdmd.teachers.sources.published import TI2V_ADVICE
 from pdmd.teachers.sources.sampling import STRENGTHS, Strength, check_sides, spacing_options
 
 if TYPE_CHECKING:
+    import numpy as np
+
     from pdmd.sample import Model, Sampler
 
 #: The number of samples on an unconditional model's sheet, and in each of its rows.
@@ -75,7 +77,8 @@ def sample(
     from pdmd.train.teacher_option import check_is_used, read_teacher_option
     from pdmd.train.trained import find_trained
 
-    strength = _strength(lora_strength, files=len(lora or ())) if lora_strength else None
+    # 1. Check the options that do not depend on the model.
+    strength = _lora_strength(lora_strength, files=len(lora or ())) if lora_strength else None
     check_number("--frames", frames)
     check_sides(height, width)
     check_number("--steps", steps, 1, 1000)
@@ -84,6 +87,8 @@ def sample(
     for file in image or ():
         if not file.exists():
             raise UserError(f"--image {file} does not exist")
+
+    # 2. Find the model, and check the other options against it. --teacher names a module or a teacher that has moved.
     own_teacher, moved = read_teacher_option(teacher)
     module = own_teacher.module if own_teacher else None
     source = find_trained(model, device, module=module, moved=moved).with_options(**spacing)
@@ -92,22 +97,15 @@ def sample(
     source = source.with_options(height=height, width=width, lora=lora, lora_strength=strength)
     unconditional = source.kind == UNCONDITIONAL
     seeds = seed or list(range(SHEET_SAMPLES if unconditional else 1))
-    takes_prompts = bool(source.module.condition) if source.module else source.takes_prompts
-    if prompt and (unconditional or (module and not takes_prompts)):
-        raise UserError(
-            f"{model} makes {'images' if unconditional else 'samples'} without a prompt: leave out --prompt"
-        )
-    if prompt is None and takes_prompts:
-        raise UserError("--prompt is missing; say what the sample shows")
-    prompt = prompt or ""
+    prompt = _checked_prompt(prompt, model, source, has_own_module=bool(module))
     for number in seeds:
         check_number("--seed", number, 0, 2**62)
-    if expected := source.outline:
-        _output_path(expected, prompt, image, frames, len(seeds), out)  # before minutes of loading
+    if outline := source.outline:  # what the model generates, if that is known without loading it
+        _output_path(outline, prompt, image, frames, len(seeds), out)  # before minutes of loading
     compute = compute_in(device, dtype or (module.dtype if module else None))
 
+    # 3. Load the model.
     from pdmd.io.progress import add_bar, announce, progress_bars
-    from pdmd.media import contact_sheet, write_png, write_video
     from pdmd.sample import Sampler, load_source, unread_text
 
     announce(f"loading {model}")
@@ -122,32 +120,52 @@ def sample(
         for warning in unread_text(loaded, [("--prompt", prompt)]):
             warn(warning)
     if images and isinstance(loaded, Sampler):
-        _follow_shape(loaded.teacher, source, images[0])
+        _follow_aspect_ratio(loaded.teacher, source, images[0])
+
+    # 4. Sample, and write the file.
     print(visible(f"sampling {loaded.name}: {getattr(loaded, 'sampling', '')}"), file=sys.stderr)
     if source.kind == MIXTURE and not seed:
         from pdmd.sample.modes import plot_samples
 
         plot_samples(loaded, path)
-        _report(loaded, path)
-        return
-    if unconditional and len(seeds) > 1:
+    elif unconditional and len(seeds) > 1:
         _write_sheet(loaded, seeds, frames, path)
-        _report(loaded, path)
-        return
-    with progress_bars() as bars:
-        if hasattr(loaded, "progress"):
-            loaded.progress = add_bar(bars, f"sampling {loaded.name}, step")
-        pixels = loaded.generate([prompt] * len(seeds), seeds, frames, images)
-    path = _output_path(loaded, prompt, image, pixels.shape[1], len(seeds), out)  # a function's length is known now
+    else:
+        with progress_bars() as bars:
+            if hasattr(loaded, "progress"):
+                loaded.progress = add_bar(bars, f"sampling {loaded.name}, step")
+            pixels = loaded.generate([prompt] * len(seeds), seeds, frames, images)
+        # If the model is a Python function, the length of its samples is only known now.
+        path = _output_path(loaded, prompt, image, pixels.shape[1], len(seeds), out)
+        _write_samples(loaded, pixels, len(seeds), path)
+    _report(loaded, path)
+
+
+def _checked_prompt(prompt: str | None, name: str, source: ModelSource, has_own_module: bool) -> str:
+    """Return the prompt, or "" if there is none. Raises UserError if the model needs a prompt that is missing, or if an
+    unconditional model or module is given one."""
+    unconditional = source.kind == UNCONDITIONAL
+    takes_prompts = bool(source.module.condition) if source.module else source.takes_prompts
+    if prompt and (unconditional or (has_own_module and not takes_prompts)):
+        raise UserError(f"{name} makes {'images' if unconditional else 'samples'} without a prompt: leave out --prompt")
+    if prompt is None and takes_prompts:
+        raise UserError("--prompt is missing; say what the sample shows")
+    return prompt or ""
+
+
+def _write_samples(model: Model, pixels: np.ndarray, seed_count: int, path: Path) -> None:
+    """Write `pixels`, uint8 (seeds, frames, H, W, 3), as a clip or an image. Several seeds make a contact sheet."""
+    from pdmd.media import contact_sheet, write_png, write_video
+
+    frames, height = pixels.shape[1:3]
     with keeping_earlier(path, SAMPLE) as file:
-        if len(seeds) > 1:
-            scale = max(1, 128 // pixels.shape[2])  # small frames are enlarged, to be seen
-            write_png(file, contact_sheet(list(pixels), columns=min(5, pixels.shape[1]), scale=scale))
-        elif pixels.shape[1] == 1:
+        if seed_count > 1:
+            scale = max(1, 128 // height)  # small frames are enlarged, to be seen
+            write_png(file, contact_sheet(list(pixels), columns=min(5, frames), scale=scale))
+        elif frames == 1:
             write_png(file, pixels[0, 0])
         else:
-            write_video(file, pixels[0], loaded.fps)
-    _report(loaded, path)
+            write_video(file, pixels[0], model.fps)
 
 
 def _report(model: Model, path: Path) -> None:
@@ -166,8 +184,9 @@ def _write_array(model: Sampler, prompt: str, seeds: list[int], frames: int | No
     if path.suffix != ".npy":
         raise UserError(f"--out {path}: the samples of {model.name} are not images, and need .npy")
     check_place("--out", path)
-    samples, content = model.latents([prompt], seeds, frames), BytesIO()
+    samples = model.latents([prompt], seeds, frames)
     check_finite(samples, model.name, seeds)
+    content = BytesIO()
     np.save(content, samples.cpu().numpy())
     with keeping_earlier(path, SAMPLE) as file:
         write_bytes(file, content.getvalue())
@@ -181,7 +200,7 @@ def _read_references(files: list[Path]) -> References:
     return images if len(images) > 1 else images[0]
 
 
-def _follow_shape(teacher: Teacher, source: ModelSource, images: References) -> None:
+def _follow_aspect_ratio(teacher: Teacher, source: ModelSource, images: References) -> None:
     """Make an edit in the shape of its image, unless the user has set a size. A student always has a size, which is
     that of its training; only a pdmd.json beside LoRA files is the user's."""
     if source.student:
@@ -209,15 +228,18 @@ def _write_sheet(model: Model, seeds: list[int], frames: int | None, path: Path)
         write_png(file, image_grid(images, min(SHEET_COLUMNS, len(seeds)), scale=max(1, 96 // len(images[0]))))
 
 
-def _strength(strengths: list[float], files: int) -> Strength:
+def _lora_strength(strengths: list[float], files: int) -> Strength:
     """One strength for each LoRA file if there are that many; otherwise the last one for all."""
     differ = len(set(strengths)) > 1
-    used = strengths if differ and len(strengths) == files else strengths[-1:]
-    for strength in used:
-        check_number("--lora-strength", strength, STRENGTHS.low, STRENGTHS.high)
-    if differ and len(used) == 1:
-        warn(f"every LoRA gets the last --lora-strength, {used[0]:g}; to give each its own, state one for each --lora")
-    return used if len(used) > 1 else used[0]
+    if differ and len(strengths) == files:
+        for strength in strengths:
+            check_number("--lora-strength", strength, STRENGTHS.low, STRENGTHS.high)
+        return strengths
+    last = strengths[-1]
+    check_number("--lora-strength", last, STRENGTHS.low, STRENGTHS.high)
+    if differ:
+        warn(f"every LoRA gets the last --lora-strength, {last:g}; to give each its own, state one for each --lora")
+    return last
 
 
 def _output_path(
@@ -231,9 +253,14 @@ def _output_path(
         advice = TI2V_ADVICE if image and model.domain == "open" and model.frames != 1 else ""
         raise UserError(f"model {model.name} {needs}{advice}")
     domain_of(model.domain).check_prompts([prompt], "--prompt")
-    what, suffix = ("an image", ".png") if samples > 1 or (frames or model.frames) == 1 else ("a clip", ".mp4")
+    length = frames or model.frames  # 0 if only the samples will tell
+    if samples > 1 or length == 1:
+        what, suffix = "an image", ".png"
+    else:
+        what, suffix = "a clip", ".mp4"
     path = out or Path(f"sample{suffix}")
-    if path.suffix != suffix and (frames or model.frames or samples > 1):
+    is_format_known = length or samples > 1
+    if is_format_known and path.suffix != suffix:
         raise UserError(f"--out {path}: {what} needs {suffix}")
     if not path.parent.is_dir():
         raise UserError(f"--out {path}: there is no folder {path.parent}")

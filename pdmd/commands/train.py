@@ -104,35 +104,44 @@ def train(
     """
     if json and not dry_run:
         raise UserError("--json writes the numbers of --dry-run; those of a run are in its metrics.jsonl")
-    options = {"student": student, "fake": fake, "device": device}
-    overrides = [*(f"{key}={value}" for key, value in options.items() if value), *(set_ or [])]
-    if not dry_run:
-        _check_not_under_srun()
     if dry_run:
         gpus = max(gpus, processes)
-    elif processes > 1 and "LOCAL_RANK" not in os.environ:
-        from pdmd.distributed.launcher import launch
+        if FUNCTION_NAME.fullmatch(teacher or ""):
+            raise UserError("--dry-run cannot estimate your own module; time a short run with --set generator_steps=10")
+    else:
+        _check_not_under_srun()
+        if processes > 1 and "LOCAL_RANK" not in os.environ:  # the launched processes have this variable
+            from pdmd.distributed.launcher import launch
 
-        with warnings_as_sigterm():
-            raise typer.Exit(launch(sys.argv[1:], processes))
-    if dry_run and FUNCTION_NAME.fullmatch(teacher or ""):
-        raise UserError("--dry-run cannot estimate your own module; time a short run with --set generator_steps=10")
+            with warnings_as_sigterm():
+                raise typer.Exit(launch(sys.argv[1:], processes))
+
+    # These three options are short for --set KEY=VALUE.
+    shortcuts = {"student": student, "fake": fake, "device": device}
+    overrides = [f"{key}={value}" for key, value in shortcuts.items() if value]
+    overrides += set_ or []
     job = Job(method, teacher, recipe, overrides, out, resume, trainer=trainer)
-    with warnings_as_sigterm(), _processes(out, dry_run):
-        if resume and out is None:
-            raise UserError("--resume needs --out, the folder of the run to resume")
-        if resume and out:
-            check_no_checkpoint(out)
-        if resume and not (job.continues or method or teacher or recipe):  # no new run, so --out is probably mistyped
-            raise UserError(f"{out} is not a run folder: it has no config.json")
+    with warnings_as_sigterm(), _process_group(out, dry_run):
+        if resume:
+            _check_resume(job)
         if dry_run and trainer is not None:
             warn_on_rank_0(f"--dry-run leaves out the memory and time that {job.own_trainer.cls.__name__} adds")
         if not dry_run:
             _train(job, gpus)
         elif out and job.continues:
-            _dry_run_of_the_rest(out, job.changes(), gpus, json)
+            _dry_run_of_a_resumed_run(out, job.changes(), gpus, json)
         else:
             _dry_run_of_a_new_run(job, gpus, json)
+
+
+def _check_resume(job: Job) -> None:
+    """Raise UserError unless --resume has a run to continue, or the options describe a new run to start."""
+    if job.out is None:
+        raise UserError("--resume needs --out, the folder of the run to resume")
+    check_no_checkpoint(job.out)
+    describes_new_run = job.method or job.teacher or job.recipe
+    if not (job.continues or describes_new_run):  # --out is probably mistyped
+        raise UserError(f"{job.out} is not a run folder: it has no config.json")
 
 
 def _train(job: Job, gpus: int) -> None:
@@ -211,16 +220,16 @@ def _computed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: b
 DRY_RUNS = {UNCONDITIONAL: _timed_dry_run, PIPELINE: _computed_dry_run}
 
 
-def _dry_run_of_the_rest(folder: Path, changes: Mapping[str, Any], gpus: int, json: Path | None) -> None:
+def _dry_run_of_a_resumed_run(folder: Path, changes: Mapping[str, Any], gpus: int, json: Path | None) -> None:
     """Print what a run with these `changes` would need, and how much of it is done. The run's folder is only read."""
     from pdmd.train.checkpoints import last_step
     from pdmd.train.resume import amended
     from pdmd.train.run_config import read_config, teacher_pin
 
-    begun, content = read_config(folder, teacher=changes.get("teacher", ""))
-    config = amended(folder, begun, changes)
+    stored_config, content = read_config(folder, teacher=changes.get("teacher", ""))
+    config = amended(folder, stored_config, changes)
     source = find_planned(config.teacher, teacher_pin(content))
-    done = begun.generator_steps if has_student(folder / STUDENT) else last_step(folder / CHECKPOINTS)
+    done = stored_config.generator_steps if has_student(folder / STUDENT) else last_step(folder / CHECKPOINTS)
     total = config.generator_steps
     with json_output(json) as write:
         write(as_json(_dry_run(source, config, gpus, resumed=True) | {"steps_done": done}))
@@ -238,7 +247,7 @@ def _check_not_under_srun() -> None:
 
 
 @contextlib.contextmanager
-def _processes(out: Path | None, dry_run: bool) -> Iterator[None]:
+def _process_group(out: Path | None, dry_run: bool) -> Iterator[None]:
     """Under torchrun, join the process group, so that one rank reports an error for all. That loads torch. Raises
     UserError if the ranks do not share the disk of `out`."""
     if "WORLD_SIZE" not in os.environ:

@@ -58,12 +58,11 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
 
     from pdmd.distributed import processes
     from pdmd.memory import advice
-    from pdmd.memory.sizes import read_size, size_of_run
     from pdmd.train.experts import on_teachers_experts
-    from pdmd.train.sizes import size_settings
 
+    # Can the settings work?
     is_tiny = source.kind == MIXTURE
-    if is_tiny:  # on its tiny networks two threads mostly wait for each other
+    if is_tiny:  # on the toy teacher's tiny networks, two threads mostly wait for each other
         torch.set_num_threads(1)
     job.own_trainer.check(config.plan())
     _check_settings(config, source, has_begun)
@@ -75,24 +74,37 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
         )
 
     # Does it fit, and what will it cost?
-    first_size, *other_sizes = size_settings(config, source)
-    size = read_size(source, warn_on_rank_0, first_size)
-    size = size_of_run(source, config) if size and other_sizes else size
-    config = on_teachers_experts(config, size.bounds) if size else config
-    memory_warning = size and advice.check(size, config, resumed=not is_new)
-    if memory_warning:
-        warn_on_rank_0(memory_warning)
+    size = _teacher_size(config, source)
+    if size:
+        config = on_teachers_experts(config, size.bounds)
+        if memory_warning := advice.check(size, config, resumed=not is_new):
+            warn_on_rank_0(memory_warning)
     if is_new and config.device == "cpu" and not is_tiny and torch.cuda.is_available():
         job.log("a GPU stands idle: add --device cuda to train on it")
     if is_new and size:
         _show_costs(job, config, source, size)
 
-    # Can it be faster?
-    should_tune = processes.broadcast(bool(is_new and size and config.tune and advice.long_run_seconds(size, config)))
-    if should_tune and size and not processes.any_rank(not advice.should_keep_attention(size, config)):
-        config = replace(config, keep_attention=True)
-        job.log("there is room to keep attention's output: training with keep_attention=true")
+    # Can it be faster? All ranks must come to the same answers.
+    is_worth_tuning = bool(is_new and size and config.tune and advice.long_run_seconds(size, config))
+    should_tune = processes.broadcast(is_worth_tuning)
+    if should_tune and size:
+        any_rank_objects = processes.any_rank(not advice.should_keep_attention(size, config))
+        if not any_rank_objects:
+            config = replace(config, keep_attention=True)
+            job.log("there is room to keep attention's output: training with keep_attention=true")
     return Checked(config, size, should_tune)
+
+
+def _teacher_size(config: Config, source: ModelSource) -> Size | None:
+    """Return the teacher's bytes and operations at the resolutions of this run, or None if they are not known."""
+    from pdmd.memory.sizes import read_size, size_of_run
+    from pdmd.train.sizes import size_settings
+
+    first_resolution, *other_resolutions = size_settings(config, source)
+    size = read_size(source, warn_on_rank_0, first_resolution)
+    if size and other_resolutions:
+        return size_of_run(source, config)
+    return size
 
 
 def after_loading(job: Job, task: Task, source: ModelSource, checked: Checked, is_new: bool) -> None:
@@ -105,7 +117,8 @@ def after_loading(job: Job, task: Task, source: ModelSource, checked: Checked, i
     if is_new:
         _advise_longer_prompts(task)
         _advise_trigger_words(task)
-    if is_new and config.steps > max(task.teacher.steps, type(config).steps):
+    default_steps = type(config).steps
+    if is_new and config.steps > max(task.teacher.steps, default_steps):
         warn_on_rank_0(
             f"steps={config.steps} gives the student more sampling steps than its teacher's {task.teacher.steps}; the "
             "number of updates is generator_steps"
@@ -124,11 +137,17 @@ def _show_costs(job: Job, config: Config, source: ModelSource, size: Size) -> No
     from pdmd.memory import advice
 
     folder = job.out or RUNS
-    for line in filter(None, (*advice.outlook(size, config), advice.free_student(config))):
-        job.log(line)
-    disk_warnings = advice.check_disk(size, config, folder), advice.check_embeddings(size, config, folder)
-    for warning in filter(None, (*disk_warnings, advice.check_download(source, size))):
-        warn_on_rank_0(warning)
+    for line in [*advice.outlook(size, config), advice.free_student(config)]:
+        if line:
+            job.log(line)
+    disk_warnings = [
+        advice.check_disk(size, config, folder),
+        advice.check_embeddings(size, config, folder),
+        advice.check_download(source, size),
+    ]
+    for warning in disk_warnings:
+        if warning:
+            warn_on_rank_0(warning)
 
 
 def _check_same_weights(task: Task, name: str) -> None:
@@ -145,7 +164,6 @@ def _check_settings(config: Config, source: ModelSource, has_begun: bool) -> Non
     from pdmd.config import Config
     from pdmd.distributed import processes
     from pdmd.recipes.module import check_module_settings
-    from pdmd.train.schedule import share_of_start
 
     check_device(config.device)
     processes.check_own_device(config.device)
@@ -155,10 +173,26 @@ def _check_settings(config: Config, source: ModelSource, has_begun: bool) -> Non
         require("attention")
     if source.module:
         check_module_settings(source.module, vars(config), vars(Config()))
-    distilled = [(source.alias_of or source).name] if source.is_distilled and not source.module else []
-    for model in (*distilled, *filter(needs_few_steps, config.lora_files)):
+    _warn_of_distilled_teacher(config, source)
+    if not has_begun:
+        _warn_of_slow_ema(config)
+
+
+def _warn_of_distilled_teacher(config: Config, source: ModelSource) -> None:
+    """Warn if the teacher, or a LoRA that is merged into it, is a few-step model already."""
+    distilled = []
+    if source.is_distilled and not source.module:
+        distilled.append((source.alias_of or source).name)
+    distilled += [name for name in config.lora_files if needs_few_steps(name)]
+    for model in distilled:
         warn_on_rank_0(f"{model} is distilled already and needs few steps; distil its base model instead")
-    share = 0.0 if has_begun else share_of_start(config)
+
+
+def _warn_of_slow_ema(config: Config) -> None:
+    """Warn if the run is so short that the initial weights would still make up much of the exported EMA."""
+    from pdmd.train.schedule import share_of_start
+
+    share = share_of_start(config)
     if share > MAX_TEACHER_IN_EMA:
         initial = "those of start_from" if config.start_from else "the teacher's"
         warn_on_rank_0(

@@ -31,7 +31,7 @@ def run_with_progress(job: Job, run: Run, updates: int, train: Callable[[Reporte
     with progress_bars(job.quiet or processes.rank() > 0) as progress:
         bar = progress.add_task("starting", total=updates)
         latest: dict[str, float] = {}  # validation metrics stay on the screen until the next validation
-        failures: list[BaseException] = []
+        callback_errors: list[BaseException] = []
 
         def on_step(step: int, total: int, stage: int, row: dict[str, float]) -> None:
             latest.update(row)
@@ -43,7 +43,7 @@ def run_with_progress(job: Job, run: Run, updates: int, train: Callable[[Reporte
             except BaseException as error:
                 if threading.current_thread() is not threading.main_thread():  # only that thread gets signals
                     raise
-                failures.append(error)
+                callback_errors.append(error)
                 signal.raise_signal(signal.SIGINT)  # the run saves this step and stops, as after Ctrl-C
 
         report = Reporter(on_step, warn_on_rank_0, partial(log_line, progress), partial(add_joint_bar, progress))
@@ -55,15 +55,18 @@ def run_with_progress(job: Job, run: Run, updates: int, train: Callable[[Reporte
             if processes.rank() == 0:
                 where = f"interrupted at step {stop}" if isinstance(stop, Interrupted) else "interrupted"
                 print(visible(f"{where}; resume with: {run.resume_command}"), file=sys.stderr)
-            if not failures:
+            if not callback_errors:
                 raise Interrupted(last_step(run.checkpoints)) from None
-        if failures:
-            raise failures[0]
+        if callback_errors:
+            raise callback_errors[0]
 
 
 def _metric_lines(row: Mapping[str, float]) -> list[str]:
     """A line with the losses in a row of metrics.jsonl, and a line with its validation metrics if it has any."""
-    name, loss = ("critic", row["fake_loss"]) if "fake_loss" in row else ("error", row["gradient"])
+    if "fake_loss" in row:
+        name, loss = "critic", row["fake_loss"]
+    else:
+        name, loss = "error", row["gradient"]
     losses = f"{name} {loss:.3f}  |g| {row['gradient_norm']:.3f}"
     if "moved" in row and row["moved"] < 1:  # it only shows whether the student has begun to learn
         losses += f"  moved {row['moved']:.0%}"

@@ -63,7 +63,8 @@ def check_same_teacher(run: Run, task: Task) -> None:
     from pdmd.teachers.families.module import ModuleTeacher
     from pdmd.teachers.families.module_fingerprint import FINGERPRINT, SURELY_CHANGED
 
-    teacher, file = task.teacher, run.folder / "config.json"
+    teacher = task.teacher
+    file = run.folder / "config.json"
     if not run.begun_with:
         return
     run.check_same(teacher.identity(), task.batches.sha256, teacher.earlier_identities())
