@@ -1,10 +1,22 @@
-"""The benchmark's commands, one file each: bench.py, compare.py, history.py, prompts.py and report.py. They import what
-they need only when they run, so that `pdmd --help` starts quickly.
+"""The benchmark's commands. Each command reads its options, checks them, and calls the benchmark. Start with bench.py.
 
-bench_options.py          the options of `pdmd bench`; bench_checks.py and bench_base.py check them
-models.py                 the models that these options name; undistilled.py adds the teacher with fewer steps
-bench_without_prompts.py  unconditional models and the mixture
-bench_dry_run.py          what a run would cost, from dry_run/
-in_memory.py              `pdmd.bench`, the same command as a function
-earlier_answers.py        removes what an earlier `pdmd compare` left
+The commands import what they need only when they run, so that `pdmd --help` starts quickly.
+
+bench.py                  `pdmd bench`, which samples models and measures the samples
+compare.py                `pdmd compare`, which judges a student against its base
+report.py                 `pdmd report`, which puts stored results into one table
+history.py                `pdmd history`, which shows stored results over time
+prompts.py                `pdmd prompts`, which prints a suite's prompts
+in_memory.py              `pdmd.bench`, the Python function for `pdmd bench`
+
+The other files help these commands:
+
+bench_options.py          the options of `pdmd bench`
+bench_checks.py           refuses bad options before anything is loaded
+bench_base.py             chooses the base that the models are judged against, and checks the gates
+models.py                 turns the options into the list of models to measure
+undistilled.py            the undistilled baselines, which are the teacher with fewer steps
+bench_without_prompts.py  `pdmd bench` for unconditional models and for the toy teacher `mixture`
+bench_dry_run.py          prints what a run would cost; dry_run/ makes the estimate
+earlier_answers.py        removes the files of an earlier `pdmd compare`, so that CI cannot publish them
 """

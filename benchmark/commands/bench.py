@@ -1,4 +1,13 @@
-"""The command `pdmd bench`. `pdmd.bench` joins it at `run_bench`."""
+"""The command `pdmd bench`, which samples models, measures the samples and prints the results.
+
+This file turns the options into a Request for each suite, and hands the requests to ../run.py. A suite is a set of
+prompts, seeds and metrics, such as `motion`. The Python function `pdmd.bench` (in_memory.py) calls `run_bench` too.
+Read `_bench` for the steps in order.
+
+A model appears in two forms. A ModelSource is what the model's name stands for, and holds no loaded weights. A
+LazyModel is a row of the result table, and loads its weights when its turn comes. A "module" is the user's own network,
+wrapped in a FlowModel. The "base" is the model or result that the others are judged against.
+"""
 
 from __future__ import annotations
 
@@ -49,12 +58,12 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Call:
-    """What a Python program says beyond the command's options.
+    """The arguments of `pdmd.bench` that the command's options cannot express.
 
-    in_memory       the sources of the objects among its models, by the names that stand for them in the options
-    teacher         a FlowModel in place of the option's file
-    prompts         a list of prompts; the option's file is then a temporary copy of it
-    request         fields of the Request, which replace what the options and the command line give
+    in_memory       the sources of the models that are Python objects, by their placeholder names in `options.model`
+    teacher         a FlowModel that takes the place of --teacher FILE.py:FUNCTION
+    prompts         a list of prompts; `options.prompts` is then a temporary file with the same prompts
+    request         fields of the Request, which override the values from the options and the command line
     shows_results   whether the table is printed
     """
 
@@ -66,6 +75,7 @@ class Call:
 
     @property
     def modules(self) -> list[FlowModel]:
+        """Return the FlowModels that the program has passed, whether as the teacher or among the models."""
         modules = [self.teacher, *(source.module for source in self.in_memory.values())]
         return [module for module in modules if module is not None]
 
@@ -97,7 +107,10 @@ bench.__signature__ = inspect.signature(Options, eval_str=True)  # type: ignore[
 
 
 def run_bench(options: Options, call: Call | None = None) -> list[Path]:
-    """Run the benchmark, for the command line or for the `call` of a program. Returns the path of each result.json."""
+    """Run the benchmark, and return the path of each result.json. `call` is None for the command line.
+
+    If a model fails, its result from an earlier run is marked as stale, so that nobody takes it for the new result.
+    """
     from ..results.stale import marking_stale
 
     with json_output(options.json) as write:
@@ -110,7 +123,7 @@ def run_bench(options: Options, call: Call | None = None) -> list[Path]:
 
 
 def _result_folders(options: Options, suites: Sequence[Suite]) -> list[tuple[Path, str]]:
-    """The folders into which the benchmark may write results, each with its suite."""
+    """Return the folders into which the benchmark may write results, each with the name of its suite."""
     if options.action or options.dry_run:
         return []
     names = [suite.name for suite in suites]
@@ -120,6 +133,8 @@ def _result_folders(options: Options, suites: Sequence[Suite]) -> list[tuple[Pat
 
 
 def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Measured:
+    """Find the models, run each suite on them, and return the results. A dry run and the action prepare-i2v stop
+    earlier, and return no results."""
     from pdmd.io.terminal import show
     from pdmd.train.teacher_option import read_teacher_option
     from pdmd.train.trained import with_each_checkpoint
@@ -215,8 +230,10 @@ def _with_models(requests: list[Request], options: Options, models: Sequence[Laz
 
 
 def _compute(options: Options) -> Compute:
-    """How the models run. Raises UserError for an unknown device or dtype. A dry run may name a GPU of another
-    machine."""
+    """Return the device and the precision in which the models run. Raises UserError for an unknown device or dtype.
+
+    A dry run may name a GPU that this machine lacks, since the estimate may be for another machine.
+    """
     if lacks_gpu(options):
         return replace(compute_in("cpu", options.dtype or "bfloat16"), device=options.device)
     return compute_in(options.device, options.dtype)
@@ -225,8 +242,12 @@ def _compute(options: Options) -> Compute:
 def _find_models(
     options: Options, call: Call, teacher: ModelSource | None, moved: MovedTeacher | None
 ) -> list[ModelSource]:
-    """The source of each model. Raises UserError if there is no such model, if its samples are no pictures, or if an
-    option for teachers fits no model."""
+    """Return the source of each model. `teacher` is the user's module if --teacher names one, and `moved` is the new
+    place of a student's teacher if --teacher names that.
+
+    Raises UserError if there is no such model, if its samples are not pictures, or if --teacher or --with-teacher fits
+    no model.
+    """
     from pdmd.train.teacher_option import check_is_used
 
     from ..results.stale import working_on
@@ -254,7 +275,11 @@ def _find_models(
 
 
 def _find_model(name: str, options: Options, teacher: ModelSource | None, moved: MovedTeacher | None) -> ModelSource:
-    """A model by name. Beside the students of the user's own `teacher`, there may be that teacher and any rival."""
+    """Return the source of the model with this name.
+
+    A student of the user's module `teacher` can only be found with that module. The name is tried without the module
+    first, because the benchmark may also have the teacher itself, and models that have nothing to do with it.
+    """
     from pdmd.train.trained import find_trained
 
     if options.dry_run:
@@ -272,8 +297,11 @@ def _find_model(name: str, options: Options, teacher: ModelSource | None, moved:
 
 
 def _with_module_prompts(module: FlowModel, request: Request) -> Request:
-    """The request with a module's own prompts, since it may know no others. They are cut or repeated to as many as the
-    suite has, because gates need some dozens. Each has its own seeds."""
+    """Return the request with the module's prompts in place of the suite's, since the module may understand no others.
+
+    The prompts are cut or repeated to the number that the suite has, because a verdict needs some dozens. A repeated
+    prompt gets other seeds each time.
+    """
     count = len(load_prompts(request.suite, "open").prompts)
     module_prompts = [text for text in module.prompts if text.strip()]
     texts = list(islice(cycle(module_prompts), count))
@@ -288,6 +316,7 @@ def prompt_file(prompts: Sequence[str], out: Path) -> Path:
 
 
 def _with_default_batch_size(request: Request, models: Sequence[LazyModel]) -> Request:
+    """Return the request with the smallest default batch size of all ranks."""
     from ..running.batch_size import default_batch_size
 
     sizes = request.shard.gather(default_batch_size(models, request.suite.frames, request.device))
@@ -301,7 +330,7 @@ def _with_base(request: Request, sources: Sequence[ModelSource], is_dry_run: boo
 
 
 def _table_name(source: ModelSource) -> str:
-    """The name of a model that is sampled in only one way."""
+    """Return a model's name in the result table, provided that the model is sampled in only one way."""
     if source.module and not source.student:
         return source.module.name
     return f"{source.folder.stem}-{source.spec}" if source.kind == FUNCTION else source.short_name
@@ -310,7 +339,8 @@ def _table_name(source: ModelSource) -> str:
 def _models_to_measure(
     options: Options, sources: Sequence[ModelSource], call: Call, is_program: bool
 ) -> list[LazyModel]:
-    """The models to measure. Prints how each is sampled."""
+    """Return the models in the order of the result table, with the teacher, sweeps and baselines that the options ask
+    for. Print how each model is sampled."""
     from pdmd.io.terminal import show
 
     from .models import SamplingOptions, UndistilledBaselines, plan_models
@@ -341,7 +371,10 @@ def _models_to_measure(
 
 
 def _newest_model(teacher: str | None) -> str:
-    """The newest finished run, or else the user's `teacher` or the built-in one. Prints which model was chosen."""
+    """Return the model to measure if the user names none, and print its name.
+
+    That is the newest finished run. Without a finished run it is the user's `teacher`, or else the built-in teacher.
+    """
     from pdmd.train.run import newest_finished
 
     from ..generating.shard import own_shard
@@ -355,7 +388,7 @@ def _newest_model(teacher: str | None) -> str:
 
 
 def _requests(options: Options, suites: Sequence[Suite], command: str, call: Call) -> list[Request]:
-    """A benchmark run for each suite, still without models. Raises UserError for bad input."""
+    """Return a Request for each suite, still without models. Raises UserError for bad input."""
     from pdmd.media import CODEC, LOSSLESS
 
     from ..generating.generation import BATCH_SIZE
@@ -364,6 +397,7 @@ def _requests(options: Options, suites: Sequence[Suite], command: str, call: Cal
     from ..running.request import Request  # slow to import, and not needed for a mixture
 
     shard = ALONE if options.dry_run else call.request.get("shard")
+    # Most options have a field of the same name in a Request. The others are converted below.
     settings = {name: value for name, value in vars(options).items() if name in Request.__dataclass_fields__}
     settings |= {
         "models": (),
@@ -384,7 +418,8 @@ def _requests(options: Options, suites: Sequence[Suite], command: str, call: Cal
 
 
 def _names_media_first() -> bool:
-    """Whether the command line has --media before --model. typer does not keep the order of two options."""
+    """Return whether the command line has --media before --model. It reads sys.argv, because typer does not keep the
+    order of two options."""
     for word in sys.argv:
         option = word.partition("=")[0]
         if option in ("--media", "--model"):
@@ -399,8 +434,8 @@ def _run_silently(request: Request) -> list[Path]:
 
 
 def _run(request: Request, sources: Sequence[ModelSource]) -> list[Path]:
-    """Run one suite. Print the answer, the numbers, what is missing, and where the reports are. Returns the paths of
-    the results."""
+    """Run one suite, and return the paths of its results. Print the answer, the numbers, what is missing, and where the
+    reports are."""
     from ..render.result_report.terminal import show_results
     from ..results.schema import load
     from ..run import run_benchmark
@@ -413,8 +448,11 @@ def _run(request: Request, sources: Sequence[ModelSource]) -> list[Path]:
 
 
 def _prepare_i2v(model: Model, request: Request, out: Path) -> None:
-    """Make the first frames of the motion-i2v suite, the images for the diversity suite, or those of the user's own
-    prompts, into `out`."""
+    """Generate input images with the model, and write them into `out`. This is the action `pdmd bench prepare-i2v`.
+
+    By default the images are the first frames of the motion-i2v suite. With --suite diversity they are the images to
+    edit, and with --prompts they belong to the user's prompts.
+    """
     from pdmd.io.progress import add_bar, progress_bars
 
     from ..generating.generation import Generation

@@ -1,5 +1,11 @@
-"""The options --base, --gates and --until-decided of `pdmd bench`: what the models are judged against, and whether
-that can work. All of it is checked before the first sample."""
+"""Resolves and checks the options --base, --gates and --until-decided of `pdmd bench`.
+
+The base is what the other models are judged against. It is a model or a folder of this run, or a result that was stored
+earlier. A gate limits how much worse than the base a metric may be. With --until-decided, a model is sampled only until
+it has passed or failed its gates.
+
+bench.py calls `with_base` before the first sample is made, so that no run ends with results that cannot be judged.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +31,8 @@ if TYPE_CHECKING:
 
 
 def with_base(request: Request, model_names: Mapping[Path, str], is_dry_run: bool) -> Request:
-    """The request with its base resolved. `model_names` has each model's name in the table, by what --model calls it.
+    """Return the request with its base resolved. `model_names` maps each value of --model to the model's name in the
+    result table.
 
     Raises UserError if there is no such base, or if the base or the gates do not fit the run.
     """
@@ -59,7 +66,8 @@ def _check_user_metrics(base_file: Path, request: Request) -> None:
 
 
 def _with_named_base(request: Request, base: str, model_names: Mapping[Path, str]) -> Request:
-    """--base is a folder in `out`, a model or a folder as --model or --media names it, or a result anywhere else."""
+    """Return the request with the base that --base names. `request.base` is then a subfolder of `request.out`, or else
+    `request.stored_base` is the path of a result.json."""
     # A row of this run, by its name in the table.
     if base in request.names:
         return request
@@ -87,7 +95,8 @@ def _with_named_base(request: Request, base: str, model_names: Mapping[Path, str
 
 
 def _default_base(request: Request) -> str:
-    """The first row of the table, unless that is a student and a teacher follows it."""
+    """Return the name of the table's first row. If that row is a student and a teacher follows, return the teacher's
+    name. Undistilled baselines ("untrained") do not count as teachers."""
     if (request.media_first and request.media) or not request.models:
         return request.media_names[0]
     first = request.models[0]
@@ -99,6 +108,8 @@ def _default_base(request: Request) -> str:
 
 
 def _check_has_students(request: Request) -> None:
+    """Raise UserError unless --until-decided has a model to judge besides the base, and all models get the same
+    prompts."""
     if all(model.name == request.base for model in request.models):
         raise UserError(
             f"--until-decided needs a model to judge against the base {request.base}; add --base BASELINE, "
@@ -109,8 +120,12 @@ def _check_has_students(request: Request) -> None:
 
 
 def _fit_to_stored_base(stored: SavedResult, request: Request, is_dry_run: bool) -> None:
-    """Raises UserError if a model's samples could not be compared with the stored base. A function gets the prompts of
-    the base's test world, as it would beside the base's model."""
+    """Raise UserError if a model's samples could not be compared with the stored base.
+
+    This may change a model's `domain`, which chooses its prompts. A model that is a Python function has the domain
+    "open" by default. If the base was measured on a built-in test world such as sprites, the function gets that world's
+    prompts, as it would in a run together with the base's model.
+    """
     domain = stored.result.generation.get("prompts", {}).get("domain")
     for model in request.models:
         if model.identity.get("kind") == FUNCTION and model.domain == "open" and domain:
@@ -125,7 +140,7 @@ def _fit_to_stored_base(stored: SavedResult, request: Request, is_dry_run: bool)
 
 
 def _check_size(stored: SavedResult, model: Model) -> None:
-    """Raises UserError if a model states a size that none of the stored base's samples has."""
+    """Raise UserError if a model states a size that none of the stored base's samples has."""
     height, width = getattr(model, "size", None) or (0, 0)
     sizes = {(int(row["height"]), int(row["width"])) for row in stored.items if format_of(row)}
     if height and width and sizes and (height, width) not in sizes:
@@ -137,7 +152,8 @@ def _check_size(stored: SavedResult, model: Model) -> None:
 
 
 def _with_gated_metrics(request: Request, file: Path) -> Request:
-    """The request with the metrics that the user's gates need, so that a run without one of them does not start."""
+    """Return the request with the metrics that the gates in `file` need. The run then does not start if one of these
+    metrics cannot be measured."""
     if len(request.names) < 2 and request.base_file is None:
         raise UserError(f"--gates {file} needs a base; add --base BASELINE, --with-teacher or a second --model")
     gates = read_gates(file)

@@ -1,4 +1,9 @@
-"""Refuses bad options of `pdmd bench` at once, without loading torch."""
+"""Checks the options of `pdmd bench` before any model is loaded. Nothing here loads torch, so a mistake is reported at
+once. Each check raises UserError.
+
+`options.action` is the command's optional argument. The only action is prepare-i2v, which makes first frames and
+measures nothing. `options.media` are folders of existing samples, to which the options for sampling do not apply.
+"""
 
 from __future__ import annotations
 
@@ -11,8 +16,8 @@ from .bench_options import Options
 
 
 def checked_suites(options: Options) -> list[Suite]:
-    """The suites to run. Raises UserError for options that do not go together, and if a prompt file or a LoRA does not
-    exist."""
+    """Check the options, and return the suites to run. Raises UserError for options that do not go together, and if a
+    prompt file or a LoRA does not exist."""
     _check_action_and_dry_run(options)
     _check_combinations(options)
     _check_sampling_has_a_model(options)
@@ -121,7 +126,11 @@ def _check_inputs(options: Options, suite: Suite) -> None:
 
 
 def check_models_exist(options: Options, in_memory: Sequence[str] = ()) -> None:
-    """Raises UserError if a model or a folder of samples does not exist. The models `in_memory` have no files."""
+    """Raise UserError if a model or a folder of samples does not exist. The models named in `in_memory` are Python
+    objects, and have no files to check.
+
+    `working_on` notes in the error which model or folder has failed, so that its earlier result can be marked as stale.
+    """
     from pdmd.teachers.sources.name_checks import check_sampled
 
     from ..results.stale import working_on

@@ -1,4 +1,5 @@
-"""The option --dry-run of `pdmd bench`. The estimate itself is in dry_run/."""
+"""Prints what `pdmd bench --dry-run` estimates. bench.py calls this file in place of running the suites, and dry_run/
+makes the estimate."""
 
 from __future__ import annotations
 
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def lacks_gpu(options: Options) -> bool:
-    """Whether this is a dry run for a GPU, on a machine that has none."""
+    """Return whether this is a dry run for a GPU, on a machine that has no GPU."""
     if not (options.dry_run and options.device.partition(":")[0] == "cuda"):
         return False
     import torch
@@ -25,7 +26,7 @@ def lacks_gpu(options: Options) -> bool:
 
 
 def print_cost(options: Options, requests: Sequence[Request], models: Sequence[LazyModel]) -> None:
-    """Print what the requests would cost with these planned models."""
+    """Print the samples, time, price, downloads and disk space that the requests would take with these models."""
     from rich.text import Text
 
     from pdmd.io.terminal import print_for_people

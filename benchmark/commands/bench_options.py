@@ -1,4 +1,9 @@
-"""The options of `pdmd bench`, with their help."""
+"""The options of `pdmd bench`, with their help. bench.py gives typer a parameter for each field of `Options`, and
+`pdmd.bench` fills the same fields from its keyword arguments.
+
+A help text may end with its default in brackets, after two spaces. pdmd/commands/help.py prints that as
+"[default: ...]".
+"""
 
 from __future__ import annotations
 
@@ -178,26 +183,29 @@ class Options:
 
     @property
     def wants_untrained(self) -> bool:
-        """Whether any option asks for undistilled baselines."""
+        """Return whether any option asks for undistilled baselines, which are the teacher with fewer steps."""
         return bool(self.with_untrained or self.untrained_calls or self.untrained_solver)
 
     @property
     def has_sweep(self) -> bool:
+        """Return whether a model is measured with several numbers of steps, or at several LoRA strengths."""
         return len(self.steps or ()) > 1 or len(self.lora_strength or ()) > 1
 
     @property
     def has_several_rows(self) -> bool:
-        """Whether the benchmark writes a joint report."""
+        """Return whether the result table has more than one row, in which case the benchmark writes a joint report."""
         named = len(self.model or ()) + len(self.media or ())
         return named > 1 or bool(self.base) or self.with_teacher or self.wants_untrained or self.has_sweep
 
     def folder_of(self, suite: str) -> Path:
-        """The folder for a suite's results."""
+        """Return the folder for a suite's results: --out, or by default bench/SUITE. With --suite all, each suite gets
+        a subfolder of --out."""
         if self.out and self.suite != ALL:
             return self.out
         return (self.out or Path("bench")) / suite
 
     @property
     def last_steps(self) -> int | None:
-        """The steps for a benchmark without prompts, which makes no sweep."""
+        """Return the last --steps, or None without that option. A benchmark without prompts makes no sweep, and uses
+        only this value."""
         return self.steps[-1] if self.steps else None

@@ -1,4 +1,12 @@
-"""`pdmd bench` for models that take no prompts: unconditional models, and students of the teacher mixture."""
+"""Runs `pdmd bench` for the two kinds of models that take no prompts, and so have no suite.
+
+Unconditional models, such as google/ddpm-cifar10-32, are compared with their teacher as sets of images. `mixture` is a
+toy teacher whose samples are points around a few modes. Its students are measured by how many samples they put into
+each mode.
+
+bench.py picks the function from WITHOUT_PROMPTS. This file checks the options and prints the answer, and ../unpaired/
+does the measuring.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +48,8 @@ UNCONDITIONAL_OPTIONS = (
 
 
 class Measured(NamedTuple):
-    """The `numbers` that --json writes, and the path of each result.json. In a distributed run only rank 0 has them."""
+    """What a benchmark returns: the `numbers` that --json writes, and in `results` the path of each result.json. In a
+    distributed run, both are empty on all ranks but rank 0."""
 
     numbers: dict[str, Any]
     results: list[Path]
@@ -84,8 +93,8 @@ def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> Mea
 
 @ordinary_modes()
 def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> Measured:
-    """Print the share of samples in the wrong mode for each student of the teacher mixture, and plot the weights of the
-    modes. Saves a result for each model. The numbers are by model name."""
+    """Measure students of the teacher `mixture`, and save a result for each model. Print each model's share of samples
+    in the wrong mode, and plot the weights of the modes. The returned numbers are keyed by model name."""
     from pdmd.sample import load_model, load_source, modes
 
     from ..results.stale import working_on
@@ -131,8 +140,11 @@ WITHOUT_PROMPTS = {teachers.MIXTURE: bench_mixtures, teachers.UNCONDITIONAL: ben
 
 
 def _check_options(options: Options, names: Sequence[str], kind: str, used: Sequence[str]) -> None:
-    """Check the options for a `kind` of model that takes no prompts. Raises UserError if other models are named too, or
-    options that need prompts. Prints a note about options that are set but not `used`."""
+    """Check the options for the models in `names`, which take no prompts. `kind` describes these models in messages,
+    and `used` names the options that their benchmark follows. Any other option that is set gets a note.
+
+    Raises UserError if models of another kind are named too, or if an option needs prompts.
+    """
     if len(names) < len(options.model or []):
         raise UserError(f"{names[0]} is {kind}: leave out all other models")
     changed = [field.name for field in fields(Options) if getattr(options, field.name) != field.default]

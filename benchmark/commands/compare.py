@@ -1,4 +1,14 @@
-"""The command `pdmd compare`: its options, and the files that it writes. compare/steps.py does the comparison."""
+"""The command `pdmd compare`, which judges a student against its base. The two arguments are called the "sides".
+
+This file has the options, checks them, and writes the answer. ../compare/pairs_or_sets.py does the comparison, which is
+of one of three kinds:
+
+Comparison          folders or stored results, prompt by prompt; gates limit how much worse each metric may be
+SameSeedComparison  each sample against the base's sample from the same seed
+SetComparison       two sets of images that have no pairs
+
+With --accept, the base is a stored baseline, and the student's result replaces it. A "page" is an HTML report.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +38,8 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Outputs:
-    """Where the answer goes, besides the terminal."""
+    """Where the answer goes, besides the terminal. A path is None if the user has not asked for that file. `blind` is
+    the page for a blind vote, and `write_json` writes what --json asks for."""
 
     markdown: Path | None
     html: Path | None
@@ -38,6 +49,8 @@ class Outputs:
     fail_if_undecided: bool
 
     def write(self, reporter: Reporter[Any]) -> None:
+        """Print the answer, and write it as Markdown, JUnit XML and JSON if these are asked for. The callers write the
+        pages."""
         from ..report import write_comparison
 
         write_comparison(reporter, self.markdown, self.junit, self.write_json)
@@ -221,7 +234,8 @@ def _check_options(as_: str | None, names: Sequence[str] | None, accept: bool, r
 
 
 def _check_paths(files: dict[str, Path | None], accept: bool) -> None:
-    """Raises UserError if one of the `files` cannot be written."""
+    """Raise UserError if a file cannot be written, or if a page is asked for together with --accept. `files` maps each
+    option to its path."""
     for option in "--html", "--blind":
         if accept and files[option]:
             raise UserError(f"--accept replaces the baseline that {option} would show; compare with {option} first")
@@ -242,6 +256,8 @@ def _warn_of_shared_files(files: dict[str, Path | None]) -> None:
 
 
 def _accept(baseline: Path, new: Path, reason: str, outputs: Outputs, **options: Any) -> None:
+    """Make the `new` result the baseline. Report how it compares with the old baseline, and where files were set
+    aside."""
     from ..compare.accept import accept
     from ..render.comparison_report.comparison_reporter import ComparisonReporter
 
@@ -251,12 +267,15 @@ def _accept(baseline: Path, new: Path, reason: str, outputs: Outputs, **options:
     print(visible(f"baseline: {accepted.path} ({accepted.entry['comparison']})"))
     for what, place in accepted.set_aside.items():
         print(f"{what}: {visible(place)}")
-    if accepted.anew:
+    if accepted.anew:  # the first baseline was reset, and this says to which result and why
         print(f"from now on, small losses add up from {accepted.anew}")
 
 
 def _report_by_prompt(comparison: Comparison, outputs: Outputs, sides: Sequence[Path], question: str | None) -> None:
-    """If a side was measured just now, a page goes beside its result even if none was asked for."""
+    """Report a comparison by prompts, and write the page for a blind vote if --blind asks for it.
+
+    If this command has measured a side, a page goes beside the new result even without --html.
+    """
     from ..judging.blind_pairs import QUESTION, blind_pairs
     from ..render.comparison_report.blind_page import write_blind_page
     from ..render.comparison_report.comparison_page import paths_in
@@ -279,16 +298,19 @@ def _report_by_prompt(comparison: Comparison, outputs: Outputs, sides: Sequence[
 
 
 def _folder_of_new_results(comparison: Comparison, sides: Sequence[Path]) -> Path | None:
-    """Where this command has saved the results of folders of samples; None if it has measured nothing."""
+    """Return the folder in which this command has saved the results that it measured. Return None if both sides were
+    stored results already."""
     from ..results.saved import locate
 
     for result in comparison.results.base.path, comparison.results.student.path:
         if result not in map(locate, sides):
-            return result.parents[1]
+            return result.parents[1]  # the result is FOLDER/NAME/result.json
     return None
 
 
 def _report_same_seed(pairs: SameSeedComparison, outputs: Outputs, default_page: Path | None) -> None:
+    """Report a check of samples from the same seed. Without --html, the page goes to `default_page`, and None means
+    that there is no page."""
     from ..report import write_page
     from ..same_seed.formats import SameSeedReporter
 
@@ -307,6 +329,7 @@ def _report_same_seed(pairs: SameSeedComparison, outputs: Outputs, default_page:
 
 
 def _report_sets(sets: SetComparison, outputs: Outputs, out: Path | None) -> None:
+    """Report a comparison of two sets of images. It always gets a page."""
     from ..report import write_page
     from ..unpaired.report import SetsReporter
 

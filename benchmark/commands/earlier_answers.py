@@ -1,5 +1,11 @@
-"""After an error, CI must not publish what an earlier comparison left where this one would have written. These are the
-only files that a refused `pdmd compare` deletes."""
+"""Removes the files that an earlier `pdmd compare` wrote where this comparison is going to write.
+
+If the comparison ends in an error, CI would otherwise publish the old files as the new answer. These are the only files
+that a refused `pdmd compare` deletes. pdmd marks the files that it writes, so a user's file of the same name is kept.
+
+`sides` are the command's two arguments, the base and the student. Each side is a folder of samples, a single sample, an
+archive or a stored result. A "page" is a comparison's HTML report.
+"""
 
 from __future__ import annotations
 
@@ -13,18 +19,20 @@ from pdmd.io.outputs import remove_output
 
 from ..suites import DIVERSITY, SUITES
 
+#: The default name of the page for two sets of images that have no pairs.
 SETS_PAGE = "compare-sets.html"
 
 
 def remove_answers(paths: Sequence[Path | None]) -> None:
-    """Delete those of these files that a comparison wrote. Call this first, since the job may also be killed."""
+    """Delete each of these files if a comparison wrote it. Call this before comparing, since the job may also be
+    killed. None is an option that was not given, and "-" is standard output."""
     for path in paths:
         if path and path != Path("-"):
             remove_output(path, COMPARISON)
 
 
 def same_seed_page(sides: Sequence[Path], out: Path | None) -> Path:
-    """Where the check of samples from the same seed writes its page without --html."""
+    """Return where the check of samples from the same seed writes its page if --html is not given."""
     from ..compare.same_seed import FOLDER, names_of
     from ..render.comparison_report.comparison_page import file_name
 
@@ -34,7 +42,8 @@ def same_seed_page(sides: Sequence[Path], out: Path | None) -> Path:
 
 @contextmanager
 def removing_pages_on_error(sides: Sequence[Path], out: Path | None, suite: str | None) -> Iterator[None]:
-    """If the block raises, delete the pages of these two `sides` that it would have written without --html."""
+    """If the block raises, delete the earlier pages that compare these two `sides`, from the places where a comparison
+    writes without --html. If `sides` is empty, delete nothing."""
     try:
         yield
     except Exception:
@@ -47,7 +56,8 @@ def removing_pages_on_error(sides: Sequence[Path], out: Path | None, suite: str 
 
 
 def _result_folders(sides: Sequence[Path], out: Path | None, suite: str | None) -> list[Path]:
-    """Where the comparison would have written. If no side tells the suite, the folders of all suites."""
+    """Return the folders into which the comparison may have written: --out, or else bench/SUITE. If neither --suite nor
+    a side tells the suite, return the folders of all suites."""
     from ..compare.pair.sides import suite_of
 
     if not sides:
@@ -68,7 +78,7 @@ def _result_folders(sides: Sequence[Path], out: Path | None, suite: str | None) 
 
 
 def _pages_of(sides: Sequence[Path], folder: Path) -> list[Path]:
-    """The pages in a folder of results that show this pair."""
+    """Return the pages in a folder of results that compare these two sides."""
     from ..render.comparison_report.comparison_page import LATEST_PAGE, file_name
     from ..results.compat import is_page_of_sets
     from ..running.request import distinct_names
@@ -101,6 +111,7 @@ def _folder_name(result: Path) -> str:
 
 
 def _is_saved(side: Path) -> bool:
+    """Return whether a side is a stored result, and so needs no measuring."""
     from ..results.saved import is_result
 
     try:
@@ -110,4 +121,5 @@ def _is_saved(side: Path) -> bool:
 
 
 def _comparison_text(page: Path) -> str:
+    """Return the text of a page that a comparison wrote. For any other file, or a missing one, return ""."""
     return page.read_text("utf-8", "replace") if owned(page).kind == COMPARISON else ""

@@ -1,4 +1,8 @@
-"""`pdmd.bench`: the command `pdmd bench` as a function, which also takes models in memory."""
+"""The Python function `pdmd.bench`, which does what the command `pdmd bench` does, and also takes models in memory.
+
+It converts its arguments into the command's `Options`. What the options cannot express, such as a model that is a
+Python object or a list of prompts, goes into a `Call`. It then passes both to `run_bench` in bench.py.
+"""
 
 from __future__ import annotations
 
@@ -81,7 +85,8 @@ def bench(
 
 
 def _names_and_sources(models: Any) -> tuple[list[str], dict[str, ModelSource]]:
-    """A name for each model, and by these names the sources of the models that are objects."""
+    """Return a name for each model, and the sources of the models that are Python objects, keyed by name. Such a model
+    gets a placeholder as its name, such as "<models[1]>"."""
     try:
         listed = as_list("models", models, unchanged)
     except UserError as error:
@@ -97,7 +102,11 @@ def _names_and_sources(models: Any) -> tuple[list[str], dict[str, ModelSource]]:
 
 
 def _source_of(model: Any) -> ModelSource:
-    """Raises UserError for an object that makes no samples."""
+    """Return the source of a loaded model, a FlowModel or a function.
+
+    Raises UserError for any other object. That includes a bare torch module and a diffusers pipeline, although both are
+    callable.
+    """
     from pdmd.teachers.sources.model_source import FUNCTION, of_module
 
     from .models import LOADED, InMemory
@@ -115,7 +124,7 @@ def _source_of(model: Any) -> ModelSource:
 
 
 def _prompt_texts(prompts: Any) -> list[str]:
-    """A collection of prompts as a list. Raises UserError unless all are text."""
+    """Return a collection of prompts as a list. Raises UserError unless all prompts are text that is not empty."""
     texts = as_items("prompts", prompts, unchanged)
     if not texts or not all(isinstance(text, str) and text.strip() for text in texts):
         raise UserError("pdmd.bench: prompts must be a file, or a list of strings that are not empty")

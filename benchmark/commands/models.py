@@ -1,4 +1,18 @@
-"""Builds the list of models for `pdmd bench`: the named models, their teacher, sweeps and untrained baselines."""
+"""Builds the list of models that `pdmd bench` measures. Start with `plan_models`, which bench.py calls.
+
+The list has the models that the user has named. The options may add their teacher, a sweep over steps or LoRA
+strengths, and undistilled baselines. These baselines are the teacher with fewer steps, and the code calls them
+"untrained". Each model is first planned as a `Row` of the result table, and then loaded once to check it.
+
+There are several sorts of models:
+
+student   a model that pdmd has distilled; its steps are fixed
+pipeline  a model that pdmd samples in any number of steps, usually a diffusers pipeline
+module    the user's own network, wrapped in a FlowModel; it can be sampled like a pipeline
+function  the user's Python function, which makes a sample by its own code
+
+A model's "base" here is the model to which it adds a LoRA or other settings (`source.alias_of`).
+"""
 
 from __future__ import annotations
 
@@ -39,21 +53,29 @@ LOADED = "loaded"
 
 @dataclass(frozen=True)
 class InMemory(ModelSource):
-    """The source of a `model` that a program hands in: a function, or a model that is ready to sample."""
+    """The source of a `model` that a program passes to `pdmd.bench`: a function, or a model that is ready to sample."""
 
     model: Any = field(default=None, compare=False)
 
     @staticmethod
     def of(model: Any, name: str, kind: str) -> InMemory:
+        """Return the source of a Python object, which has no files. `kind` is FUNCTION or LOADED."""
         return InMemory(name, name, kind, PipelineFolder(Path(), (), {}), model=model)
 
 
 @dataclass(frozen=True)
 class SamplingOptions:
-    """What the command line changes in the models. Several `steps` or `strengths` make a sweep. `spacing` has the
-    settings of --shift or --timesteps. `dtype` is the precision if the user has stated one. The modules `in_place` are
-    a program's own, and run where they are. `is_program` says that `pdmd.bench` was called, and not the command. In a
-    `dry_run`, each model is planned from its small files in place of being loaded."""
+    """How the command line overrides the models' settings. None, or an empty collection, keeps a model's setting.
+
+    compute     the device and the precision in which models run
+    steps       the numbers of sampling steps; several make a sweep
+    strengths   the strengths of the LoRAs; several make a sweep
+    spacing     the settings from --shift or --timesteps
+    dtype       the precision, if the user has stated one
+    in_place    the modules that a program has passed, which run on the device where they already are
+    is_program  whether `pdmd.bench` was called, and not the command
+    dry_run     whether each model is only planned from its configuration files, and not loaded
+    """
 
     compute: Compute
     steps: Sequence[int] = ()
@@ -72,13 +94,14 @@ class SamplingOptions:
 
     @property
     def changes_sampling(self) -> bool:
-        """Whether there is any option that a model may refuse."""
+        """Return whether any option is set that a model may refuse."""
         values = self.guidance, self.negative_prompt, self.scheduler, self.height, self.width
         collections = self.steps, self.lora, self.strengths, self.spacing
         return any(collections) or any(value is not None for value in values)
 
     def compute_of(self, source: ModelSource) -> Compute:
-        """A module and its students run in the module's precision by default, as in training."""
+        """Return the device and the precision for a model. A module and its students run in the module's precision by
+        default, as they do in training."""
         module = source.module
         if module is None:
             return self.compute
@@ -86,7 +109,8 @@ class SamplingOptions:
         return compute_in(device, self.dtype or module.dtype)
 
     def applied_to(self, source: ModelSource) -> Row:
-        """A model with the steps, the guidance and the negative prompt."""
+        """Return a row for the model with the user's steps, guidance and negative prompt. Several numbers of steps
+        become the row's sweep."""
         steps = self.steps[0] if len(set(self.steps)) == 1 else None
         source = source.with_options(steps=steps, guidance=self.guidance, negative_prompt=self.negative_prompt)
         return Row(source, sweep=self.steps)
@@ -94,8 +118,13 @@ class SamplingOptions:
 
 @dataclass(frozen=True)
 class Row:
-    """A model of the table, with all its settings in `source`. With several steps in `sweep` it stands for several
-    rows. `name` replaces the model's own, and `suffix` is added to it."""
+    """A row of the result table, before its model is loaded.
+
+    source  the model, with all its settings
+    sweep   numbers of steps; if there are several, `_sweep` turns this row into a row for each number
+    name    replaces the model's name, unless it is empty
+    suffix  is appended to the name, such as "-4-steps"
+    """
 
     source: ModelSource
     sweep: Sequence[int] = ()
@@ -103,13 +132,15 @@ class Row:
     suffix: str = ""
 
     def matching(self, **options: Any) -> Row:
-        """The row with options that it needs to match the other models."""
+        """Return the row with further options that the user has not stated, but that it needs to match the other
+        models."""
         return replace(self, source=self.source.with_options(Origin.OTHER_MODELS, **options))
 
 
 @dataclass(frozen=True)
 class UndistilledBaselines:
-    """The rows of the untrained teacher: its network `calls` and its `solvers`. Empty stands for the defaults."""
+    """The baselines that the user asks for: their NFE (`calls`) and their `solvers`. An empty sequence stands for the
+    defaults."""
 
     calls: Sequence[int] = ()
     solvers: Sequence[str] = ()
@@ -121,8 +152,8 @@ def plan_models(
     with_teacher: bool,
     untrained: UndistilledBaselines | None = None,
 ) -> list[LazyModel]:
-    """The models in the order of the table. Only the first model stays in memory. With `with_teacher`, the teacher
-    comes first and is the base. The `untrained` rows follow the teacher.
+    """Return the models in the order of the result table. Only the first model stays in memory. With `with_teacher`,
+    the teacher comes first, and the others are judged against it. The `untrained` baselines follow the teacher.
 
     Each model is loaded once here, so that none fails after hours of sampling the others. Raises UserError if a model
     cannot be loaded, if an override fits no model, or if the teacher cannot be found.
@@ -170,8 +201,11 @@ def _sized_like_first_student(teacher: Row, rows: Sequence[Row], models_by_row: 
 def _rows_of_named_models(
     sources: Sequence[ModelSource], overrides: SamplingOptions, teacher_takes_overrides: bool
 ) -> list[Row]:
-    """A row for each named model and LoRA strength. The overrides apply to pipelines and to the teacher. If there is
-    neither, students and functions get the overrides, and refuse them. The size applies to all."""
+    """Return a row for each named model, and for each LoRA strength of a pipeline.
+
+    The height and width apply to all models. The other overrides apply to the pipelines and to the teacher. If there is
+    neither a pipeline nor a teacher, the students and functions get these overrides, so that they refuse them.
+    """
     sources = [source.with_options(height=overrides.height, width=overrides.width) for source in sources]
     pipelines = [source for source in sources if _is_pipeline(source)]
     if overrides.strengths and not overrides.lora and not any(source.loras for source in pipelines):
@@ -194,11 +228,13 @@ def _rows_of_named_models(
 
 
 def _is_pipeline(source: ModelSource) -> bool:
-    """Whether pdmd samples a model in as many steps as it is told."""
+    """Return whether pdmd can sample a model in any number of steps. That holds for modules too."""
     return not source.student and source.kind not in (FUNCTION, LOADED)
 
 
 def _rows_of_pipeline(source: ModelSource, overrides: SamplingOptions) -> list[Row]:
+    """Return the pipeline with the overrides, as one row for each LoRA strength. A row is named after the pipeline and
+    its --lora files. In a sweep of strengths, the name ends in "-strength-0.5" or the like."""
     if overrides.lora or source.loras:  # its base is the model as it was named
         source = replace(source, alias_of=source.alias_of or source)
     source = source.with_options(lora=overrides.lora, scheduler=overrides.scheduler, **overrides.spacing)
@@ -212,11 +248,14 @@ def _rows_of_pipeline(source: ModelSource, overrides: SamplingOptions) -> list[R
 
 
 def _fitted_to_others(pipeline: ModelSource, sources: Sequence[ModelSource], is_program: bool) -> ModelSource:
-    """A pipeline whose samples pair with those of the other models.
+    """Return the pipeline with the noise or the size that lets its samples pair with those of the other models. Usually
+    nothing has to change.
 
-    A function on the command line probably calls a pipeline itself, so beside it a pipeline keeps its own noise. In a
-    program, the noise never depends on the other models. A student that edits has the shape of its training images,
-    which its base takes too unless it states a size.
+    Noise: a function on the command line probably calls a diffusers pipeline itself. So next to a function, and without
+    students, the pipeline draws its noise as diffusers does. In a program, the noise never depends on the other models.
+
+    Size: a student that edits images makes them in the size of its training images. A pipeline of the same class takes
+    that size too, unless it states a size.
     """
     student_pipelines = [source.pipeline for source in sources if source.student]
     has_function = any(source.kind == FUNCTION for source in sources)
@@ -236,8 +275,11 @@ def _fitted_to_others(pipeline: ModelSource, sources: Sequence[ModelSource], is_
 
 
 def _teacher_row(rows: Sequence[Row], overrides: SamplingOptions) -> Row:
-    """The teacher of the students. Without students, the base to which the other models add a LoRA or other settings.
-    Raises UserError if they have different ones."""
+    """Return the row that --with-teacher adds, which is the students' teacher. Without students, it is the base to
+    which the other models add a LoRA or other settings.
+
+    Raises UserError if the models have different teachers or bases.
+    """
     students = [row.source for row in rows if row.source.student]
     if students:
         return _teacher_of_students(students, overrides)
@@ -277,7 +319,8 @@ def _teacher_of_students(students: Sequence[ModelSource], overrides: SamplingOpt
 
 
 def _matched_to_teacher(teacher: ModelSource, row: Row) -> Row:
-    """If a row names the students' teacher itself, it takes the teacher's Euler steps, and so is measured once."""
+    """Return the row with Euler steps if it names the students' teacher itself, and otherwise unchanged. Such a row
+    then equals the teacher's row, and `_teacher_first` measures the two only once."""
     if row.source.spec != teacher.spec or not _is_pipeline(row.source):
         return row
     is_sampled_differently = row.source.options.keys() & SAMPLING_KEYS or teacher.loras
@@ -285,7 +328,8 @@ def _matched_to_teacher(teacher: ModelSource, row: Row) -> Row:
 
 
 def _with_euler_steps(row: Row) -> Row:
-    """A pipeline with the steps of pdmd's training, which the untrained rows have too, unless it states a scheduler."""
+    """Return a pipeline's row with the Euler steps that pdmd uses in training and for the undistilled baselines. A row
+    that states a scheduler keeps it."""
     if row.source.kind != PIPELINE or row.source.options.get("scheduler"):
         return row
     return row.matching(scheduler=EULER)
@@ -294,8 +338,11 @@ def _with_euler_steps(row: Row) -> Row:
 def _describe(
     row: Row, memory: Memory, overrides: SamplingOptions, untrained: UndistilledBaselines | None
 ) -> list[LazyModel]:
-    """Load each model of a row, the first one last, and return what is known of them. The `untrained` rows follow the
-    first model."""
+    """Load each model of a row, and return LazyModels that describe the models and can load them again.
+
+    A row has several models if it is a sweep. The first model is loaded last, so that it stays in `memory`. The
+    `untrained` baselines follow the first model.
+    """
     name = row.name if overrides.lora and row.name else row.source.name  # with a LoRA it is another model
     runs_user_code = row.source.kind in (FUNCTION, LOADED, MODULE)
     load_row = _plan_without_loading if overrides.dry_run else _load
@@ -310,8 +357,11 @@ def _describe(
 
 
 def _sweep(row: Row) -> list[Row]:
-    """A row for each number of steps. Each is loaded as with that option alone, because other settings may depend on
-    the steps."""
+    """Return a row for each number of steps in the row's sweep, or the row itself if it has no sweep.
+
+    Each row is loaded as if the user had given only its number of steps, because other settings may depend on the
+    steps.
+    """
     if len(set(row.sweep)) < 2:
         return [row]
     return [
@@ -320,6 +370,7 @@ def _sweep(row: Row) -> list[Row]:
 
 
 def _load(row: Row, compute: Compute, untrained: UndistilledBaselines | None) -> list[Model]:
+    """Load a row's model. Return that model, followed by its `untrained` baselines if any are asked for."""
     from pdmd.sample import load_model, load_source
 
     source = row.source
@@ -335,7 +386,7 @@ def _load(row: Row, compute: Compute, untrained: UndistilledBaselines | None) ->
 
 
 def _plan_without_loading(row: Row, compute: Compute, untrained: UndistilledBaselines | None) -> list[Any]:
-    """As `_load`, for a dry run."""
+    """Return what `_load` would return, but as the stand-ins of a dry run, which have no weights."""
     from .dry_run.planned import plan_loaded, plan_model, with_untrained_rows
 
     source = row.source
@@ -345,7 +396,8 @@ def _plan_without_loading(row: Row, compute: Compute, untrained: UndistilledBase
 
 
 def _with_undistilled(teacher: Model, untrained: UndistilledBaselines) -> list[Model]:
-    """The first model, which must be a teacher, and its untrained rows."""
+    """Return the teacher, followed by its undistilled baselines. Raises UserError if the model is not a teacher that
+    pdmd's samplers can run."""
     from pdmd.sample import Guided
 
     from .undistilled import untrained_rows
@@ -358,7 +410,11 @@ def _with_undistilled(teacher: Model, untrained: UndistilledBaselines) -> list[M
 
 
 def _teacher_first(teacher: Sequence[LazyModel], models: Sequence[LazyModel]) -> list[LazyModel]:
-    """The teacher's rows, then the other models. A model that is one of these rows is measured once."""
+    """Return the teacher's rows, followed by the other models.
+
+    A model that makes the same samples as one of the teacher's rows is dropped, and that row takes its name. If a
+    different model has the name of a teacher's row, that row's name gets TEACHER_SUFFIX.
+    """
     others = list(models)
     for row in teacher:
         duplicates = [model for model in others if _make_same_samples(row, model)]
@@ -371,7 +427,11 @@ def _teacher_first(teacher: Sequence[LazyModel], models: Sequence[LazyModel]) ->
 
 
 def _give_functions_a_domain(models: Sequence[LazyModel]) -> None:
-    """Give functions the prompts of a test world if the other models have them, so that they can be compared."""
+    """Give each function with the default domain "open" the domain of the first model that is not a function.
+
+    The domain chooses the prompts. So next to a model of a test world such as sprites, a function gets that world's
+    prompts too, and the two can be compared.
+    """
     others = [model for model in models if model.identity.get("kind") != FUNCTION]
     if not others:
         return
@@ -381,14 +441,15 @@ def _give_functions_a_domain(models: Sequence[LazyModel]) -> None:
 
 
 def _make_same_samples(first: Model, second: Model) -> bool:
-    """Whether two models make the same samples."""
+    """Return whether two models have the same weights and settings, wherever their files are."""
     first_checksum = json_sha256(without_path(first.identity), sort_keys=True)
     second_checksum = json_sha256(without_path(second.identity), sort_keys=True)
     return first_checksum == second_checksum
 
 
 def how_to_compare(request: Request, sources: Sequence[ModelSource], results: Sequence[Result]) -> str:
-    """Advice for students that were measured without their teacher: how to add it, and about how long that takes."""
+    """Return advice for a student that was measured without its teacher: how to add the teacher, and about how long
+    that takes. For any other benchmark, return ""."""
     if request.media or not sources or any(map(is_teacher, results)) or not sources[0].student:
         return ""
     advice = "To see what the student gains and keeps against its teacher, add --with-teacher"

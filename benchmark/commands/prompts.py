@@ -1,4 +1,5 @@
-"""The command `pdmd prompts`."""
+"""The command `pdmd prompts`, which prints or saves a suite's prompts, so that another tool can make samples for
+them."""
 
 from __future__ import annotations
 
@@ -56,7 +57,8 @@ def prompts(
 
 
 def as_text(chosen: Sequence[Prompt], format: str) -> str:
-    """Prompts as text, one a line; as csv, with a header; or as jsonl, which `pdmd bench --prompts` reads."""
+    """Return the prompts in a format. "text" has one prompt in each line, "csv" has a header and no tags, and "jsonl"
+    is what `pdmd bench --prompts` reads."""
     if format == "text":
         return "".join(f"{p.text}\n" for p in chosen)
     rows = []

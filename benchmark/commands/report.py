@@ -1,4 +1,4 @@
-"""The command `pdmd report`."""
+"""The command `pdmd report`, which puts stored results into one table, and judges them against a base among them."""
 
 from __future__ import annotations
 
@@ -43,8 +43,11 @@ def report(
 
 
 def report_on(paths: Sequence[Path], out: Path, base: str | None = None) -> tuple[list[Path], Overview | None]:
-    """Judge saved results against their `base`, and write their joint report into `out`. Returns the report's files,
-    and its table. Raises UserError if `out` is a file, or if the results cannot be compared."""
+    """Judge stored results against their `base`, and write their joint report into `out`.
+
+    Returns the report's files, and its table of verdicts. That table is None if there is only one path. Raises
+    UserError if `out` is a file, or if the results cannot be compared.
+    """
     from ..compare.steps import with_flow_of_base
     from ..judge import judge_all
     from ..judging.base import with_base_first

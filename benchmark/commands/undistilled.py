@@ -1,4 +1,11 @@
-"""Undistilled baselines: the teacher with fewer steps. A student has gained only what it has beyond these rows."""
+"""Makes the undistilled baselines of `pdmd bench --with-untrained`, which are the teacher sampled with fewer steps.
+
+They show what speed is to be had without any training, so a student has gained only what it has beyond them. Each
+baseline is a row of the result table, and the code calls these rows "untrained". `calls` always means the NFE, the
+number of network evaluations for one sample. A step with CFG takes two.
+
+models.py calls `untrained_rows`. A dry run loads no teacher, and calls only `plan_rows`.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +23,7 @@ from pdmd.teachers.sources.sampling_record import SamplingRecord
 from ..suites import SOLVERS, UNGUIDED, UNTRAINED_SOLVERS
 from ..unpaired.ladder import rung
 
-#: The NFE of the rows, as far as the teacher's own is higher.
+#: The default NFE of the baselines. Only the values below the teacher's NFE are used.
 DEFAULT_CALLS = (4, 8, 16, 32)
 
 
@@ -32,18 +39,20 @@ class Unguided(Guided):
         return self.steps
 
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
+        """Return the samples for the noise `x`. Each step uses the teacher's expert for its noise level."""
         teacher = self.teacher
         grid = teacher.grid(self.steps)
         experts = [expert_at(t, teacher.bounds) for t in grid[:-1]]
         return expert_flow(teacher, teacher.experts, experts, teacher.from_noise(x, grid[0]), cond, grid, self.progress)
 
     def short_flow(self, x: Tensor, cond: Cond) -> Tensor:
+        """Sample with at most WARM_UP_STEPS steps, which warms the networks up before they are timed."""
         return Unguided(self.teacher, min(WARM_UP_STEPS, self.steps)).flow(x, cond)
 
 
 @dataclass(frozen=True)
 class UntrainedRow:
-    """The teacher with this many `steps` of a solver, which take an NFE of `calls`."""
+    """The plan of one baseline: the teacher with `steps` steps of a `solver`. `calls` is the NFE of these steps."""
 
     name: str
     solver: str
@@ -52,7 +61,7 @@ class UntrainedRow:
 
 
 def untrained_rows(teacher: Guided, calls: Sequence[int] = (), solvers: Sequence[str] = ()) -> list[Guided]:
-    """The models of `plan_rows`. They share the teacher's networks."""
+    """Return a sampler for each baseline that `plan_rows` plans. All of them share the teacher's networks."""
     models = []
     for row in plan_rows(teacher.name, teacher.steps, teacher.teacher.network_calls, calls, solvers):
         if row.solver == UNGUIDED:
@@ -68,11 +77,15 @@ def untrained_rows(teacher: Guided, calls: Sequence[int] = (), solvers: Sequence
 def plan_rows(
     name: str, steps: int, nfe_of_steps: Callable[[int], int], calls: Sequence[int], solvers: Sequence[str]
 ) -> list[UntrainedRow]:
-    """A teacher of this many `steps` with each of the `solvers` at each NFE in `calls`; by default with all solvers at
-    DEFAULT_CALLS. Given only `calls`, it takes the two solvers with CFG, as version 0.4.0 did. `nfe_of_steps` gives the
-    teacher's NFE for a number of steps.
+    """Return a baseline for each of the `solvers` at each NFE in `calls`. The teacher is called `name` and usually
+    takes `steps` steps. `nfe_of_steps` returns its NFE for a number of steps.
 
-    Raises UserError for an NFE that is too low for one step, or no lower than the teacher's own.
+    For example, with CFG an NFE of 8 gives the row NAME-euler-8-calls with 4 steps, and NAME-unguided-8-calls with 8.
+
+    By default, all solvers that fit the teacher run at DEFAULT_CALLS. If only `calls` is given, the unguided solver is
+    left out, as it was in version 0.4.0.
+
+    Raises UserError for an NFE that is too low for one step, or no lower than the teacher's NFE.
     """
     teacher_nfe = nfe_of_steps(steps)
     has_cfg = teacher_nfe > steps
@@ -112,7 +125,7 @@ def plan_rows(
 
 
 def _steps_within(nfe_of_steps: Callable[[int], int], calls: int) -> int:
-    """The most steps that take an NFE of at most `calls`."""
+    """Return the most steps that take an NFE of at most `calls`. Log a note if these steps take fewer calls."""
     steps = 1
     while nfe_of_steps(steps + 1) <= calls:
         steps += 1

@@ -1,8 +1,9 @@
-"""`pdmd bench --dry-run`: what a benchmark would cost. It loads no weights, and writes nothing.
+"""Estimates what a benchmark would cost, for `pdmd bench --dry-run`. It loads no weights, and writes nothing. Start
+with cost.py.
 
-cost.py       the samples that each model has to make, their time and price, and the screen; start here
+cost.py       counts the samples that each model has to make, estimates their time and price, and lays out the tables
 sources.py    finds a model or a checkpoint by its name
-planned.py    what the small files say about a model
-existing.py   which samples would be reused
-downloads.py  what would be downloaded
+planned.py    describes a model from its configuration files
+existing.py   counts the existing samples that the benchmark would reuse
+downloads.py  lists what would be downloaded
 """

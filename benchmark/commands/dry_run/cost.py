@@ -1,4 +1,12 @@
-"""The samples, hours, dollars and disk space of a benchmark, by the estimate that the dry run of training uses."""
+"""Estimates the samples, time, price and disk space of a benchmark. Start with `dry_run`, which returns the lines that
+`pdmd bench --dry-run` prints.
+
+A model's time is the operations (FLOPs) of its missing samples, divided by a GPU's speed. The dry run of training uses
+the same estimate. There is one request for each suite, and its models are stand-ins without weights (planned.py).
+
+With --until-decided, a benchmark samples its prompts in rounds, and may stop after the first. So the tables show the
+cost of the first round as well as that of all prompts.
+"""
 
 from __future__ import annotations
 
@@ -29,14 +37,21 @@ UNKNOWN = "?"
 #: The widths of the columns after the name, and the width of the name, which make 80 characters together.
 MODEL_COLUMNS = {"NFE": 5, "samples": 9, "exist": 7, "time": 10, "dollars": 9}
 NAME_WIDTH = 40
+#: The number of prompts in the first round.
 FIRST_ROUND = EARLY_ROUNDS[0]
 BYTES_PER_PIXEL = 3
 
 
 @dataclass(frozen=True)
 class Work:
-    """A model's samples of some prompts. `existing`, and the `flops` and `pixels` of one sample, are None if they are
-    not known."""
+    """What one model has to sample, in the first round or in the whole suite. None stands for a value that is not
+    known.
+
+    samples   how many samples are needed
+    existing  how many of them exist already, and would be reused
+    flops     the operations of one sample
+    pixels    the pixels of one sample, over all its frames
+    """
 
     model: PlannedModel
     samples: int
@@ -55,7 +70,7 @@ class Work:
 
 @dataclass(frozen=True)
 class SuiteWork:
-    """The work of each model for a suite with this many `prompts`."""
+    """The work for a suite with this many `prompts`. `first_round` and `whole` each have one entry for each model."""
 
     suite: str
     prompts: int
@@ -64,7 +79,7 @@ class SuiteWork:
 
 
 def work_of(request: Request, any_batch_size: bool) -> SuiteWork:
-    """What a request's planned models have to sample. Raises UserError if their prompts cannot be read."""
+    """Return what each of a request's models has to sample. Raises UserError if their prompts cannot be read."""
     suite = request.suite
     most_prompts = 0
     first_round: list[Work] = []
@@ -95,8 +110,11 @@ def _work_for_prompts(model: PlannedModel, suite: Suite, ids: frozenset[str], ex
 
 
 def dry_run(requests: Sequence[Request], device: str, dtype: str, any_batch_size: bool) -> list[str]:
-    """The lines that `pdmd bench --dry-run` prints for requests with planned models. The times are for GPUs that
-    compute in `dtype`. With `any_batch_size`, the GPU that would choose the batch size is not in this machine."""
+    """Return the lines that `pdmd bench --dry-run` prints. The times are for GPUs that compute in `dtype`.
+
+    `any_batch_size` says that the batch size is not known, because the GPU that would decide it is in another machine.
+    Existing samples then count as reusable whatever their batch size was.
+    """
     models = cast(Sequence[PlannedModel], requests[0].models)
     lines = []
     works: list[Work] = []
@@ -119,7 +137,8 @@ def dry_run(requests: Sequence[Request], device: str, dtype: str, any_batch_size
 
 
 def _flops_of_raft(request: Request) -> float:
-    """RAFT's operations for all clips whose size is known; 0 if it would not run."""
+    """Return the operations that RAFT, the network for optical flow, needs for all clips whose size is known. Return 0
+    if RAFT would not run."""
     folders = request.match_media()
     if "raft" not in networks_of_metrics(request, folders) or not (request.fetch or find("raft", request.weights)):
         return 0.0
@@ -131,7 +150,8 @@ def _flops_of_raft(request: Request) -> float:
 
 
 def _disk_lines(needed: Sequence[Download], works: Sequence[Work]) -> list[str]:
-    """The disk space of the downloads and of the missing samples. Only the run can tell how well samples compress."""
+    """Return the lines about the disk space of the downloads and of the missing samples. They state upper limits, since
+    only the run can tell how well the samples compress."""
     lines = []
     if needed:
         lines.append(f"  the downloads: {_total_size([download.size for download in needed])}")
@@ -142,7 +162,7 @@ def _disk_lines(needed: Sequence[Download], works: Sequence[Work]) -> list[str]:
 
 
 def _total_size(sizes: Sequence[float | None]) -> str:
-    """A sum of bytes in words. None stands for a size that is not known."""
+    """Return a sum of bytes as text, such as "1.5 GB". None stands for a size that is not known."""
     known = [size for size in sizes if size is not None]
     if not known:
         return "size unknown"
@@ -151,6 +171,7 @@ def _total_size(sizes: Sequence[float | None]) -> str:
 
 
 def _table_of_models(suite: SuiteWork, dtype: str) -> list[str]:
+    """Return the lines of a suite's table, which has each model's samples, time and price on one typical GPU."""
     gpu = typical_gpu(read_gpus()[0])
     sections = {}
     if suite.prompts > FIRST_ROUND:
@@ -168,13 +189,13 @@ def _table_of_models(suite: SuiteWork, dtype: str) -> list[str]:
 
 
 def _table_row(name: str, cells: Sequence[str]) -> list[str]:
-    """A row of the table of models. The cells of a long name go into the next line."""
+    """Return the lines of one row in the table of models. If the name is too long, the cells go into a second line."""
     columns = "".join(f"{cell:>{width}}" for cell, width in zip(cells, MODEL_COLUMNS.values(), strict=True))
     return [name.ljust(NAME_WIDTH) + columns] if len(name) <= NAME_WIDTH else [name, " " * NAME_WIDTH + columns]
 
 
 def _table_of_gpus(suites: Sequence[SuiteWork], dtype: str) -> list[str]:
-    """The sums over the models and the suites, on each kind of GPU."""
+    """Return the lines of a table with the time and price of all models and suites together, on each kind of GPU."""
     first_round = whole = 0.0
     for suite in suites:
         first_round += sum(work.remaining_flops or 0 for work in suite.first_round)
@@ -199,6 +220,7 @@ def _table_of_gpus(suites: Sequence[SuiteWork], dtype: str) -> list[str]:
 
 
 def _time_and_dollars(flops: float | None, gpu: GPU, dtype: str) -> tuple[str, str]:
+    """Return the time and the price of these operations on a GPU, as two cells of a table."""
     if flops is None:
         return UNKNOWN, UNKNOWN
     _, utilisation = read_gpus()
@@ -208,7 +230,7 @@ def _time_and_dollars(flops: float | None, gpu: GPU, dtype: str) -> tuple[str, s
 
 
 def _notes_on_unknowns(works: Sequence[Work]) -> list[str]:
-    """A line for each model with an UNKNOWN value."""
+    """Return a line for each model that has an UNKNOWN value in the table, which says why."""
     lines = []
     for work in works:
         if work.flops is None:

@@ -1,4 +1,5 @@
-"""What a benchmark would download: models, LoRAs, and the networks of its metrics."""
+"""Lists what a benchmark would download: models, LoRAs, and the networks of its metrics. cost.py prints the list for
+`pdmd bench --dry-run`."""
 
 from __future__ import annotations
 
@@ -24,14 +25,16 @@ UNITS = {"MB": GB / 1000, "GB": GB}
 
 @dataclass(frozen=True)
 class Download:
-    """A download's name and size in words, and its most bytes; None if they are not known."""
+    """One download. `description` has its name and size, for the user. `size` is an upper limit in bytes, or None if it
+    is not known."""
 
     description: str
     size: float | None = None
 
 
 def downloads(requests: Sequence[Request], models: Sequence[PlannedModel], device: str) -> list[Download]:
-    """Each download of a benchmark on this device, once."""
+    """Return the downloads of a benchmark on this device, without repeats. The metrics' networks are downloaded only
+    with --fetch."""
     needed = []
     for model in models:
         needed += _model_downloads(model)
@@ -58,6 +61,8 @@ def _network_download(source: WeightsSource, remark: str = "") -> Download:
 
 
 def _model_downloads(model: PlannedModel) -> list[Download]:
+    """Return the downloads for a model and its LoRAs. A student that is a LoRA also needs the pipeline that it was
+    trained on."""
     needed = []
     source: ModelSource = model.source.alias_of or model.source
     if source.student and source.student.lora:
@@ -70,6 +75,11 @@ def _model_downloads(model: PlannedModel) -> list[Download]:
 
 
 def _metric_downloads(request: Request, device: str) -> list[Download]:
+    """Return the downloads for the networks that a request's metrics need, and whose weights are not on this machine.
+
+    By default, the network qwen_vl is used only on a large GPU. If the dry run is for another machine's GPU, whose size
+    is not known, qwen_vl is listed with a remark.
+    """
     needed = networks_of_metrics(request, request.match_media())
     missing = {}
     for name in SOURCES:

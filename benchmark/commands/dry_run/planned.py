@@ -1,4 +1,13 @@
-"""The models of a dry run: what their small files say about them. No weights are loaded or downloaded."""
+"""Describes models for `pdmd bench --dry-run`, without loading or downloading their weights.
+
+In a dry run, ../models.py calls `plan_model` where it would otherwise load a model. The result is a PlannedModel, a
+stand-in that is read from the model's configuration files. A model is a diffusers pipeline, a "module" (a network in a
+FlowModel), or a Python function that makes samples by its own code.
+
+A model's "identity" is the dict of everything that decides its samples, such as its weights, steps and guidance. A
+benchmark reuses samples only if the identity is the same. So this file predicts as much of the identity as it can, and
+existing.py compares that with what a folder of samples has recorded.
+"""
 
 from __future__ import annotations
 
@@ -34,13 +43,17 @@ from ..undistilled import plan_rows
 
 @dataclass
 class PlannedModel:
-    """A model that is not loaded, with the attributes by which a benchmark is planned. Its `frames` and `size` are 0
-    where only the loaded model knows them.
+    """A stand-in for a model that is not loaded. It has the attributes that are needed to plan a benchmark.
 
-    identity       the entries of the loaded model's identity that are known; None for one that it will not have
-    network_calls  those of one sample, if they are known
-    architecture   its sizes and operations, if they are known
-    unknown        why they are not known
+    identity       the known entries of the loaded model's identity; None marks an entry that it will not have
+    domain         which prompts it takes: "open" for real models, or the name of a built-in test world
+    first_frames   whether each prompt comes with an input image
+    frames, size   a sample's length, and its height and width; 0 where only the loaded model knows them
+    one_at_a_time  whether it takes no batches
+    record         the sampling settings that its files and the options state
+    network_calls  the NFE of one sample, or None if it is not known
+    architecture   its sizes and its counts of operations, or None if they are not known
+    unknown        why the architecture is not known, as words for the user
     """
 
     name: str
@@ -59,7 +72,8 @@ class PlannedModel:
 
 
 def plan_model(source: ModelSource, compute: Compute) -> PlannedModel:
-    """A model by its small files. Raises UserError if they show that it cannot follow a setting."""
+    """Return the stand-in for a named model. Raises UserError if the model's files show that it cannot follow a
+    setting."""
     if source.kind == FUNCTION:
         if source.options:
             raise OptionError(f"{source.name} samples by its own code, so it takes no {' or '.join(source.options)}")
@@ -74,7 +88,8 @@ def plan_model(source: ModelSource, compute: Compute) -> PlannedModel:
 
 
 def plan_loaded(source: ModelSource, model: Any) -> PlannedModel:
-    """A function or a model that a program has handed in."""
+    """Return the stand-in for a function or a loaded model that a program has passed to `pdmd.bench`. An attribute that
+    the object lacks keeps its default."""
     if source.options:
         raise OptionError(f"{source.name} is handed in ready to sample, so it takes no {' or '.join(source.options)}")
     planned = PlannedModel(source.name.strip("<>"), source, {"kind": source.kind}, unknown="it is your own code")
@@ -84,7 +99,12 @@ def plan_loaded(source: ModelSource, model: Any) -> PlannedModel:
 
 
 def _plan_function(source: ModelSource) -> PlannedModel:
-    """A function by the text of its file, because running the file may load weights."""
+    """Return the stand-in for FILE.py:FUNCTION. The file is only parsed, because running it may load weights.
+
+    The function takes first frames if it has a parameter `image`, and a line such as `make.domain = "sprites"` sets its
+    domain. UNKNOWN_PARAMETERS marks a function whose parameters the text does not settle, for example because it has a
+    decorator.
+    """
     identity = {"kind": FUNCTION, "spec": source.name, UNKNOWN_PARAMETERS: True}
     name = f"{source.folder.stem}-{source.spec}"
     model = PlannedModel(name, source, identity, one_at_a_time=True, unknown="it is a function")
@@ -103,7 +123,8 @@ def _plan_function(source: ModelSource) -> PlannedModel:
 
 
 def _mentions(statement: ast.stmt, name: str) -> bool:
-    """Whether a statement has a function's name, and so may change its parameters, as `make = wrap(make)` does."""
+    """Return whether a statement uses, defines or imports this name. Such a statement may change the function's
+    parameters, as `make = wrap(make)` does."""
     for node in ast.walk(statement):
         if isinstance(node, ast.Name) and node.id == name:
             return True
@@ -115,13 +136,14 @@ def _mentions(statement: ast.stmt, name: str) -> bool:
 
 
 def _text_assigned(statement: ast.stmt, target: str) -> str:
-    """The constant that a statement assigns to `target`; empty for any other statement."""
+    """Return the constant that a statement assigns to `target`, as text. For any other statement, return ""."""
     if not (isinstance(statement, ast.Assign) and isinstance(statement.value, ast.Constant)):
         return ""
     return str(statement.value.value) if target in map(source_of, statement.targets) else ""
 
 
 def _plan_module(model: PlannedModel) -> PlannedModel:
+    """Return the stand-in completed with a module's steps and guidance. A module's cost is not estimated."""
     source, record, module = model.source, model.record, model.source.module
     assert module
     steps = record.steps or module.steps
@@ -137,7 +159,11 @@ def _plan_module(model: PlannedModel) -> PlannedModel:
 
 
 def _plan_pipeline(model: PlannedModel) -> PlannedModel:
-    """If the pipeline can be a teacher, take that teacher's defaults and size."""
+    """Return the stand-in completed with a pipeline's defaults and architecture.
+
+    Both come from building the pipeline as a teacher without weights. A pipeline that cannot be a teacher may still be
+    sampled by its own call. It then gets the defaults of that call, and its architecture stays unknown.
+    """
     record = model.record
     source = _as_teacher(model.source, record)
     takes_euler_steps = record.sampler == EULER
@@ -158,14 +184,15 @@ def _plan_pipeline(model: PlannedModel) -> PlannedModel:
         return replace(model, unknown=str(error))
     settings = replace(teacher.settings, image=teacher.first_frames, frames=teacher.frames or architecture.frames)
     if record.sampler == FastWanScheduler.__name__:
-        settings = replace(settings, shift=0.0)
+        settings = replace(settings, shift=0.0)  # 0 stands for the scheduler's shift
     elif takes_euler_steps and not isinstance(teacher, StockTeacher):
         settings = replace(settings, shift=teacher.shift)
     return _with_settings(replace(model, architecture=architecture), settings)
 
 
 def _as_teacher(source: ModelSource, record: SamplingRecord) -> ModelSource:
-    """FastWan's folder names a pipeline that diffusers lacks, but it has Wan's networks."""
+    """Return the source from which to build the teacher. It differs only for FastWan, whose folder names a pipeline
+    that diffusers lacks. FastWan has Wan's networks, so it is planned as a WanPipeline."""
     if record.pipeline_class is not FastWanPipeline:
         return source
     files = source.pipeline.files
@@ -173,7 +200,7 @@ def _as_teacher(source: ModelSource, record: SamplingRecord) -> ModelSource:
 
 
 def _with_settings(model: PlannedModel, settings: Settings) -> PlannedModel:
-    """A pipeline's plan, completed by its settings and their defaults."""
+    """Return a pipeline's stand-in with the size, steps and NFE that follow from these settings."""
     record, architecture = model.record, model.architecture
     steps = record.steps or settings.steps
     takes_euler_steps = record.sampler == EULER
@@ -196,7 +223,8 @@ def _with_settings(model: PlannedModel, settings: Settings) -> PlannedModel:
 
 
 def _defaults_of_call(source: ModelSource, record: SamplingRecord) -> Settings:
-    """The stated settings of a pipeline, or else the defaults in the signature of its call. 0 steps are unknown."""
+    """Return the settings of a pipeline that cannot be built as a teacher. A setting that is not stated gets the
+    default from the signature of the pipeline's call. Steps and sizes are 0 if they are not known."""
     pipeline_class = record.pipeline_class
     steps = guidance = None
     if pipeline_class:
@@ -211,7 +239,7 @@ def _defaults_of_call(source: ModelSource, record: SamplingRecord) -> Settings:
 
 
 def _sampling_identity(source: ModelSource, record: SamplingRecord, settings: Settings) -> dict[str, Any]:
-    """How a model that is no student is sampled, as its identity will state it."""
+    """Return the entries of the identity that say how a model is sampled. The model must not be a student."""
     _, own_scheduler = source.pipeline.files.parts.get("scheduler", ("", ""))
     identity = {key: getattr(record, key) for key in ("scheduler", "prompt_suffix", *LEVELS)}
     identity |= {key: getattr(settings, key) for key in ("guidance", "shift", "negative_prompt")}
@@ -223,7 +251,8 @@ def _sampling_identity(source: ModelSource, record: SamplingRecord, settings: Se
 
 
 def with_untrained_rows(teacher: PlannedModel, calls: Sequence[int], solvers: Sequence[str]) -> list[PlannedModel]:
-    """A teacher and its undistilled baselines. Raises UserError as `untrained_rows` does."""
+    """Return the teacher, followed by stand-ins for its undistilled baselines, which are the teacher with fewer steps.
+    `calls` are their NFE. Raises UserError as `untrained_rows` in ../undistilled.py does."""
     steps, teacher_nfe = teacher.identity.get("steps"), teacher.network_calls
     if teacher.identity["kind"] != "teacher" or teacher.one_at_a_time or not (steps and teacher_nfe):
         raise OptionError(

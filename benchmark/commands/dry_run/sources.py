@@ -1,4 +1,8 @@
-"""Resolves a model's name without reading its weights. A published model needs no download at all."""
+"""Finds a model by its name for `pdmd bench --dry-run`, without reading any weights.
+
+pdmd knows the architectures of some published models, so these need no download at all. Their sources have that
+architecture in `planned`, and no files.
+"""
 
 from __future__ import annotations
 
@@ -24,19 +28,28 @@ from pdmd.train.run_config import read_config, recorded_teacher, trains_module
 
 
 def find_without_weights(name: str, moved: MovedTeacher | None = None) -> ModelSource:
-    """As `find_trained`, but the result cannot be loaded. Raises UserError if there is no such model."""
+    """Return the source of a model, a checkpoint or FILE.py:FUNCTION. This is the dry run's `find_trained`, and the
+    source is not meant to be loaded. `moved` is the new place of a student's teacher, from --teacher.
+
+    Raises UserError if there is no such model.
+    """
     if names_checkpoint(name):
         return _checkpoint_source(checkpoints.named(Path(name), warn), moved)
     if FUNCTION_NAME.fullmatch(name):
         return find_sampled(name)
     source = find_planned(name)
     model = source.alias_of or source
+    # If a published model is on this machine after all, its real files are used.
     has_files = model.planned and (Path(model.name).exists() or hub.in_cache(model.name))
     return replace(find_model(name) if has_files else source, moved_teacher=moved)
 
 
 def _checkpoint_source(checkpoint: Path, moved: MovedTeacher | None) -> ModelSource:
-    """A checkpoint's student, described as adapters without files on its run's teacher. They take the same work."""
+    """Return a source for the student in a checkpoint, from the settings of its run alone.
+
+    The student is described as the run's teacher with a LoRA that has no files, and with the student's steps. Sampling
+    that model takes the same work as sampling the real student.
+    """
     config, content = read_config(run_of_checkpoint(checkpoint))
     if trains_module(content):
         raise needs_module(checkpoint)
