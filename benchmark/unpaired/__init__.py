@@ -1,18 +1,21 @@
-"""Samples that have no prompts and no pairs. They are compared as distributions: images by DINOv2's embeddings.
+"""Compares samples that have no prompts and no pairs. Such samples can only be compared as whole sets, that is, as
+distributions. Images are compared by their DINOv2 embeddings, with the formulas in ../metrics/sets/.
 
-unconditional    unconditional models against their teacher (pdmd bench)
-points           models of the teacher mixture (pdmd bench)
-reference        what unconditional models are measured against
-saving           a model's set as an ordinary result, for compare, report and history
-ladder           the number of the teacher's steps that a model is as good as
-shipped          the published teacher's sets, which come with pdmd in shipped_sets/
-folders          two folders whose files are not paired (pdmd compare)
-artefacts        visible artefacts of nearly all images of a set
-shared_subjects  whether two sets show the same prompts
-archives         a set in one .npz or .zip
-images           a set's embeddings; generated images are cached
-result           the metrics of a set, with their intervals
-report           the table, sets.json and the sheets of samples
+Start with folders.py for `pdmd compare`, or with unconditional.py for `pdmd bench`.
 
-The formulas are in ../metrics/sets/.
+folders.py          compares two folders or archives of images
+archives.py         reads a set of images from an .npz or a .zip
+artefacts.py        finds visible artefacts that nearly all images of a set have
+shared_subjects.py  tests whether two sets show the same prompts
+
+unconditional.py    measures unconditional models against their teacher
+ladder.py           finds the number of the teacher's steps that a model is as good as
+reference.py        turns a model's scores against the teacher's reference images into a result
+shipped.py          finds the sets of a published teacher that come with pdmd, in shipped_sets/
+points.py           measures models of the toy teacher `mixture`, whose samples are points
+saving.py           saves a model's set as an ordinary result, for compare, report and history
+
+images.py           generates or reads a set of images, and embeds it; generated images are cached
+result.py           computes the metrics of a set, with their intervals
+report.py           writes the table, sets.json and the sheets of samples
 """

@@ -1,8 +1,11 @@
-"""Reads a set of images from one file, as the tools for FID take it: a batch in an .npz, or image files in a .zip.
+"""Reads a set of images from one file, in the forms that tools for FID take: an array in an .npz, or image files in a
+.zip.
 
-Nothing is unpickled, and only one image at a time is taken out of the file.
+In an .npz, the images are the array `arr_0`, or else the first array, as uint8 (n, height, width, 3). Nothing is
+unpickled, and only one image at a time is taken out of the file.
 
-The batch is the array `arr_0`, or else the first array, as uint8 (n, height, width, 3).
+folders.py calls `open_archive` for `pdmd compare`. Both classes here offer the same three things: `count` is the number
+of images, `read(index)` returns an image, and `left_out` describes what else the file holds.
 """
 
 from __future__ import annotations
@@ -26,7 +29,7 @@ from pdmd.media import VIDEOS, kind_of, read_video
 from ..samples.matching.file_names import listed
 
 SUFFIXES = (".npz", ".zip")
-#: Files with other endings are told by their content, as in a folder.
+#: A file with one of these suffixes counts as an image. Any other file is recognised by its content, as in a folder.
 IMAGE_SUFFIXES = (".png", ".jpg", ".jpeg", ".webp", ".bmp", ".tif", ".tiff", ".avif")
 #: The limits of an archive, unpacked. 50,000 images of 512 x 512, the largest batch in use for FID, have 39 GB.
 MAX_BYTES, MAX_IMAGE_BYTES = 100 * 10**9, 256 * 10**6
@@ -37,11 +40,14 @@ def is_archive(path: Path) -> bool:
 
 
 class Batch:
-    """The first array of an .npz: images (n, H, W, channels) or (n, channels, H, W), uint8. `left_out` names the
-    `others`, which may be labels, or further images."""
+    """The images in one array of an .npz, as uint8 (n, H, W, channels) or (n, channels, H, W), with 1 or 3 channels."""
 
     def __init__(self, path: Path, array: IO[bytes], others: Sequence[str]) -> None:
-        """Raises UserError if the array holds no such images."""
+        """Read the header of `array`, an open .npy file. `others` names the file's other arrays, which may be labels or
+        further images, and are left out.
+
+        Raises UserError if the array does not hold images.
+        """
         version = np.lib.format.read_magic(array)
         read_header = np.lib.format.read_array_header_1_0 if version == (1, 0) else np.lib.format.read_array_header_2_0
         shape, is_fortran, dtype = read_header(array)
@@ -60,7 +66,7 @@ class Batch:
         _check_size(path, self.count * max(1, self.image_bytes), self.image_bytes)
 
     def read(self, index: int) -> np.ndarray:
-        """An image, uint8 (H, W, 3). Ascending indices are fastest, because the array may be compressed."""
+        """Return an image as uint8 (H, W, 3). Ascending indices are fastest, because the array may be compressed."""
         self.array.seek(self.start + index * self.image_bytes)
         image = np.frombuffer(self.array.read(self.image_bytes), np.uint8).reshape(self.shape)
         if self.shape[-1] not in (1, 3):
@@ -69,7 +75,8 @@ class Batch:
 
 
 class Zipped:
-    """The image files in a .zip. `left_out` names the other files, except for text and audio, with the reason."""
+    """The image files in a .zip. `left_out` names the other files with the reason, except for text and audio. `scratch`
+    is a temporary folder into which one file at a time is unpacked."""
 
     def __init__(self, path: Path, archive: zipfile.ZipFile, scratch: Path) -> None:
         self.path, self.archive, self.scratch = path, archive, scratch
@@ -97,12 +104,13 @@ class Zipped:
             kind = "image" if _suffix(member) in IMAGE_SUFFIXES else kind_of(self._unpacked(member))
             if kind == "image":
                 self.members.append(member)
-            elif kind != "nothing":
+            elif kind != "nothing":  # text and audio are not worth a mention
                 self.left_out.append(f"{member.filename} is not an image")
         self.count = len(self.members)
 
     def read(self, index: int) -> np.ndarray:
-        """An image, uint8 (H, W, 3), read like any image file. Raises UserError if it is damaged or animated."""
+        """Return an image as uint8 (H, W, 3), read like any image file. Raises UserError if it is damaged or
+        animated."""
         member = self.members[index]
         file = self._unpacked(member)
         try:
@@ -113,7 +121,7 @@ class Zipped:
             raise UserError(str(error).replace(str(file), f"{self.path}: {member.filename}")) from error
 
     def _unpacked(self, member: zipfile.ZipInfo) -> Path:
-        """A member as a file, which the next member may replace."""
+        """Unpack a member into the scratch folder, and return the file. The next member may overwrite that file."""
         suffix = _suffix(member) if _suffix(member) in IMAGE_SUFFIXES else ""
         file = self.scratch / f"image{suffix}"
         file.write_bytes(self.archive.read(member))
@@ -126,7 +134,8 @@ def _suffix(member: zipfile.ZipInfo) -> str:
 
 @contextmanager
 def open_archive(path: Path) -> Iterator[Batch | Zipped]:
-    """The images in a file. Raises UserError if it is damaged or too large, also while they are read."""
+    """Open an .npz or a .zip, and yield its images. Raises UserError if the file is damaged or too large. Damage that
+    only shows while the images are read becomes a UserError too."""
     try:
         with zipfile.ZipFile(path) as archive:
             if path.suffix.lower() == ".zip":
@@ -144,6 +153,8 @@ def open_archive(path: Path) -> Iterator[Batch | Zipped]:
 
 
 def _check_size(path: Path, total: int, largest: int) -> None:
+    """Raise UserError if an archive is too large unpacked. `total` counts the bytes of all images, and `largest` those
+    of the largest image."""
     if total > MAX_BYTES or largest > MAX_IMAGE_BYTES:
         limits = f"{MAX_BYTES // 10**9} GB, and {MAX_IMAGE_BYTES // 10**6} MB for one image"
         raise UserError(f"{path} is too large unpacked; the limits are {limits}: save fewer or smaller images")

@@ -1,4 +1,10 @@
-"""Visible artefacts in a set of images. Without pairs, each image is held against a typical image of the base."""
+"""Finds visible artefacts, such as blank or noisy images, that nearly all of a student's images have. folders.py fails
+a comparison of two unpaired sets for them.
+
+The detectors in ../artefacts/ compare a sample's statistics with those of its partner, the base's sample for the same
+prompt. Sets have no partners. So each image is compared with a typical image of the base instead, whose statistics are
+the medians of the base's statistics.
+"""
 
 from __future__ import annotations
 
@@ -14,12 +20,13 @@ from ..judging.checks import FAILED, Check
 
 
 def _statistics(image: np.ndarray, number: int) -> ItemRow:
-    """The statistics of an image, uint8 (H, W, 3), as items.csv would have them."""
+    """Return the statistics of an image, uint8 (H, W, 3), as the row of items.csv that the detectors expect."""
     return {"id": str(number)} | {name: str(value) for name, value in image_statistics(image).values().items()}
 
 
 def artefacts_of_nearly_all(base: Sequence[np.ndarray], student: Sequence[np.ndarray]) -> list[Check]:
-    """A failed check for each artefact that nearly all of the student's images have, and that the base's lack."""
+    """Return a failed check for each artefact that nearly all of the student's images have, and that the base's images
+    lack. Each image is uint8 (H, W, 3)."""
     base_rows = [_statistics(image, number) for number, image in enumerate(base)]
     student_rows = [_statistics(image, number) for number, image in enumerate(student)]
     typical = _median_row(base_rows)
@@ -44,7 +51,12 @@ def _median_row(rows: Sequence[ItemRow]) -> ItemRow:
 
 
 def _widespread(in_base: Mapping[str, np.ndarray], in_student: Mapping[str, np.ndarray]) -> list[str]:
-    """The artefacts that nearly all of the student's images have, alone or else together."""
+    """Return the names of the artefacts that nearly all of the student's images have. Both arguments map an artefact's
+    name to a bool array (n,) that says which images have it.
+
+    If no single artefact is that common, the artefacts that the student has more often than the base count together.
+    For example, a set fails if half of its images are blank and the other half are noise.
+    """
     more_frequent = [name for name in in_student if in_student[name].mean() > in_base[name].mean()]
     if not more_frequent:
         return []

@@ -1,4 +1,10 @@
-"""Compares two folders or archives of unpaired images as sets."""
+"""Compares two folders or archives of images as whole sets, for `pdmd compare`. This is the fallback for files that
+cannot be paired by prompt. The first side is the base, and the second is the student.
+
+The images are embedded with DINOv2, and result.py computes the distances, precision and coverage. No gate limits these
+metrics, so they never fail the comparison. It fails only for too many unreadable files, or for a visible artefact in
+nearly all of the student's images.
+"""
 
 from __future__ import annotations
 
@@ -53,8 +59,11 @@ class _Remarks:
 def compare_folders(
     folders: Sequence[Path], names: Sequence[str], encoder: Dinov2, quiet: bool, why_sets: str = ""
 ) -> SetComparison:
-    """The images of the second folder or archive against those of the first. `why_sets` is a sentence that says why the
-    files were not paired, unless the user chose sets. Raises UserError if a side has too few images."""
+    """Compare the images of the second folder or archive with those of the first, and return the comparison.
+
+    `why_sets` is a sentence that says why the files were not paired. It is empty if the user chose to compare sets.
+    Raises UserError if a side has too few images.
+    """
     rng = np.random.default_rng(0)
 
     # Read and embed both sides.
@@ -124,7 +133,8 @@ def _check_set(folder: Path, read: ReadSet, skipped: list[str], drawn: int, rema
 
 
 class Folder:
-    """The images of a folder, by the rules for all folders. The `others` may lie inside it, and are left out."""
+    """The images in a folder, with the same interface as the archives in archives.py. `left_out` describes the files
+    that do not count. The folders in `others` may lie inside this folder, and their images do not count either."""
 
     def __init__(self, path: Path, others: Sequence[Path]) -> None:
         files = sample_files(path, images=True, others=others)
@@ -134,6 +144,7 @@ class Folder:
             self.left_out.append("its videos")
 
     def read(self, index: int) -> np.ndarray:
+        """Return an image as uint8 (H, W, 3). Raises UserError if it cannot be read."""
         return read_video(path_inside(self.path, str(self.files[index]))).frames[0]
 
 
@@ -142,7 +153,8 @@ def _opened(side: Path, sides: Sequence[Path]) -> AbstractContextManager[Folder 
 
 
 def _lines_on_copies(base: ReadSet, student: ReadSet) -> list[str]:
-    """A line that counts the student's images that the base has too, pixel for pixel; no line if there are none."""
+    """Return a line that counts the student's images that the base has too, pixel for pixel. Return an empty list if
+    there are no such copies."""
     in_base, count = set(base.checksums), len(student.checksums)
     copies = sum(checksum in in_base for checksum in student.checksums)
     if not copies:
@@ -153,14 +165,15 @@ def _lines_on_copies(base: ReadSet, student: ReadSet) -> list[str]:
 
 
 def _by_chance(base: ImageSet, student: ImageSet, rng: np.random.Generator) -> SetScores:
-    """The metrics of two sets of these sizes that differ only by chance: both folders, mixed and split again."""
+    """Return the metrics of two sets of these sizes that differ only by chance. To get such sets, the images of both
+    sides are mixed and split again."""
     mixed = rng.permutation(np.concatenate([base.embeddings, student.embeddings]))
     first, second = np.split(mixed, [len(base.embeddings)])
     return score_set(first, ImageSet("by chance", second, ()))
 
 
 def in_words(scores: SetScores, chance_scores: SetScores) -> list[str]:
-    """Whether the sets differ, and the coverage beside what chance gives."""
+    """Return two lines: whether the sets differ, and how the student's coverage compares with that of an equal set."""
     differ = scores.metrics[KERNEL].low > 0
     coverage, by_chance = scores.metrics["coverage"], chance_scores.metrics["coverage"]
     return [

@@ -1,4 +1,9 @@
-"""A ladder is the teacher with more and more steps of one solver. A model's kernel distance places it on the ladder."""
+"""Expresses a model's quality as a number of the teacher's steps, as in "as good as 16 steps of Euler".
+
+A ladder is the teacher sampled with more and more steps of one solver, and each number of steps is a rung. Each rung
+has a kernel distance (as in KID) to the teacher's reference images, which falls as the steps rise. A model's kernel
+distance places it between two rungs. unconditional.py builds the ladders.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +19,11 @@ from .result import SetScores
 
 
 def rung(teacher: Guided, solver: str, steps: int, shrink: float | None = None) -> Guided:
-    """The teacher with this many steps of one of the SOLVERS. The rung shares the teacher's networks. It also has the
-    teacher's noise levels, unless `shrink` is given for the predictor-corrector's steps."""
+    """Return a sampler for the teacher with this many steps of one of the SOLVERS. It shares the teacher's networks.
+
+    By default it has the teacher's noise levels too. With `shrink`, the predictor-corrector's steps shrink with that
+    power instead.
+    """
     check_known(f"no solver {solver!r}", solver, SOLVERS)
     if solver == EULER:
         return Guided(teacher.teacher, steps, teacher.compute)
@@ -24,9 +32,12 @@ def rung(teacher: Guided, solver: str, steps: int, shrink: float | None = None) 
 
 @dataclass(frozen=True)
 class EquivalentSteps:
-    """A model's place on a ladder. With `steps` steps, the teacher has the model's kernel distance; None if even the
-    lowest rung is better. The model is significantly better than the rung with `beats` steps, and significantly worse
-    than the rung with `trails` steps; each is None if there is no such rung."""
+    """A model's place on a ladder.
+
+    steps   the steps at which the teacher has the model's kernel distance; None if even the lowest rung is better
+    beats   the steps of the highest rung that is significantly worse than the model, or None if no rung is
+    trails  the steps of the lowest rung that is significantly better than the model, or None if no rung is
+    """
 
     steps: float | None
     beats: int | None
@@ -35,22 +46,27 @@ class EquivalentSteps:
 
 @dataclass(frozen=True)
 class Ladder:
-    """`rungs` has the teacher's sets by their number of steps, in rising order. The error of the `solver` falls as
-    1 / steps^order."""
+    """The teacher's scores with one solver. `rungs` maps numbers of steps, in rising order, to their scores. `solver`
+    is the solver's name in sentences, and its error falls as 1 / steps^order."""
 
     solver: str
     order: int
     rungs: Mapping[int, SetScores]
 
     def standing(self, model: SetScores) -> EquivalentSteps:
+        """Return a model's place on the ladder. A difference from a rung is significant if its interval excludes 0."""
         differences = {steps: model.minus(rung) for steps, rung in self.rungs.items()}
         beats = [steps for steps, difference in differences.items() if difference.high < 0]
         trails = [steps for steps, difference in differences.items() if difference.low > 0]
         return EquivalentSteps(self.equal_steps(model.distance), max(beats, default=None), min(trails, default=None))
 
     def equal_steps(self, distance: float) -> float | None:
-        """The fewest steps that reach a distance, interpolated between rungs; at most the highest rung. The kernel
-        distance is the square of the solver's error, so it is linear in 1 / steps^(2 order)."""
+        """Return the fewest steps with which the teacher reaches this kernel distance, but at most those of the highest
+        rung. Return None if even the lowest rung is better.
+
+        The result is interpolated between two rungs. The kernel distance is the square of the solver's error, so it is
+        linear in 1 / steps^(2 order).
+        """
         if distance > self.rungs[min(self.rungs)].distance:
             return None
         power = -2 * self.order
@@ -62,7 +78,8 @@ class Ladder:
         return float(max(self.rungs))
 
     def in_words(self, place: EquivalentSteps) -> str:
-        """Such as "as good as 16 steps of Euler (clearly better than 12, clearly worse than 50)"."""
+        """Return a place as text, such as "as good as 16 steps of Euler (clearly better than 12, clearly worse than
+        50)"."""
         fewest = min(self.rungs)
         if place.steps is None:
             return f"{'worse' if place.trails == fewest else 'no better'} than {fewest} steps of {self.solver}"

@@ -1,4 +1,9 @@
-"""The result of a model of the teacher `mixture`, whose samples are points."""
+"""Measures the toy teacher `mixture` and its students for `pdmd bench`. Their samples are points around a few modes.
+
+There are two metrics, and 0 is best for both. `mode_weights` is the total variation between the shares of samples in
+the modes and the modes' true weights. `mode_spread` says how far the standard deviation around the modes is from the
+true one, as a fraction of it.
+"""
 
 from __future__ import annotations
 
@@ -18,8 +23,10 @@ from .saving import GroupedMetric, MeasuredSet
 
 
 def measure_points(model: Model) -> tuple[Modes, MeasuredSet]:
-    """How the model's samples spread over the modes, and the same as a result. Raises UserError if the model has
-    another teacher, or if a sample is not finite."""
+    """Sample a model. Return how its samples spread over the modes, and the same measurements as a result to save.
+
+    Raises UserError if the model has another teacher, or if a sample is not finite.
+    """
     mixture, points = modes.mixture_samples(model)
     spread = mixture.measure(points)
 

@@ -1,4 +1,11 @@
-"""The reference that unconditional models are measured against, and a model's result against it."""
+"""Turns an unconditional model's scores into a result that saving.py can store. unconditional.py does this for each
+model.
+
+The scores are measured against the "reference", a set of the teacher's images from the seeds 0, 1, 2 and so on. Their
+intervals come from a jackknife, which splits the images into groups, and computes each metric again with groups left
+out. These recomputed values are the "replicates". A stored result has a pseudo-value for each group, so that two
+results can be compared group by group, as others are compared prompt by prompt.
+"""
 
 from __future__ import annotations
 
@@ -19,20 +26,24 @@ from .result import KERNEL, PAIRED_KERNEL, SET_METRICS, SetScores
 from .saving import GroupedMetric, MeasuredSet
 from .shipped import sampler_record
 
-#: The first seed of all sets but the reference, which starts at 0.
+#: The first seed of every set except the reference. The reference starts at 0, so it shares no noise with them.
 SECOND_DRAW = 1_000_000
 
 
 @dataclass(frozen=True)
 class Reference:
-    """The reference's `images`, and the `identity` of the sampler that made them."""
+    """The reference's `images`, the `identity` of the sampler that made them, and the `encoder` that embedded them."""
 
     images: ImageSet
     identity: Mapping[str, Any]
     encoder: Dinov2
 
     def as_result(self, scores: SetScores, name: str, identity: Mapping[str, Any], speed: Speed) -> MeasuredSet:
-        """A model's scores as a result. The result has one kernel distance: the paired distance, if it was computed."""
+        """Return the scores of the model with this `name` and `identity` as a result to save.
+
+        The result has only one kernel distance, which is the paired distance if that was computed. Each metric's
+        `estimator` names the reference, so that results against different references are never compared.
+        """
         embeddings = scores.images.embeddings
         checksum = json_sha256(sampler_record(self.identity, self.encoder.digest, 0), sort_keys=True)
         estimator = f"DINOv2, {len(embeddings)} images against the {self.images.name} ({checksum[:12]})"
@@ -52,8 +63,8 @@ class Reference:
         )
 
     def _without_one_group(self, scores: SetScores, metric: str) -> np.ndarray:
-        """The jackknife replicates that leave out one group each. Precision and coverage are computed again, because
-        their replicates in `scores` leave out several groups."""
+        """Return a metric's replicates that leave out one group each, which pseudo-values need. Precision and coverage
+        are computed again, because their replicates in `scores` leave out several groups."""
         spec = SET_METRICS[metric]
         if spec.jackknife == SMOOTH:  # the jackknife that leaves out one group at a time
             return scores.replicates[metric]

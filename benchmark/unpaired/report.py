@@ -1,4 +1,8 @@
-"""Reports a comparison of sets in the five formats of render/formats/reporter.py, with sheets of samples."""
+"""Reports a comparison of unpaired sets of images, for `pdmd compare` and for `pdmd bench` on unconditional models.
+
+SetsReporter supplies the content, and its base class in render/formats/reporter.py turns that into terminal output,
+Markdown, HTML, JUnit XML and JSON. `SetsReporter.record` has the keys of the JSON. A "sheet" is a grid of samples.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,7 @@ TILE = 64
 
 
 def cells(row: SetScores) -> list[tuple[str, str]]:
-    """Each metric's value and interval, as text."""
+    """Return each metric's value and interval as text, such as ("0.81", "0.76 to 0.85")."""
     texts = []
     for name in row.shown:
         estimate = row.metrics[name]
@@ -48,7 +52,8 @@ class SetsReporter(Reporter[SetComparison]):
         return "sets"
 
     def findings(self, medium: Medium) -> Findings:
-        """The table has a row for each set, and a column for each metric. The summary begins with the failures."""
+        """Return the headline, the summary and the table, which has a row for each set and a column for each metric.
+        The summary begins with one line for each failed check."""
         comparison = self.comparison
         rows = []
         for row in comparison.rows:
@@ -65,11 +70,13 @@ class SetsReporter(Reporter[SetComparison]):
         )
 
     def cases(self) -> Sequence[Check]:
-        """One test. Unless it failed, it counts as skipped, because no gate has judged the sets."""
+        """Return the single test case for JUnit. Unless it failed, it counts as skipped, because no gate has judged the
+        sets."""
         comparison = self.comparison
         return [Check("sets", comparison.verdict, "; ".join([comparison.title, *comparison.summary]))]
 
     def record(self) -> dict[str, Any]:
+        """Return the comparison as the content of the JSON file."""
         comparison = self.comparison
         sets = {}
         for row in comparison.rows:
@@ -90,6 +97,8 @@ class SetsReporter(Reporter[SetComparison]):
         }
 
     def exhibits(self) -> dict[str, Any]:
+        """Return the variables for the HTML template: a sheet of samples for each set, with the reference last, and the
+        id of the two sides."""
         shown = [row.images for row in self.comparison.rows if row.images.shown]
         sheets = []
         for images in [*shown, self.comparison.reference]:
@@ -102,12 +111,13 @@ class SetsReporter(Reporter[SetComparison]):
 
 
 def sides_id(base: str, student: str) -> str:
-    """An id in the page, by which a later command knows which two sets it compares."""
+    """Return an id for these two sets. The HTML page contains it, so that a later command can tell which sets the page
+    compares."""
     return f"sets-{json_sha256([base, student])[:16]}"
 
 
 def sheet(images: Sequence[np.ndarray], columns: int) -> np.ndarray:
-    """Images of any size as square tiles in rows, uint8 (H, W, 3)."""
+    """Return images of any size as one grid of square tiles, uint8 (H, W, 3)."""
     tiles = []
     for image in images:
         method = cv2.INTER_AREA if len(image) > TILE else cv2.INTER_NEAREST

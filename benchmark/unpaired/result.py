@@ -1,4 +1,12 @@
-"""What a comparison of sets found, as numbers and in words."""
+"""Computes the metrics of a set of images against a reference set, and holds the outcome of a comparison of sets.
+folders.py and unconditional.py call `score_set`, and report.py shows their SetComparison.
+
+All metrics work on DINOv2 embeddings (n, d). Their intervals come from a jackknife, which splits the images into
+groups, and computes the metric again with groups left out. These recomputed values are the "replicates".
+
+The kernel distance (as in KID) has two estimates. The paired estimate is more precise, but needs the reference model's
+images from the same noise as the set.
+"""
 
 from __future__ import annotations
 
@@ -23,8 +31,15 @@ KERNEL, PAIRED_KERNEL = "kernel_distance", "paired_kernel_distance"
 
 @dataclass(frozen=True)
 class SetMetricSpec:
-    """A metric of sets: its name for people, its formula, and the format of its values. A `share` lies between 0 and 1;
-    any other metric is at least `low`. `in_one_pass` is a faster way to its replicates."""
+    """How a metric of sets is computed and shown.
+
+    title        its name in tables
+    formula      computes it from the embeddings of the reference and of the samples
+    style        the format of its values, such as ".2f"
+    low          its lowest possible value, at which the interval is cut; a share does not need it
+    share        whether it is a proportion between 0 and 1
+    in_one_pass  computes all replicates at once, which is faster than calling `formula` for each
+    """
 
     title: str
     formula: SetMetric
@@ -35,6 +50,8 @@ class SetMetricSpec:
 
     @property
     def jackknife(self) -> Jackknife:
+        """Return the jackknife for this metric. The shares count nearest neighbours, and need a jackknife that leaves
+        out several groups at a time. The distances leave out one group."""
         return COUNTING if self.share else SMOOTH
 
     def replicates(self, jackknife: Jackknife, reference: np.ndarray, samples: np.ndarray) -> np.ndarray:
@@ -43,7 +60,7 @@ class SetMetricSpec:
         return jackknife.replicates(self.formula, reference, samples)
 
     def estimate(self, reference: np.ndarray, samples: np.ndarray) -> tuple[Estimate, np.ndarray]:
-        """The metric with its interval, and its jackknife replicates."""
+        """Return the metric with its interval, and its jackknife replicates."""
         value = self.formula(reference, samples)
         replicates = self.replicates(self.jackknife, reference, samples)
         if self.share:
@@ -66,7 +83,8 @@ LEGEND = (
 
 @dataclass(frozen=True)
 class SetScores:
-    """One set against the reference: each metric's estimate and its jackknife replicates."""
+    """The scores of one set against the reference, which make one row of the table. `metrics` and `replicates` are
+    keyed by the metric's name."""
 
     images: ImageSet
     metrics: dict[str, Estimate]
@@ -74,28 +92,34 @@ class SetScores:
 
     @property
     def kernel(self) -> str:
-        """The name of the more precise of the row's kernel distances."""
+        """Return the name of the most precise kernel distance that this set has."""
         return PAIRED_KERNEL if PAIRED_KERNEL in self.metrics else KERNEL
 
     @property
     def distance(self) -> float:
+        """Return the value of the most precise kernel distance."""
         return self.metrics[self.kernel].value
 
     @property
     def shown(self) -> list[str]:
-        """The metrics for a table. Two estimates of the kernel distance would only confuse."""
+        """Return the names of the metrics for a table. It gets only one estimate of the kernel distance, since two
+        would confuse."""
         return [name for name in self.metrics if name != KERNEL or name == self.kernel]
 
     def minus(self, other: SetScores) -> Estimate:
-        """This set's kernel distance minus the `other` set's, with an interval. Both sets have the same seeds."""
+        """Return this set's kernel distance minus the `other` set's, with an interval. Both sets must have the same
+        seeds."""
         name = self.kernel
         difference = self.metrics[name].value - other.metrics[name].value
         return SET_METRICS[name].jackknife.interval(difference, self.replicates[name] - other.replicates[name])
 
 
 def score_set(reference: np.ndarray, images: ImageSet, twins: np.ndarray | None = None) -> SetScores:
-    """All metrics of a set against the reference's embeddings. The paired kernel distance needs `twins`: the embeddings
-    of the reference model's images from the same noise as this set."""
+    """Return all metrics of a set against the reference's embeddings.
+
+    `twins` are the embeddings of the reference model's images from the same noise as this set. Without them, the paired
+    kernel distance is left out.
+    """
     metrics, replicates = {}, {}
     for name, metric in SET_METRICS.items():
         against = twins if name == PAIRED_KERNEL else reference
@@ -106,10 +130,12 @@ def score_set(reference: np.ndarray, images: ImageSet, twins: np.ndarray | None 
 
 @dataclass(frozen=True, repr=False)
 class SetComparison(CheckedResult):
-    """Sets against a reference. `summary` has the answer in words, `details` what else belongs into the JSON.
+    """The outcome of comparing one or more sets with a reference. `summary` has the answer in words, `rows` has the
+    scores of each set, and `details` has further entries for the JSON.
 
-    No gate judges sets, so the verdict is "undecided", unless a check fails for damaged files, or for an artefact of
-    nearly all images."""
+    No gate limits the metrics of sets, so the verdict is usually "undecided". The comparison fails only for damaged
+    files, or for an artefact in nearly all images.
+    """
 
     title: str
     summary: Sequence[str]
@@ -119,6 +145,7 @@ class SetComparison(CheckedResult):
 
     @property
     def failures(self) -> list[str]:
+        """Return a line for each failed check, which begins with the check's name."""
         return [check.under(check.name) for check in self.failed_checks]
 
     def __str__(self) -> str:

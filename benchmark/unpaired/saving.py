@@ -1,7 +1,11 @@
-"""Saves a model's samples without prompts as an ordinary result, so that compare, report and history work on it.
+"""Saves the measurements of a model without prompts as an ordinary result, so that `pdmd compare`, `pdmd report` and
+`pdmd history` work on it. `pdmd bench` uses this for unconditional models and for the toy teacher `mixture`.
 
-The jackknife's groups take the place of prompts. items.csv has a row for each sample, and prompts.csv has each metric's
-pseudo-value for each group.
+An ordinary result has a value of each metric for each prompt, but these metrics belong to a whole set. So the samples
+are dealt out to the GROUPS groups of a jackknife, and the groups take the place of prompts. Each group gets a
+pseudo-value of the metric, and the mean of the pseudo-values is the metric's value.
+
+items.csv has a row for each sample, and prompts.csv has a row for each group.
 """
 
 from __future__ import annotations
@@ -50,8 +54,13 @@ class GroupedMetric:
 
 @dataclass(frozen=True)
 class MeasuredSet:
-    """One model's samples for these `seeds`. `images` are the first samples, uint8 (H, W, 3). `columns` are further
-    columns of items.csv, with a value for each sample. `provenance` adds to what every result records."""
+    """One model's measured samples, ready to be saved.
+
+    seeds       the seed of each sample
+    images      the first samples, each uint8 (H, W, 3); empty if the samples are not images
+    columns     further columns of items.csv, with a value for each sample
+    provenance  entries to add to the provenance that every result records
+    """
 
     suite: str
     name: str
@@ -64,7 +73,8 @@ class MeasuredSet:
 
 
 def result_folders(names: Sequence[str], out: Path, suite: str) -> list[Path]:
-    """A folder of its own in `out` for each model. Raises UserError if one holds the result of another suite."""
+    """Return a separate folder in `out` for each model. Models with the same name get NAME, NAME-2 and so on. Raises
+    UserError if a folder holds the result of another suite."""
     folders: list[Path] = []
     for name in names:
         stem = re.sub(r"[/\\:]+", "-", readable_name(name)).strip(".-") or "model"
@@ -81,7 +91,10 @@ def result_folders(names: Sequence[str], out: Path, suite: str) -> list[Path]:
 
 
 def save(measured: MeasuredSet, folder: Path) -> None:
-    """Write the result with its reports into a folder. If another process works there, wait for it."""
+    """Write the result with its reports into a folder. If another process works there, wait for it.
+
+    If the folder has different images for the same seeds, its earlier files move into earlier/ first.
+    """
     with lock_folder(folder, log):
         make_room_for_result(folder)
         if _has_other_images(folder, measured):
@@ -96,6 +109,7 @@ def save(measured: MeasuredSet, folder: Path) -> None:
 
 
 def _as_result(measured: MeasuredSet) -> Result:
+    """Return the content of result.json, in which the groups count as the prompts."""
     metrics = []
     for name, grouped in measured.metrics.items():
         estimate = grouped.estimate
@@ -116,12 +130,12 @@ def _as_result(measured: MeasuredSet) -> Result:
 
 
 def _group_id(index: int) -> str:
-    """The id of a sample's group, by the sample's position in the set."""
+    """Return the id of the group that has the sample at this position in the set, such as "group-01" for 0."""
     return f"group-{index % GROUPS + 1:02}"
 
 
 def _has_other_images(folder: Path, measured: MeasuredSet) -> bool:
-    """Whether writing the images would overwrite others."""
+    """Return whether writing the set's images would overwrite different images."""
     for seed, image in zip(measured.seeds, measured.images, strict=False):
         file = folder / IMAGE_FILE.format(seed)
         try:
@@ -133,7 +147,8 @@ def _has_other_images(folder: Path, measured: MeasuredSet) -> bool:
 
 
 def _remove_earlier_copy(folder: Path) -> None:
-    """Delete the image sets in earlier/: they only illustrate a result. A set with edited or foreign files is kept."""
+    """Delete the sets of images that were moved into earlier/ before, since they only illustrate a result. A set is
+    kept if it has a file that the user has edited or added."""
     for place in (folder / EARLIER).glob("samples*"):
         has_only_own_images = {owned(file).kind for file in place.glob("media/*")} == {SAMPLE}
         has_only_own_files = all(any(map(file.match, FILES)) and not owned(file).is_edited for file in place.iterdir())
@@ -152,6 +167,7 @@ def _write_images(measured: MeasuredSet, folder: Path) -> list[str]:
 
 
 def _items_csv(measured: MeasuredSet, files: Sequence[str]) -> str:
+    """Return the text of items.csv, with a row for each sample. Only the first samples have `files`."""
     height, width = measured.images[0].shape[:2] if len(measured.images) else ("", "")
     rows: list[list[object]] = [[*ITEM_COLUMNS, "why", *measured.columns]]
     for index, seed in enumerate(measured.seeds):
@@ -163,6 +179,7 @@ def _items_csv(measured: MeasuredSet, files: Sequence[str]) -> str:
 
 
 def _groups_csv(metrics: Mapping[str, GroupedMetric]) -> str:
+    """Return the text of prompts.csv, with each metric's pseudo-value for each group."""
     rows: list[list[object]] = [["id", *metrics]]
     for group in range(GROUPS):
         rows.append([_group_id(group), *(float(metric.pseudo_values[group]) for metric in metrics.values())])

@@ -21,7 +21,8 @@ from pdmd.io.checksums import REINSTALL
 from ..features.dino import PREPROCESSING
 
 FOLDER = Path(__file__).with_name("shipped_sets")
-#: These say where and how a model is computed. They change its images far less than chance changes a metric.
+#: The keys of a model's identity that say where and how it is computed. A shipped set is used whatever their values
+#: are, because they change the images far less than chance changes a metric.
 OF_THE_MACHINE = ("path", "dtype", "device")
 
 
@@ -35,13 +36,15 @@ class ShippedSet:
 
 
 def sampler_record(identity: Mapping[str, Any], encoder_sha256: str, first_seed: int) -> dict[str, Any]:
-    """Everything that decides a set's embeddings. `identity` is the model's, with its checksum and its sampler."""
+    """Return everything that decides a set's embeddings, which is the key that `find` looks for. `identity` is the
+    model's identity, with the checksum of its weights and its sampler."""
     model = {key: value for key, value in identity.items() if key not in OF_THE_MACHINE}
     return {"model": model, "encoder": encoder_sha256, "preprocessing": PREPROCESSING, "first_seed": first_seed}
 
 
 def find(wanted: Mapping[str, Any]) -> ShippedSet | None:
-    """The set that was made by exactly this `sampler_record`, if pdmd has it. Raises UserError if a file is damaged."""
+    """Return the shipped set that was made with exactly this `sampler_record`, or None if pdmd has no such set. Raises
+    UserError if a file is damaged."""
     for path in sorted(FOLDER.glob("*.safetensors")):
         try:
             with safetensors.safe_open(path, "np") as file:

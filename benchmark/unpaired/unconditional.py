@@ -1,10 +1,17 @@
-"""Unconditional models against their teacher: as good as how many of the teacher's own steps?
+"""Measures unconditional image models for `pdmd bench`, and answers: how many of the teacher's steps is a model as good
+as? Start with `bench`.
 
-The reference is a draw of the teacher. All other sets share a second range of seeds: the students, the teacher with
-fewer steps (the ladders), and the reference's model once more. That second draw shows what chance alone does.
+Every set of images is scored against the "reference", a set that the teacher draws from the seeds 0, 1, 2 and so on.
+All other sets share a second range of seeds:
 
-By default the reference is the teacher's converged flow, and the kernel distance is paired with the second draw. If the
-user names a number of steps, the reference is the teacher with that many Euler steps.
+- the models that are measured;
+- two "ladders", which are the teacher with more and more steps ("rungs") of Euler and of a predictor-corrector
+  solver. A model's kernel distance places it between two rungs (ladder.py);
+- the "second draw", which is the reference's sampler once more. It shows what chance alone does.
+
+By default the reference is the teacher's converged flow, which more steps would hardly change. The kernel distance is
+then measured against the second draw, whose images have the same noise as the model's. If the user names a number of
+steps, the reference is the teacher with that many Euler steps, and there is only Euler's ladder.
 """
 
 from __future__ import annotations
@@ -32,6 +39,7 @@ from .reference import SECOND_DRAW, Reference
 from .result import SetComparison, SetScores, score_set
 from .saving import result_folders, save
 
+#: The steps of the rungs, for Euler and for the predictor-corrector, which reports call "the best solver".
 EULER_RUNGS, SOLVER_RUNGS = (4, 8, 12, 20), (4, 6, 8, 12)
 #: With this many steps of the predictor-corrector rule the flow has converged: reports/cifar/README.md.
 CONVERGED_STEPS = 24
@@ -44,7 +52,8 @@ SECOND_NAME = "teacher, second draw"
 
 @dataclass(frozen=True)
 class TeacherSamplers:
-    """The ways in which a benchmark samples the teacher: for the `reference`, and for each rung of the two ladders."""
+    """The samplers of the teacher: one for the `reference`, and one for each rung of the two ladders, keyed by its
+    steps."""
 
     reference: Guided
     euler: Mapping[int, Guided]
@@ -55,7 +64,7 @@ class TeacherSamplers:
         return isinstance(self.reference, PredictorCorrector)
 
     def by_name(self) -> dict[str, Guided]:
-        """The samplers that draw from the second range of seeds, by the names of their sets."""
+        """Return the samplers that draw from the second range of seeds, keyed by the names of their sets."""
         named = {f"teacher, {steps} steps": rung for steps, rung in self.euler.items() if rung is not self.reference}
         named |= {f"best solver, {steps} steps": rung for steps, rung in self.best_solver.items()}
         return named | {SECOND_NAME: self.reference}
@@ -63,8 +72,15 @@ class TeacherSamplers:
 
 @dataclass(frozen=True)
 class SampledSets:
-    """The images of a benchmark: the `reference`, a set for each of the `models`, and a set for each way to sample the
-    `teacher`. The models' `identities` and `speeds` are by name."""
+    """All images of a benchmark.
+
+    reference      the set that all others are scored against
+    models         a set for each measured model
+    teacher        a set for each rung and for the second draw, keyed by its sampler
+    identities     each model's identity, keyed by its name
+    speeds         each model's speed, keyed by its name
+    teacher_speed  the speed of the teacher with its full number of Euler steps
+    """
 
     reference: ImageSet
     models: Sequence[ImageSet]
@@ -75,12 +91,16 @@ class SampledSets:
 
     @property
     def shipped(self) -> dict[str, Any]:
-        """The provenance of the sets that came with pdmd, by their names."""
+        """Return the provenance of the sets that came with pdmd, keyed by their names."""
         return {images.name: images.shipped for images in (self.reference, *self.teacher.values()) if images.shipped}
 
 
 def samplers_of(teacher: Guided, converged: bool = True) -> TeacherSamplers:
-    """Unless the reference is to be `converged`, it is the teacher as given, and there is only Euler's ladder."""
+    """Return the samplers for the reference and the ladders. The teacher as given is the highest rung of Euler's
+    ladder.
+
+    If `converged` is False, the teacher as given is also the reference, and there is no second ladder.
+    """
     euler = {steps: rung(teacher, EULER, steps) for steps in EULER_RUNGS if steps < teacher.steps}
     euler[teacher.steps] = teacher
     if not converged:
@@ -90,8 +110,10 @@ def samplers_of(teacher: Guided, converged: bool = True) -> TeacherSamplers:
 
 
 def teacher_among(sources: Sequence[ModelSource]) -> ModelSource:
-    """The first teacher among the models, or else the first student's own teacher. Raises UserError if that teacher is
-    a local folder that cannot be found."""
+    """Return the first teacher among the models. If all are students, return the first student's teacher.
+
+    Raises UserError if that teacher is a local folder that cannot be found.
+    """
     for source in sources:
         if not source.student:
             return source
@@ -108,9 +130,12 @@ def bench(
     batch_size: int = 8,
     quiet: bool = False,
 ) -> SetComparison:
-    """Measure unconditional models against their teacher, and save a result for each of them and for the teacher in
-    `out`. With `steps`, the reference is the teacher with that many Euler steps. Raises UserError if a model cannot be
-    loaded."""
+    """Measure unconditional models against their teacher, and return the comparison. Save a result in `out` for each
+    model and for the teacher.
+
+    Each set has this many `images`. With `steps`, the reference is the teacher with that many Euler steps. Raises
+    UserError if a model cannot be loaded.
+    """
     # Load the teacher, and sample all sets.
     source = teacher_among(sources)
     with working_on(source.name, has_options=steps is not None):
@@ -168,7 +193,8 @@ def _sample_sets(
     batch_size: int,
     quiet: bool,
 ) -> SampledSets:
-    """Sample and time all sets. The models come first, so that a damaged model is found at once."""
+    """Sample all sets, and time the models and the teacher. The models come first, so that a damaged model is found at
+    once."""
     seeds = range(SECOND_DRAW, SECOND_DRAW + images)
     identities, speeds = {}, {}
     model_sets = []
@@ -194,7 +220,7 @@ def _sample_sets(
 
 
 def _ladders(samplers: TeacherSamplers, rows: Mapping[Guided, SetScores]) -> dict[str, Ladder]:
-    """The ladders, by the key that their standings have in the JSON."""
+    """Return the ladders. Each is keyed by the entry of the JSON that holds the models' places on it."""
     euler = {steps: rows[sampler] for steps, sampler in samplers.euler.items()}
     ladders = {"standings": Ladder("Euler", 1, euler)}
     if samplers.best_solver:
@@ -220,7 +246,8 @@ def _summary(
 
 
 def _against_the_first(row: SetScores, first: SetScores) -> str:
-    """Such as "b is closer to the teacher than a: its kernel distance differs by -8.0 (-12.1 to -3.9)"."""
+    """Return a line such as "b is closer to the teacher than a: its kernel distance differs by -8.0 (-12.1 to
+    -3.9)"."""
     difference = row.minus(first)
     if difference.high < 0:
         relation = "is closer to the teacher than"
@@ -233,7 +260,7 @@ def _against_the_first(row: SetScores, first: SetScores) -> str:
 
 
 def _notes(samplers: TeacherSamplers, models: Mapping[str, ModelSource], any_shipped: bool) -> list[str]:
-    """What the reference is, and which models have another teacher."""
+    """Return notes that say what the reference is, and which models were distilled from another teacher."""
     reference = samplers.reference
     if samplers.converged:
         notes = [
@@ -258,6 +285,6 @@ def _as_dicts(records: Mapping[str, EquivalentSteps | Speed]) -> dict[str, dict[
 
 
 def _by_name(sources: Sequence[ModelSource]) -> dict[str, ModelSource]:
-    """The models by their short names, or by the names as typed if two short ones are equal."""
+    """Return the models keyed by their short names. If two short names are equal, all keys are the names as typed."""
     by_short_name = {source.short_name: source for source in sources}
     return by_short_name if len(by_short_name) == len(sources) else {source.name: source for source in sources}
