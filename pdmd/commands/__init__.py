@@ -1,6 +1,13 @@
-"""The commands `train`, `sample`, `export` and `doctor`, one file each. benchmark/commands/ has the other commands.
+"""The commands that train, sample and export models. benchmark/commands/ has the commands that measure them. To follow
+a training run, start with job.py.
 
-job.py starts or resumes a run, for both `pdmd train` and `pdmd.distill`, and training/ has its details. help.py lays
-out the long commands' help, pointers.py answers what people type from habit, and next_steps.py suggests commands.
-shared_options.py has the options that several commands take.
+train.py           `pdmd train`, and its dry run
+sample.py          `pdmd sample`
+export.py          `pdmd export`
+doctor.py          `pdmd doctor`
+job.py             starts or resumes a run, for both `pdmd train` and `pdmd.distill`; training/ has the details
+next_steps.py      the commands that `pdmd train` suggests for a finished student
+help.py            lays out the help of all commands
+pointers.py        says what to type in place of another tool's command or option
+shared_options.py  the options that several commands take
 """

@@ -1,4 +1,9 @@
-"""The command `pdmd doctor`: can this installation train and measure?"""
+"""The command `pdmd doctor`, which checks whether this installation can train and measure.
+
+Each check is a function that returns the text of its "ok" line, or raises an error for a "FAIL" line. A "feature" is a
+part of pdmd that needs certain packages, such as "compare" or "models". `unmet(feature)` returns the packages that the
+feature lacks (pdmd/libraries/requirements.py).
+"""
 
 from __future__ import annotations
 
@@ -17,8 +22,9 @@ from pdmd.errors import check_known, first_line, visible
 from pdmd.libraries.installed import OPENCV, is_before, version_of
 from pdmd.libraries.requirements import FEATURES, FLOORS, LibraryError, advice_on, problem_of, require, unmet
 
+#: The packages whose versions are printed.
 SHOWN = ("torch", "torchvision", "diffusers", "transformers", "peft", "timm", "lpips", "numpy", OPENCV, "av")
-#: The checks that only run if this feature can.
+#: The feature that each check needs. A check is skipped if its feature lacks a package.
 NEEDS = {"device": "models", "torchvision": "raft", "teacher": "diffusers", "video": "compare"}
 
 
@@ -83,7 +89,8 @@ def check() -> bool:
 
 
 def _packages() -> str:
-    """The installed versions. Raises LibraryError if one is too old, or if comparing lacks a package."""
+    """Return the installed versions. Raises LibraryError if a package is too old, or if `pdmd compare` lacks a
+    package."""
     require("compare")
     too_old = [package for package, floor in FLOORS.items() if is_before(package, floor)]
     if too_old:
@@ -93,7 +100,8 @@ def _packages() -> str:
 
 
 def _lacking_features() -> list[str]:
-    """A line for each feature that cannot run here. If torch is lacking, one line stands for all that need it."""
+    """Return a line for each feature that cannot run here. If torch is lacking, one line stands for all features that
+    need it."""
     if "torch" in unmet("models"):
         return [f"{'torch':12} pdmd compare works without it, but training or sampling {problem_of('models')}"]
     lines = []
@@ -104,6 +112,8 @@ def _lacking_features() -> list[str]:
 
 
 def _device() -> str:
+    """Return the names of the GPUs, or else the CPU's threads. Raises an error if there is a GPU that torch cannot
+    use."""
     import torch
 
     from pdmd.teachers.interface import OLD_DRIVER
@@ -115,7 +125,7 @@ def _device() -> str:
 
 
 def _driver_sees_gpu() -> bool:
-    """Whether NVIDIA's driver has a GPU that the user has not hidden."""
+    """Return whether NVIDIA's driver has a GPU that the user has not hidden."""
     if os.environ.get("CUDA_VISIBLE_DEVICES") in ("", "-1") or not shutil.which("nvidia-smi"):
         return False
     listing = subprocess.run(["nvidia-smi", "--list-gpus"], capture_output=True, text=True, timeout=30)
@@ -132,6 +142,7 @@ def _torchvision() -> str:
 
 
 def _teacher() -> str:
+    """Sample one image from the built-in teacher, and return its size and the teacher's checksum."""
     from pdmd.sample import Guided
     from pdmd.teachers.load import load_teacher
 
@@ -141,6 +152,7 @@ def _teacher() -> str:
 
 
 def _video() -> str:
+    """Write a short clip and read it back. Return its length and frame rate."""
     import numpy as np
 
     from pdmd.media import read_video, write_video

@@ -1,4 +1,8 @@
-"""The layout of the commands' help: examples, then the options in groups, with the usual ones first."""
+"""Lays out the `--help` of each command: examples first, and then the options in groups, with the usual options first.
+
+LAYOUTS has the examples and the groups, and cli.py registers every command as a GroupedCommand. The help text of each
+option stands with its command.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +23,8 @@ DESCRIPTION_COLUMN = 24
 
 @dataclass(frozen=True)
 class Layout:
-    """A command's examples, and the options under each heading, separated by spaces. Unlisted options come last."""
+    """A command's examples, and its `groups` of options. Each group maps a heading to the names of its options,
+    separated by spaces. Options that no group lists come last."""
 
     examples: tuple[str, ...]
     groups: Mapping[str, str] = field(default_factory=dict)
@@ -111,7 +116,8 @@ class GroupedCommand(TyperCommand):
     """
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        """Raises UserError with a pointer for an option that is known from other tools."""
+        """Parse the arguments as typer does. For an option that is known from other tools, raise UserError with a hint
+        at what to type instead."""
         try:
             return super().parse_args(ctx, args)
         except Exception as error:  # newer versions of typer keep the class of this error private
@@ -122,6 +128,7 @@ class GroupedCommand(TyperCommand):
             raise
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:
+        """Return the words of the usage line after the command's name, such as ["[OPTIONS]", "BASE", "STUDENT"]."""
         pieces = ["[OPTIONS]"]
         for parameter in self.get_params(ctx):
             if parameter.param_type_name == "argument":
@@ -130,6 +137,7 @@ class GroupedCommand(TyperCommand):
         return pieces
 
     def format_options(self, ctx: Any, formatter: Any) -> None:  # newer versions of typer keep these types private
+        """Write the examples, the arguments and the groups of options."""
         layout = LAYOUTS[str(self.name)]
         with formatter.section("Examples"):
             for example in layout.examples:
@@ -160,7 +168,7 @@ def _argument_name(argument: Any) -> str:
 
 
 def _option_name(option: Any) -> str:
-    """An option as it is typed, such as `--out DIR`. Without a metavar, the value is named after the option."""
+    """Return an option as it is typed, such as `--out DIR`. Without a metavar, the value is named after the option."""
     spellings = ", ".join(sorted(option.opts, key=len) + option.secondary_opts)
     if option.is_flag:
         return spellings
@@ -168,7 +176,10 @@ def _option_name(option: Any) -> str:
 
 
 def _description(parameter: Any) -> str:
-    """A parameter's help with its default. The text may describe the default itself, in brackets after two spaces."""
+    """Return a parameter's help with its default.
+
+    The help may describe the default itself, in brackets after two spaces. Then "[0]" becomes "[default: 0]".
+    """
     text: str = parameter.help
     if "  [" in text:
         return text.replace("  [", "  [default: ")
@@ -179,7 +190,8 @@ def _description(parameter: Any) -> str:
 
 
 def _two_columns(rows: Sequence[tuple[str, str]], width: int) -> str:
-    """Names and their wrapped descriptions. Lines do not break at hyphens, which would split options and file names."""
+    """Return the names and their wrapped descriptions as two columns. Lines do not break at hyphens, which would split
+    options and file names."""
     indent = " " * DESCRIPTION_COLUMN
     wrapper = textwrap.TextWrapper(width, subsequent_indent=indent, break_on_hyphens=False, break_long_words=False)
     lines = []

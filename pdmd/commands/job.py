@@ -1,7 +1,10 @@
-"""A whole run, for `pdmd train` and `pdmd.distill`: choose the settings, check them, load the teacher, make the run's
-folder, and call the loop. training/ has the details.
+"""Starts or resumes a training run, for `pdmd train` and `pdmd.distill`. The steps are: choose the settings, check
+them, load the teacher, make the run's folder, and call the training loop. training/ has the details.
 
-Most bad input is refused before torch is loaded, so the imports stand in the functions.
+A Job is what the user asks for. A Run is the run's folder, with its settings and checkpoints. A Task is what is loaded
+for training: the settings, the teacher and the encoded prompts. A "module" is a teacher that is the user's own network.
+
+Most imports are inside the functions, so that most bad input is refused before torch is loaded.
 """
 
 from __future__ import annotations
@@ -34,9 +37,9 @@ if TYPE_CHECKING:
 
 
 def run_job(job: Job) -> tuple[Run, Task | None]:
-    """Train to the end. Returns the run and what it trained on, which is None if the run was finished already.
+    """Train to the end, and return the run and its task. The task is None if the run was finished already.
 
-    Raises UserError for bad input, and Interrupted after a signal, once the state is saved.
+    Raises UserError for bad input. After a signal it saves the state, and raises Interrupted.
     """
     return _resume(job) if job.continues else _begin(job)
 
@@ -124,7 +127,10 @@ def _confirm_finished(job: Job, run: Run, config: Config, changes: Mapping[str, 
 def _load(
     job: Job, config: Config, source: ModelSource, resumed: Run | None = None, checkpointed: bool = False
 ) -> Task:
-    """Load the teacher and the prompts, if the run fits this machine. `resumed` is the run, unless it is new."""
+    """Check that the run fits this machine, load the teacher and the prompts, and return them as a Task.
+
+    `resumed` is the existing run, or None for a new run. `checkpointed` says whether that run has a checkpoint.
+    """
     from pdmd.train.preparation import prepare
 
     is_new = resumed is None

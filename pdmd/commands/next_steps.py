@@ -1,4 +1,5 @@
-"""The commands that `pdmd train` suggests for a finished student. They work as they are printed."""
+"""Builds the two commands that `pdmd train` suggests for a finished student: `pdmd sample` and `pdmd bench`. Both must
+work exactly as they are printed, so their prompt, image and suite are chosen to fit the teacher."""
 
 from __future__ import annotations
 
@@ -12,15 +13,15 @@ from pdmd.teachers.interface import only_image
 from pdmd.train.prompt_images import ImageFiles
 from pdmd.train.task import Task
 
-#: A benchmark on the prompts of the training takes at most this many of them.
+#: If the suggested benchmark uses the training prompts, it takes at most this many of them.
 OWN_PROMPTS = 64
 #: The suggested prompt has about this many characters: it says something, and the command fits on a line.
 PROMPT_LENGTH = 30
 
 
 def sample_and_bench(run: Path, task: Task) -> list[str]:
-    """A command that samples the student of a run, and one that measures it against its teacher. Both use the device
-    of the training."""
+    """Return a command that samples the student of a run, and a command that measures it against its teacher. Both use
+    the device of the training."""
     device = [] if task.config.device == "cpu" else ["--device", task.config.device]
     sample = ["pdmd", "sample", str(run), *_sample_options(run, task), *device]
     bench = ["pdmd", "bench", *_suite_options(task), "--model", str(run), "--with-teacher", *device]
@@ -28,7 +29,8 @@ def sample_and_bench(run: Path, task: Task) -> list[str]:
 
 
 def _sample_options(run: Path, task: Task) -> list[str]:
-    """A prompt of the training, with its image if the teacher takes one."""
+    """Return the options for `pdmd sample`: a training prompt of about PROMPT_LENGTH characters, with its image if the
+    teacher takes one. If that image has no file yet, it is written into the run's folder."""
     teacher = task.teacher
     if teacher.domain == UNCONDITIONAL:
         return ["--out", "sheet.png"]
@@ -48,8 +50,11 @@ def _sample_options(run: Path, task: Task) -> list[str]:
 
 
 def _suite_options(task: Task) -> list[str]:
-    """The suite that fits the teacher. A teacher that takes images gets those of its training, because the suites have
-    only descriptions of theirs."""
+    """Return the options for `pdmd bench` that choose a suite for the teacher.
+
+    The suites only describe their input images, and have no files for them. So a teacher that takes images is measured
+    on its training prompts and images, unless it belongs to a built-in world that can render the images.
+    """
     teacher = task.teacher
     if teacher.domain == UNCONDITIONAL:
         return []

@@ -1,4 +1,5 @@
-"""One-line pointers for the commands and options that people type from habit (pdmd/habits.py)."""
+"""Says what to type when a user tries another tool's command or option, such as `pdmd eval` or `pdmd train
+--output_dir`. Such a one-line hint is a "pointer". The tables of commands and options are in pdmd/habits.py."""
 
 from __future__ import annotations
 
@@ -9,13 +10,17 @@ from pdmd.habits import OTHER_COMMANDS, OTHER_OPTIONS, OTHER_TRAINERS_NAMES
 
 
 def check_command(words: Sequence[str]) -> None:
-    """Raises UserError if the arguments begin with another tool's command."""
+    """Raise UserError with a pointer if the command line's `words` begin with another tool's command."""
     if words and words[0] in OTHER_COMMANDS:
         raise UserError(f"there is no command {words[0]}; use {OTHER_COMMANDS[words[0]]}")
 
 
 def pointer_for(command: str, option: str) -> str:
-    """What to give in place of an option that a command lacks; empty if that is not known."""
+    """Return what to give in place of an option that a command lacks, or "" if that is not known.
+
+    For example, `pdmd train --output_dir` gets "give --out DIR". A setting that is typed as an option of `pdmd train`
+    gets a pointer to --set.
+    """
     name = option.lstrip("-").replace("-", "_")
     if name in OTHER_OPTIONS.get(command, {}):
         return f"give {OTHER_OPTIONS[command][name]}"

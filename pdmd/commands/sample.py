@@ -1,4 +1,11 @@
-"""The command `pdmd sample`."""
+"""The command `pdmd sample`, which makes clips or images with one model, and writes them into one file.
+
+The usual output is an .mp4 or a .png, and several seeds give a contact sheet. Three kinds of models differ. An
+unconditional model makes a grid of images. The toy teacher `mixture` and its students make a plot of points. A "module"
+is the user's own network in a FlowModel, and if its samples are not pictures, they go into an .npy file.
+
+Loading a model can take minutes, so the command checks as much as it can before that.
+"""
 
 from __future__ import annotations
 
@@ -169,14 +176,15 @@ def _write_samples(model: Model, pixels: np.ndarray, seed_count: int, path: Path
 
 
 def _report(model: Model, path: Path) -> None:
-    """Print what the model's network got, if that is known, and the path of the samples."""
+    """Print the schedule at which the model's network was called, if that is known, and the path of the samples."""
     if schedule := getattr(model, "schedule", None):
         print(visible(f"sampled {model.name} at {schedule}"), file=sys.stderr)
     print(visible(path))
 
 
 def _write_array(model: Sampler, prompt: str, seeds: list[int], frames: int | None, path: Path) -> Path:
-    """Write samples that are not images as an array of numpy, with a row for each seed. Returns the path."""
+    """Sample a model whose samples are not images, and write them as a numpy array with a row for each seed. Returns
+    the path."""
     import numpy as np
 
     from pdmd.sample import check_finite
@@ -194,6 +202,7 @@ def _write_array(model: Sampler, prompt: str, seeds: list[int], frames: int | No
 
 
 def _read_references(files: list[Path]) -> References:
+    """Return the input image as uint8 (H, W, 3), or a tuple of such images if there are several files."""
     from pdmd.media import read_video
 
     images = tuple(read_video(file).frames[0] for file in files)
@@ -201,8 +210,11 @@ def _read_references(files: list[Path]) -> References:
 
 
 def _follow_aspect_ratio(teacher: Teacher, source: ModelSource, images: References) -> None:
-    """Make an edit in the shape of its image, unless the user has set a size. A student always has a size, which is
-    that of its training; only a pdmd.json beside LoRA files is the user's."""
+    """Make a model that edits images keep the aspect ratio of its input, unless the user has set a size.
+
+    A student always states a size, but that is the size of its training, and not the user's choice. The exception is a
+    LoRA student, where a size in the pdmd.json beside its files does come from the user.
+    """
     if source.student:
         size_is_set = bool(source.student.lora and source.settings.keys() & {"height", "width"})
     else:
@@ -229,7 +241,8 @@ def _write_sheet(model: Model, seeds: list[int], frames: int | None, path: Path)
 
 
 def _lora_strength(strengths: list[float], files: int) -> Strength:
-    """One strength for each LoRA file if there are that many; otherwise the last one for all."""
+    """Return a list with a strength for each LoRA file, if the user has given as many strengths as there are `files`,
+    and they differ. Otherwise return the last strength, which then applies to all files."""
     differ = len(set(strengths)) > 1
     if differ and len(strengths) == files:
         for strength in strengths:
@@ -245,7 +258,11 @@ def _lora_strength(strengths: list[float], files: int) -> Strength:
 def _output_path(
     model: Outline | Model, prompt: str, image: list[Path] | None, frames: int | None, samples: int, out: Path | None
 ) -> Path:
-    """The file for the samples of a prompt. Raises UserError if the model cannot make them, or not in such a file."""
+    """Check that the model takes this prompt and image, and return the file for its samples. That is `out`, or by
+    default sample.png or sample.mp4.
+
+    Raises UserError if the model cannot make the samples, or if they cannot be written into such a file.
+    """
     from pdmd.domains import domain_of
 
     if model.first_frames != bool(image):

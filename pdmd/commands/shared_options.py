@@ -1,4 +1,8 @@
-"""The options that mean the same in several commands."""
+"""The options that mean the same in several commands, as annotated types for typer. A command declares one as, for
+example, `device: shared.Device = "cpu"`.
+
+A help text may end with its default in brackets, after two spaces. help.py prints that as "[default: ...]".
+"""
 
 from pathlib import Path
 from typing import Annotated

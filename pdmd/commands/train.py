@@ -1,4 +1,10 @@
-"""The command `pdmd train`."""
+"""The command `pdmd train`. It turns its options into a Job, and job.py runs that job.
+
+With --processes, the command first starts itself again in several processes. With --dry-run it trains nothing, and
+estimates the run's memory, time and cost instead. The functions for the dry run are in this file.
+
+Most imports are inside the functions, so that the help and most errors appear before torch is loaded.
+"""
 
 from __future__ import annotations
 
@@ -145,7 +151,7 @@ def _check_resume(job: Job) -> None:
 
 
 def _train(job: Job, gpus: int) -> None:
-    """Run the job, and say what can come next."""
+    """Run the job, and print what the user can do next."""
     if gpus > 1 and not job.continues:
         from pdmd.memory.advice import many_gpus
 
@@ -156,7 +162,7 @@ def _train(job: Job, gpus: int) -> None:
         raise typer.Exit(INTERRUPTED) from None
     from pdmd.distributed import processes
 
-    if task is None:
+    if task is None:  # the run was finished already
         print(f"to train it further, add --set generator_steps=N with N above {run.config.generator_steps}")
     elif processes.rank() == 0:
         _print_next_steps(run, task, job.recipe)
@@ -176,7 +182,8 @@ def _dry_run_of_a_new_run(job: Job, gpus: int, json: Path | None) -> None:
 
 
 def _dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool = False) -> dict[str, Any]:
-    """Print what a run would need, and return the numbers. A `resumed` run cannot change all settings."""
+    """Print what a run would need, and return the numbers for --json. `resumed` says that the run exists already, so
+    that not all of its settings can change."""
     from pdmd.distributed import processes
     from pdmd.train.sizes import size_settings
 
@@ -189,6 +196,7 @@ def _dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool = Fal
 
 
 def _timed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool) -> dict[str, Any]:
+    """Estimate the run of an unconditional teacher by timing its U-Net on this machine."""
     from pdmd.memory import unet
 
     if gpus > 1:
@@ -201,6 +209,7 @@ def _timed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool
 
 
 def _computed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool) -> dict[str, Any]:
+    """Estimate the run of a pipeline from its architecture, without loading its weights."""
     from pdmd.memory import advice, sizes
     from pdmd.train.checks import check_without_weights
     from pdmd.train.experts import experts_warning, on_teachers_experts
@@ -221,7 +230,8 @@ DRY_RUNS = {UNCONDITIONAL: _timed_dry_run, PIPELINE: _computed_dry_run}
 
 
 def _dry_run_of_a_resumed_run(folder: Path, changes: Mapping[str, Any], gpus: int, json: Path | None) -> None:
-    """Print what a run with these `changes` would need, and how much of it is done. The run's folder is only read."""
+    """Print what the run in `folder` would need with these `changes` to its settings, and how much of it is done. The
+    folder is only read."""
     from pdmd.train.checkpoints import last_step
     from pdmd.train.resume import amended
     from pdmd.train.run_config import read_config, teacher_pin
@@ -248,8 +258,11 @@ def _check_not_under_srun() -> None:
 
 @contextlib.contextmanager
 def _process_group(out: Path | None, dry_run: bool) -> Iterator[None]:
-    """Under torchrun, join the process group, so that one rank reports an error for all. That loads torch. Raises
-    UserError if the ranks do not share the disk of `out`."""
+    """Under torchrun, join the process group for this block, so that one rank reports an error for all. That loads
+    torch.
+
+    Raises UserError if the ranks do not share the disk of `out`.
+    """
     if "WORLD_SIZE" not in os.environ:
         yield
         return

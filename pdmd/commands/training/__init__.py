@@ -1,7 +1,7 @@
-"""The details of job.py.
+"""The helpers of ../job.py, which starts or resumes a training run. Start with request.py.
 
-request.py       Job, what a user asks for
-preflight.py     checks and advice, before and after the teacher is loaded
+request.py       defines Job, which holds what a user asks for
+preflight.py     checks the run and gives advice, before and after the teacher is loaded
 same_teacher.py  finds the teacher of a resumed run, and checks that it is unchanged
-progress.py      the progress bar, the user's callback, and interruptions
+progress.py      shows the progress bar, calls the user's callback, and handles interruptions
 """

@@ -1,4 +1,9 @@
-"""The checks and the advice before a run's first update. Checks raise UserError.
+"""Checks a training run before its first update, and gives advice. A check raises UserError, and advice is a warning or
+a line in the log.
+
+../job.py calls `before_loading`, loads the teacher and the prompts, and then calls `after_loading`. A teacher's `Size`
+holds its bytes and operations, from which memory and time are estimated. A "module" is a teacher that is the user's own
+network, wrapped in a FlowModel.
 
 All ranks call these functions, and must reach `broadcast`, `any_rank` and `all_gather` in the same order.
 """
@@ -29,8 +34,12 @@ MAX_TEACHER_IN_EMA = 0.1
 
 @dataclass(frozen=True)
 class Checked:
-    """The settings that suit the teacher and this machine, the teacher's `size` if it is known, and whether the run is
-    long enough to be worth timing the attention backends."""
+    """What `before_loading` has decided.
+
+    config       the settings, adjusted to the teacher and to this machine
+    size         the teacher's bytes and operations, or None if they are not known
+    should_tune  whether the run is long enough to be worth timing the attention backends
+    """
 
     config: Config
     size: Size | None
@@ -38,7 +47,8 @@ class Checked:
 
 
 def check_changes_are_used(folder: Path, config: Config, changes: dict[str, Any], is_finished: bool) -> None:
-    """Name the changed settings of a resumed run that no remaining update uses. A finished run refuses them."""
+    """Warn if the user has changed settings of a resumed run that no remaining update uses. If the run is finished,
+    raise UserError instead."""
     from pdmd.train.resume import unused_changes
 
     unused = " or ".join(unused_changes(folder, config, changes))
@@ -52,8 +62,11 @@ def check_changes_are_used(folder: Path, config: Config, changes: dict[str, Any]
 
 
 def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, has_begun: bool) -> Checked:
-    """Check the settings, and whether the run fits this machine. No weights are read. A run `has_begun` once it has
-    recorded its prompts."""
+    """Check the settings, and whether the run fits this machine, without reading any weights. Return the settings to
+    train with.
+
+    `is_new` is False for a resumed run. A resumed run `has_begun` if it got far enough to record its prompts.
+    """
     import torch
 
     from pdmd.distributed import processes
@@ -123,7 +136,7 @@ def after_loading(job: Job, task: Task, source: ModelSource, checked: Checked, i
             f"steps={config.steps} gives the student more sampling steps than its teacher's {task.teacher.steps}; the "
             "number of updates is generator_steps"
         )
-    if task.teacher.proof:
+    if task.teacher.proof:  # a line about what the teacher's parity check has shown
         job.log(task.teacher.proof)
     if task.config.grid:
         levels = ", ".join(f"{t:.3f}" for t in task.config.grid[:-1])
@@ -133,7 +146,8 @@ def after_loading(job: Job, task: Task, source: ModelSource, checked: Checked, i
 
 
 def _show_costs(job: Job, config: Config, source: ModelSource, size: Size) -> None:
-    """Log the time that a new run will take, and warn if the disk is too small for it."""
+    """Log the time that a new run will take, and whether a published student of this teacher exists already. Warn if
+    the disk is too small for the run."""
     from pdmd.memory import advice
 
     folder = job.out or RUNS
@@ -202,8 +216,11 @@ def _warn_of_slow_ema(config: Config) -> None:
 
 
 def _advise_longer_prompts(task: Task) -> None:
-    """Warn of a file of short prompts, if the teacher makes its samples from long captions. Instructions for an image
-    are short by nature, and CLIP reads no long caption."""
+    """Warn if the user's training prompts are short, although the teacher makes its samples from long captions.
+
+    Some teachers get no warning. Instructions for an input image are short by nature, and a text encoder such as CLIP
+    cannot read a long caption.
+    """
     from pdmd.prompt_files.prompt_summary import LONG_CAPTION_TOKENS, short_warning
 
     teacher = task.teacher

@@ -1,4 +1,5 @@
-"""What a user sees while a run trains: the progress bar, and how to resume after an interruption."""
+"""Shows a run's progress bar while it trains, calls the user's callback after each update, and says how to resume after
+an interruption. ../job.py wraps the training loop in `run_with_progress`."""
 
 from __future__ import annotations
 
@@ -18,9 +19,11 @@ if TYPE_CHECKING:
 
 
 def run_with_progress(job: Job, run: Run, updates: int, train: Callable[[Reporter], object]) -> None:
-    """Call `train` with a reporter that moves a bar of this many `updates`, and that calls the job's `on_step`.
+    """Call `train` with a Reporter that moves a progress bar of this many `updates`, and that calls the job's
+    `on_step`.
 
-    Raises Interrupted after a signal, and an error of `on_step` once the run is saved.
+    Raises Interrupted after a signal. If the job's `on_step` raises an error, the run first saves its state and stops,
+    and then that error is raised again.
     """
     from pdmd.distributed import processes
     from pdmd.io.progress import add_joint_bar, log_line, progress_bars
@@ -62,7 +65,8 @@ def run_with_progress(job: Job, run: Run, updates: int, train: Callable[[Reporte
 
 
 def _metric_lines(row: Mapping[str, float]) -> list[str]:
-    """A line with the losses in a row of metrics.jsonl, and a line with its validation metrics if it has any."""
+    """Return the lines that go with the progress bar, from a row of metrics.jsonl. The first line has the losses. A
+    second line has the validation metrics ("probe/..."), if the row has any."""
     if "fake_loss" in row:
         name, loss = "critic", row["fake_loss"]
     else:

@@ -1,4 +1,8 @@
-"""What a user asks of `pdmd train` or `pdmd.distill`, and how a job logs and warns."""
+"""Defines Job, which holds what a user asks of `pdmd train` or `pdmd.distill`. ../job.py runs it.
+
+A run's settings come from a recipe, which is a set of defaults, and from the user's overrides. The teacher is usually
+the name of a model. It may also be a "module", which is the user's own network in a FlowModel.
+"""
 
 from __future__ import annotations
 
@@ -19,14 +23,16 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Job:
-    """What a user asks for. What is None is left to the recipe, or to the run that is resumed.
+    """What a user asks for. A field that is None is left to the recipe, or to the run that is resumed.
 
-    teacher   a name, FILE.py:FUNCTION, or a module in memory
-    resume    whether to continue the run in `out`, if there is one
-    on_step   is called after each update with its metrics and its number
-    quiet     prints only warnings
-    trainer   a subclass of Trainer, or FILE.py:CLASS
-    autocast  the caller's autocast by type of device, in which that subclass's updates run
+    teacher    a model's name, FILE.py:FUNCTION that returns a module, or a module in memory
+    overrides  settings that replace the recipe's, as with --set
+    out        the run's folder
+    resume     whether to continue the run in `out`, if there is one
+    on_step    a callback, which gets the metrics and the number of each update
+    quiet      whether to print only warnings
+    trainer    a subclass of Trainer, or FILE.py:CLASS
+    autocast   the caller's autocast dtype for each type of device; the updates of `trainer` run under it
     """
 
     method: str | None
@@ -42,7 +48,7 @@ class Job:
 
     @property
     def continues(self) -> bool:
-        """Whether it continues an existing run."""
+        """Return whether the job continues an existing run. With `resume` but no run in `out`, it starts a new run."""
         return self.resume and self.out is not None and (self.out / "config.json").is_file()
 
     @property
@@ -51,24 +57,28 @@ class Job:
 
     @cached_property
     def module(self) -> ModelSource | None:
-        """The teacher, if it is the user's own module. Its file runs only once."""
+        """Return the teacher's source if the teacher is a module, and otherwise None. It is cached, so that the user's
+        file runs only once."""
         return find_module(self.teacher)
 
     @cached_property
     def own_trainer(self) -> OwnTrainer:
-        """The class that trains. Its file runs only once."""
+        """Return the class that trains, wrapped in an OwnTrainer. It is cached, so that the user's file runs only
+        once."""
         from pdmd.train.own_trainer import find_trainer
 
         return find_trainer(self.trainer)
 
     def choose(self, find: Callable[[str], ModelSource] = find_model) -> Choice:
-        """The settings of a new run. `find` resolves any teacher but a module."""
+        """Return the settings of a new run, with their recipe. `find` resolves the teacher's name, unless the teacher
+        is a module."""
         from pdmd.config import choose
 
         return choose(self.method, self.teacher_name, self.recipe, self.overrides, partial(self._find, find))
 
     def changes(self) -> dict[str, Any]:
-        """The settings in which it differs from the run that it continues. Raises UserError if one may not change."""
+        """Return the settings in which the job differs from the run that it continues. Raises UserError if one of these
+        settings may not change."""
         from pdmd.config import stated_settings
         from pdmd.train.run_config import changed_settings
 
@@ -78,6 +88,7 @@ class Job:
         return changed_settings(self.out, stated)
 
     def _find(self, find: Callable[[str], ModelSource], name: str) -> ModelSource:
+        """Return the job's module if it has this name. Resolve any other name with `find`."""
         return self.module if self.module and name == self.module.name else find(name)
 
     def log(self, text: str) -> None:

@@ -1,4 +1,12 @@
-"""Finds the teacher of a resumed run, and checks that it is the teacher with which the run began."""
+"""Finds the teacher of a resumed run, and checks that it is the teacher with which the run began. ../job.py calls these
+functions.
+
+`run.content` is the run's config.json. `run.begun_with` is the part of it that records the teacher's identity and the
+prompts' checksum, and is empty until training has begun.
+
+A teacher may be a "module", which is the user's own network. The user may change a module's code without changing its
+weights. So a run also records a "fingerprint" of what the module computes.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +25,12 @@ if TYPE_CHECKING:
 
 
 def teacher_of_run(job: Job, run: Run, config: Config) -> ModelSource:
-    """The teacher with which a run goes on. Raises UserError if that is a module, and the user has not named it."""
+    """Return the source of the teacher with which a run continues. `config` has the run's settings with the user's
+    changes.
+
+    Raises UserError if the run trains a module that the user has not named again, or if the user names a module for a
+    run that had another teacher.
+    """
     from pdmd.recipes.compat import teacher_as_begun
     from pdmd.train.run_config import check_fine_tune_is_there, recorded_teacher, teacher_pin, trains_module
 
@@ -58,8 +71,11 @@ def record_moved_teacher(job: Job, run: Run, config: Config) -> None:
 
 
 def check_same_teacher(run: Run, task: Task) -> None:
-    """Raises UserError if the run began with other prompts or another teacher, or with a module that computed something
-    else. Warns if rounding or chance may explain that difference."""
+    """Raise UserError if the run began with other prompts or another teacher.
+
+    For a module, also compare its fingerprint with the recorded one. A large difference is an error. If rounding or the
+    module's random numbers may explain the difference, it is only a warning.
+    """
     from pdmd.teachers.families.module import ModuleTeacher
     from pdmd.teachers.families.module_fingerprint import FINGERPRINT, SURELY_CHANGED
 
@@ -73,6 +89,7 @@ def check_same_teacher(run: Run, task: Task) -> None:
     change = teacher.fingerprint.change_since(run.content.get(FINGERPRINT), file)
     if change is None:
         return
+    # A module that draws random numbers has a different fingerprint each time.
     is_random = teacher.take_fingerprint().change_since(asdict(teacher.fingerprint), file) is not None
     problem = f"the teacher does not compute what it did when {run.folder} was started ({change})"
     if change.size > SURELY_CHANGED and not is_random:
@@ -82,7 +99,8 @@ def check_same_teacher(run: Run, task: Task) -> None:
 
 
 def record_fingerprint(run: Run, task: Task) -> None:
-    """Note what a module computes, for config.json. A run that has begun keeps its record."""
+    """Put a module's fingerprint into the content of the run's config.json. A run that has begun keeps the fingerprint
+    that it has recorded."""
     from pdmd.teachers.families.module import ModuleTeacher
     from pdmd.teachers.families.module_fingerprint import FINGERPRINT
 
