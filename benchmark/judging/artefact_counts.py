@@ -10,7 +10,7 @@ from operator import attrgetter
 
 import numpy as np
 
-from ..artefacts.detectors import Samples
+from ..artefacts.detectors import Detector, Samples
 from ..artefacts.faults import BRIGHT, DRIFTING, FAULTS, TITLES, detectors, find_artefacts
 from ..samples.matching.file_names import listed
 from ..stats import ROUNDING, sign_test
@@ -92,13 +92,12 @@ def count_artefacts(
         detected.pop(name, None)
     statuses, joint_names = decide_with_groups(gates, detected)
     joint = _joint_count(joint_names, detected, statuses, results) if len(joint_names) > 1 else None
+    statuses |= _statuses_if_forbidden(gates, detected)
     counts = []
-    for name, status in (statuses | _statuses_if_forbidden(gates, detected)).items():
+    for name, status in statuses.items():
         paired, detector = detected[name], detectors()[name]
-        is_ruin = detector.unambiguous and paired.rise > ALLOWED_GROWTH * float(paired.base.mean())
-        notable = status != PASSED or is_ruin or _is_frequent_and_new(paired, detector.rare)
-        listed_p = LISTED_P_IF_FREQUENT if paired.rise > LISTED_RISE - ROUNDING else LISTED_P
-        if detector.paired and paired.p > listed_p and not notable:
+        notable = status != PASSED or _deserves_headline(paired, detector)
+        if not notable and _may_be_chance(paired, detector):
             continue
         count = ArtefactCount(
             name=name,
@@ -121,10 +120,13 @@ def _joint_count(
     names: list[str], detected: dict[str, PairedCounts], statuses: dict[str, str], results: AlignedResults
 ) -> ArtefactCount:
     """The count of the samples with any of these artefacts, of which the first has risen most."""
-    parts, student = [detected[name] for name in names], results.samples[1]
+    student = results.student_samples
+    parts = [detected[name] for name in names]
     in_base = np.any([part.base for part in parts], axis=0)
     in_student = np.any([part.student for part in parts], axis=0)
-    titles = [TITLES.get(name, name) for name in names[:NAMED_PARTS]] + ["other artefacts"] * (len(names) > NAMED_PARTS)
+    titles = [TITLES.get(name, name) for name in names[:NAMED_PARTS]]
+    if len(names) > NAMED_PARTS:
+        titles.append("other artefacts")
     return ArtefactCount(
         name=names[0],
         what=results.what,
@@ -153,7 +155,7 @@ def count_of(
         of=len(excess),
         base=0,
         student=damaged,
-        prompts=tuple(dict.fromkeys(results.samples[1].prompts[worst_first].tolist())),
+        prompts=tuple(dict.fromkeys(results.student_samples.prompts[worst_first].tolist())),
         p=sign_test(damaged, len(excess) - damaged),
         notable=bool(notable),
         status=status,
@@ -171,22 +173,42 @@ def _statuses_if_forbidden(gates: Gates, detected: dict[str, PairedCounts]) -> d
 
 def _detect(base: Samples, student: Samples, decays: np.ndarray | None) -> dict[str, PairedCounts]:
     """The artefacts that some sample has, and that both results have the statistics for."""
-    if not (base.has("look") and student.has("look")):
+    if not (base.has("look") and student.has("look")):  # the column with each sample's thumbnail
         return {}
     in_base, in_student = find_artefacts(base, student=False), find_artefacts(student)
     if decays is not None:
-        in_student[DRIFTING] &= decays | detectors()[DRIFTING].find(Samples(student.partners, student.rows))
+        partner_drifts = detectors()[DRIFTING].find(Samples(student.partners, student.rows))
+        in_student[DRIFTING] &= decays | partner_drifts
     detected = {}
     for name, detector in detectors().items():
         is_measured = not detector.needs or (base.has(detector.needs) and student.has(detector.needs))
-        if is_measured and (in_base[name].any() or in_student[name].any()):
-            prompts = base.prompt_numbers, student.prompt_numbers
-            paired = PairedCounts(in_base[name], in_student[name], *prompts, detector.in_twos)
-            if name != BRIGHT or paired.worse > paired.better:  # else these pairs are counted as `dim`
-                detected[name] = paired
+        if not is_measured or not (in_base[name].any() or in_student[name].any()):
+            continue
+        paired = PairedCounts(
+            in_base[name], in_student[name], base.prompt_numbers, student.prompt_numbers, detector.in_twos
+        )
+        if name == BRIGHT and paired.worse <= paired.better:  # these pairs are counted as `dim`
+            continue
+        detected[name] = paired
     return detected
 
 
-def _is_frequent_and_new(paired: PairedCounts, is_rare: bool) -> bool:
-    prompts, rise = (HEADLINE_PROMPTS_IF_RARE, ALLOWED_RISE) if is_rare else (HEADLINE_PROMPTS, HEADLINE_RISE)
-    return not paired.base.any() and paired.worse >= prompts and paired.rise > rise - ROUNDING
+def _deserves_headline(paired: PairedCounts, detector: Detector) -> bool:
+    """Return whether the headline names a count although it has passed.
+
+    It does if an artefact that no good sample has, such as a blank sample, has grown by more than ALLOWED_GROWTH. It
+    also does if an artefact is frequent in the student and absent from the base.
+    """
+    if detector.unambiguous and paired.rise > ALLOWED_GROWTH * float(paired.base.mean()):
+        return True
+    if detector.rare:
+        min_prompts, min_rise = HEADLINE_PROMPTS_IF_RARE, ALLOWED_RISE
+    else:
+        min_prompts, min_rise = HEADLINE_PROMPTS, HEADLINE_RISE
+    return not paired.base.any() and paired.worse >= min_prompts and paired.rise > min_rise - ROUNDING
+
+
+def _may_be_chance(paired: PairedCounts, detector: Detector) -> bool:
+    """Return whether this is a paired artefact whose rise is too weak to be listed."""
+    max_p = LISTED_P_IF_FREQUENT if paired.rise > LISTED_RISE - ROUNDING else LISTED_P
+    return detector.paired and paired.p > max_p

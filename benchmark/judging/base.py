@@ -19,13 +19,17 @@ def with_base_first(paths: Sequence[Path], name: str | Path | None = None) -> di
     saved = []
     for path in paths:
         saved += read_all_saved(path)
-    models = [entry for entry in saved if not is_undistilled(entry.result)] or saved
-    base = (_teacher_among(models) or models[0]) if name is None else _named(saved, str(name))
-    return labelled([base, *(entry for entry in saved if entry is not base)])
+    candidates = [entry for entry in saved if not is_undistilled(entry.result)] or saved
+    if name is None:
+        base = _teacher_among(candidates) or candidates[0]
+    else:
+        base = _find_by_name(saved, str(name))
+    others = [entry for entry in saved if entry is not base]
+    return labelled([base, *others])
 
 
-def _named(saved: Sequence[SavedResult], name: str) -> SavedResult:
-    """The result with this name in the table, or at this path. Raises UserError unless there is one."""
+def _find_by_name(saved: Sequence[SavedResult], name: str) -> SavedResult:
+    """Return the result that has this label, or that lies at this path. Raises UserError if there is none."""
     by_label = labelled(saved)
     if name in by_label:
         return by_label[name]
@@ -55,11 +59,14 @@ def _teacher_among(models: Sequence[SavedResult]) -> SavedResult | None:
 def _may_be_teacher(result: Result, recorded: Mapping[str, Any] | None) -> bool:
     """Whether a model has the weights that a student has `recorded`. Results up to version 0.4.0 have no record. Their
     students may have an older checksum, so the name counts too."""
-    if recorded is None or not is_teacher(result):
-        return is_teacher(result)
+    if not is_teacher(result):
+        return False
+    if recorded is None:
+        return True
     model = result.generation["model"]
-    same_base = model.get("sha256") == recorded.get("sha256") or result.model == Path(str(recorded.get("name"))).name
-    return same_base and _lora_checksums(model) == _lora_checksums(recorded)
+    has_same_checksum = model.get("sha256") == recorded.get("sha256")
+    has_same_name = result.model == Path(str(recorded.get("name"))).name
+    return (has_same_checksum or has_same_name) and _lora_checksums(model) == _lora_checksums(recorded)
 
 
 def _lora_checksums(identity: Mapping[str, Any]) -> list[str]:
@@ -68,4 +75,6 @@ def _lora_checksums(identity: Mapping[str, Any]) -> list[str]:
 
 def nfe_of(result: Result) -> int:
     """The NFE of a sample; 0 if the result does not have it."""
-    return (result.speed and result.speed.network_calls) or 0
+    if not result.speed:
+        return 0
+    return result.speed.network_calls or 0

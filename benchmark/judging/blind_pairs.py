@@ -38,30 +38,36 @@ def blind_pairs(results: AlignedResults) -> list[BlindPair]:
     """A pair for each prompt whose samples can be compared and differ. Raises UserError if there is none, or files are
     gone."""
     pairs: dict[str, BlindPair] = {}
-    for row, other in zip(results.samples[0].rows, results.samples[0].partners, strict=True):
-        key = row["id"]
-        if key not in pairs:
-            homes = results.base.home, results.student.home
-            files = [path_inside(home, sample["file"]) for home, sample in zip(homes, (row, other), strict=True)]
-            names = [*map(_name, files)]
-            pairs[key] = BlindPair(
-                id=key,
-                prompt=row["prompt"] or other["prompt"],
-                base=names[0],
-                student=names[1],
-                files=dict(zip(names, files, strict=True)),
-                moving={row["frames"], other["frames"]} != {"1"},
-                small=int(row["height"]) <= SMALL,
-                size=size_of(row),
-            )
+    base = results.base_samples
+    for base_row, student_row in zip(base.rows, base.partners, strict=True):
+        if base_row["id"] not in pairs:
+            pairs[base_row["id"]] = _blind_pair(results, base_row, student_row)
     if not pairs:
         raise UserError("people cannot vote: no two samples can be compared")
-    if differing := [pair for pair in pairs.values() if pair.base != pair.student]:
-        return differing
-    raise UserError("people cannot vote: both sides hold the same files")
+    differing = [pair for pair in pairs.values() if pair.base != pair.student]
+    if not differing:
+        raise UserError("people cannot vote: both sides hold the same files")
+    return differing
 
 
-def _name(path: Path) -> str:
+def _blind_pair(results: AlignedResults, base_row: Mapping[str, str], student_row: Mapping[str, str]) -> BlindPair:
+    """Return the pair of the two samples that these rows of items.csv describe."""
+    base_file = path_inside(results.base.home, base_row["file"])
+    student_file = path_inside(results.student.home, student_row["file"])
+    base_name, student_name = _anonymous_name(base_file), _anonymous_name(student_file)
+    return BlindPair(
+        id=base_row["id"],
+        prompt=base_row["prompt"] or student_row["prompt"],
+        base=base_name,
+        student=student_name,
+        files={base_name: base_file, student_name: student_file},
+        moving=base_row["frames"] != "1" or student_row["frames"] != "1",
+        small=int(base_row["height"]) <= SMALL,
+        size=size_of(base_row),
+    )
+
+
+def _anonymous_name(path: Path) -> str:
     try:
         return sha256(path)[:16]
     except OSError as error:

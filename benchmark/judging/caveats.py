@@ -6,7 +6,7 @@ unless its network has failed.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from ..artefacts.decay import COLOUR
@@ -23,7 +23,7 @@ from ..metrics.table import (
     title,
 )
 from ..results.causes import causes_of, reasons_of
-from ..results.judging import is_custom, recorded_judging
+from ..results.judging import Judging, is_custom, recorded_judging
 from ..results.stale import why_stale
 from ..results.stored_user_metrics import STATE_A_VERSION, is_edited, user_metrics_of
 from ..samples.matching.file_names import listed
@@ -34,6 +34,7 @@ from .align.values import Aligned
 from .checks import NOT_MEASURED
 from .gate_files import Gate, Gates
 from .gates import Outcome
+from .paired_tests import PairedValues
 
 
 @dataclass(frozen=True)
@@ -94,27 +95,26 @@ def _stale_results(results: AlignedResults) -> Iterator[Caveat]:
 
 
 def _missing_frames(results: AlignedResults) -> Iterator[Caveat]:
-    student = results.samples[1]
-    lengths, expected = student.own("frames"), student.partner("frames")
-    is_short = lengths < expected
+    student = results.student_samples
+    lengths, base_lengths = student.own("frames"), student.partner("frames")
+    is_short = lengths < base_lengths
     if is_short.any():
-        shortest, in_base = min(zip(lengths[is_short], expected[is_short], strict=True))
+        shortest, in_base = min(zip(lengths[is_short], base_lengths[is_short], strict=True))
         example = f"{shortest:.0f} instead of {in_base:.0f}"
-        share = float((expected - lengths)[is_short].sum() / expected.sum())
+        share = float((base_lengths - lengths)[is_short].sum() / base_lengths.sum())
         yield Caveat(f"{is_short.sum()} of {len(lengths)} clips lack frames", example, share)
 
 
 def _unmeasured_decay(results: AlignedResults) -> Iterator[Caveat]:
-    in_base, in_student = (side.has(COLOUR.column) for side in results.samples)
+    in_base, in_student = results.base_samples.has(COLOUR.column), results.student_samples.has(COLOUR.column)
     are_clips = all((side.own("frames") > 2).any() for side in results.samples)
     if in_base != in_student and are_clips:
-        yield Caveat(
-            "decay was not compared", f"the {'student' if in_base else 'base'} was measured by a pdmd before 0.9.0"
-        )
+        older_side = "student" if in_base else "base"
+        yield Caveat("decay was not compared", f"the {older_side} was measured by a pdmd before 0.9.0")
 
 
 def _roughly_judged_noise(results: AlignedResults) -> Iterator[Caveat]:
-    student = results.samples[1]
+    student = results.student_samples
     is_uncertain = judged_by_thumbnail(student) & (student.own("noise") <= PURE_NOISE)
     if is_uncertain.any():
         cause = "the base was measured by a pdmd before 0.10.0; measure it again"
@@ -127,16 +127,23 @@ def _open_question(results: AlignedResults, gates: Gates, judged: Sequence[str])
     if suite is None:
         return
     if suite.compares_seeds:
-        seeds = [len(rows) for rows in results.readable[1].values()]
-        if 0 < seeds.count(1) < len(seeds):
-            prompts = f"{seeds.count(1)} of {len(seeds)} prompts"
-            yield Caveat(f"diversity between seeds was not judged in {prompts}", "each has only one pair of samples")
-        elif seeds.count(1) == len(seeds):
-            yield Caveat(
-                "diversity between seeds was not judged", "no two files are known to share a prompt; see --names"
-            )
-    elif gates.is_default and suite.name in TOPICS and not set(TOPICS[suite.name]) & set(judged):
-        yield Caveat(f"{title(TOPICS[suite.name][0])} was not judged", "it has no default gate")
+        yield from _prompts_with_one_seed(results)
+    elif gates.is_default and suite.name in TOPICS:
+        main_metrics = TOPICS[suite.name]
+        if not any(metric in judged for metric in main_metrics):
+            yield Caveat(f"{title(main_metrics[0])} was not judged", "it has no default gate")
+
+
+def _prompts_with_one_seed(results: AlignedResults) -> Iterator[Caveat]:
+    """Yield a caveat if some or all prompts have a single pair of samples, which cannot show any diversity."""
+    _, student_by_prompt = results.readable
+    seed_counts = [len(rows) for rows in student_by_prompt.values()]
+    with_one_seed = seed_counts.count(1)
+    if with_one_seed == len(seed_counts):
+        yield Caveat("diversity between seeds was not judged", "no two files are known to share a prompt; see --names")
+    elif with_one_seed:
+        prompts = f"{with_one_seed} of {len(seed_counts)} prompts"
+        yield Caveat(f"diversity between seeds was not judged in {prompts}", "each has only one pair of samples")
 
 
 def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator[Caveat]:
@@ -145,23 +152,35 @@ def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator
     failures |= reasons_of(student, [*causes_of(student).unusable_files, *causes_of(student).failed_network])
     metrics_by_cause: dict[str, list[str]] = {}
     for gate in skipped:
-        metric = gate.metric
-        needs_seeds = metric == "seeds_alike" or compares_seeds(MISSING_REASON_FROM.get(metric, metric))
-        if gate.optional and needs_seeds and not results.has_seeds:
-            continue
-        cause = why_one_sided(results, metric) or failures.get(MISSING_REASON_FROM.get(metric, metric))
-        if not cause and metric in CONTENT and can_compare(results.base, metric):
-            cause = "too few samples"
-        if not (cause or gate.optional or spec(metric).world):
-            cause = "measured on neither side"
+        cause = _why_skipped(gate, results, failures)
         if cause:
-            metrics_by_cause.setdefault(cause, []).append(metric)
+            metrics_by_cause.setdefault(cause, []).append(gate.metric)
     for cause, metrics in metrics_by_cause.items():
         titles = ", ".join(map(title, metrics))
         if len(metrics) == 1:
             yield Caveat(f"{titles} was not judged", cause)
         else:
             yield Caveat(f"{titles} were not judged", why_one_sided(results, metrics[0], "them") or cause)
+
+
+def _why_skipped(gate: Gate, results: AlignedResults, failures: Mapping[str, str]) -> str:
+    """Return why a gate was not measured, or an empty string if that is to be expected and needs no caveat.
+
+    `failures` has the reason for each metric whose measurement failed.
+    """
+    metric = gate.metric
+    stored_name = MISSING_REASON_FROM.get(metric, metric)  # under which a result records why the metric is missing
+    needs_seeds = metric == "seeds_alike" or compares_seeds(stored_name)
+    if gate.optional and needs_seeds and not results.has_seeds:
+        return ""
+    cause = why_one_sided(results, metric) or failures.get(stored_name)
+    if cause:
+        return cause
+    if metric in CONTENT and can_compare(results.base, metric):
+        return "too few samples"
+    if gate.optional or spec(metric).world:  # only the built-in toy worlds have a metric with `world`
+        return ""
+    return "measured on neither side"
 
 
 def _rough_gates(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
@@ -179,9 +198,10 @@ def _rough_gates(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
 def _skipped_prompts(results: AlignedResults) -> Iterator[Caveat]:
     """The student's prompts that no gate saw. Prompts that the student lacks are counted in missing_samples.py."""
     base, student = results.base.by_prompt.keys(), results.student.by_prompt.keys()
+    _, readable = results.readable
     prompts_by_cause = {
         "the base lacks them": student - base,
-        "no pair of their samples can be read": (student & base) - results.readable[1].keys(),
+        "no pair of their samples can be read": (student & base) - readable.keys(),
         "their size or frame rate differs from the base's": set(results.other_format),
     }
     for cause, prompts in prompts_by_cause.items():
@@ -193,14 +213,20 @@ def _skipped_prompts(results: AlignedResults) -> Iterator[Caveat]:
 def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
     """The prompts that have a pair of samples, but no pair of values for some gates."""
     results = aligned.results
-    paired = set(results.samples[1].prompts.tolist())
-    skipped, titles, causes = set[str](), list[str](), list[str]()
+    paired = set(results.student_samples.prompts.tolist())
+    skipped: set[str] = set()
+    titles: list[str] = []
+    causes: list[str] = []
     for values in aligned.values:
         without_value = paired - set(values.ids)
-        if without_value and values.metric in judged and not values.problem:
-            skipped |= without_value
-            titles.append(title(values.metric))
-            causes += values.left_out or (aligned.noise_notes if values.is_flow else ())
+        if not without_value or values.metric not in judged or values.problem:
+            continue
+        skipped |= without_value
+        titles.append(title(values.metric))
+        if values.left_out:
+            causes += values.left_out
+        elif values.is_flow:
+            causes += aligned.noise_notes
     if skipped:
         cause = causes[0] if causes else "they have too few samples"
         units = results.base.result.units
@@ -209,35 +235,47 @@ def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator
 
 def _changed_metrics(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
     """The metrics whose definition differs between the two results, or is not known."""
-    base, student = aligned.results.base.result, aligned.results.student.result
+    results = aligned.results
+    base, student = results.base.result, results.student.result
     if is_custom(base, SHARPNESS) != is_custom(student, SHARPNESS) and SHARPNESS not in judged:
         yield Caveat("sharpness was not judged", "only one result has your own metric of that name")
-    for saved in aligned.results.base, aligned.results.student:
+    for saved in results.base, results.student:
         if saved.stored and saved.stored.result.metric("factor_diversity") != saved.result.metric("factor_diversity"):
             yield Caveat("factor diversity has only the factors that an earlier pdmd read", "measure both again")
     for values in aligned.values:
-        metric, name = values.metric, title(values.metric)
-        before, after = recorded_judging(base, metric), recorded_judging(student, metric)
-        recorded = before or after
-        if before and after:
-            if values.user_spec and why_other_code(aligned.results, metric):
-                if metric not in judged:  # else its gate has failed
-                    yield Caveat(f"the base has other code for {name}", "measure both with the same --metric")
-            elif values.user_spec and why_other_code(aligned.results, metric, unreached=True):
-                yield Caveat(f"the base may have other code for {name}", STATE_A_VERSION)
-            elif before.version != after.version and not values.user_spec:
-                yield Caveat(
-                    f"{name} has changed from version {before.version} to {after.version}", "measure both again"
-                )
-            elif before.scale != after.scale:
-                yield Caveat(f"{name} was judged by its {after.scale}", f"the base records the scale {before.scale}")
-        elif is_custom(student, metric):
-            if recorded and recorded.version != "1":
-                yield Caveat(f"{name} may have changed", "only one result records its version; measure both again")
-            elif not recorded and metric in judged and spec(metric) is UNKNOWN_METRIC:
-                yield Caveat(
-                    f"{name} was judged by its difference", "neither result records its scale; measure both again"
-                )
+        is_judged = values.metric in judged
+        in_base, in_student = recorded_judging(base, values.metric), recorded_judging(student, values.metric)
+        if in_base and in_student:
+            yield from _different_definition(results, values, in_base, in_student, is_judged)
+        elif is_custom(student, values.metric):
+            yield from _unknown_definition(values.metric, in_base or in_student, is_judged)
+
+
+def _different_definition(
+    results: AlignedResults, values: PairedValues, in_base: Judging, in_student: Judging, is_judged: bool
+) -> Iterator[Caveat]:
+    """Yield a caveat if the two results record different code, versions or scales for a metric."""
+    metric, name = values.metric, title(values.metric)
+    is_user_metric = values.user_spec is not None
+    if is_user_metric and why_other_code(results, metric):
+        if not is_judged:  # otherwise its gate has failed for this reason
+            yield Caveat(f"the base has other code for {name}", "measure both with the same --metric")
+    elif is_user_metric and why_other_code(results, metric, unreached=True):
+        yield Caveat(f"the base may have other code for {name}", STATE_A_VERSION)
+    elif not is_user_metric and in_base.version != in_student.version:
+        yield Caveat(f"{name} has changed from version {in_base.version} to {in_student.version}", "measure both again")
+    elif in_base.scale != in_student.scale:
+        yield Caveat(f"{name} was judged by its {in_student.scale}", f"the base records the scale {in_base.scale}")
+
+
+def _unknown_definition(metric: str, recorded: Judging | None, is_judged: bool) -> Iterator[Caveat]:
+    """Yield a caveat for a user's metric whose version and scale at most one of the results has `recorded`."""
+    name = title(metric)
+    if recorded:
+        if recorded.version != "1":
+            yield Caveat(f"{name} may have changed", "only one result records its version; measure both again")
+    elif is_judged and spec(metric) is UNKNOWN_METRIC:
+        yield Caveat(f"{name} was judged by its difference", "neither result records its scale; measure both again")
 
 
 def _edited_metrics(aligned: Aligned) -> Iterator[Caveat]:
@@ -251,5 +289,8 @@ def _one_sided_user_metrics(results: AlignedResults, gates: Gates) -> Iterator[C
     """The student's metrics of --metric that the base lacks. Those with a gate are among the skipped gates."""
     gated = {gate.metric for gate in gates.gates}
     for metric in user_metrics_of(results.student.result):
-        if metric not in gated and (cause := why_one_sided(results, metric)):
+        if metric in gated:
+            continue
+        cause = why_one_sided(results, metric)
+        if cause:
             yield Caveat(f"{title(metric)} was not compared", cause)

@@ -28,8 +28,10 @@ def change_of(values: PairedValues, level: float, outcome: Outcome | None = None
     """How a metric changed, with `prompts` left empty. With a gate, it has the intervals that decided the `outcome`."""
     tails = _equal_tails(level)
     rows = outcome.rows if outcome and outcome.rows else rows_of(values, tails)
+    judged_row = rows[0]  # a gate lists its worst row first
     plain_row = next(row for row in rows if row.name in ("", TYPICAL))
-    plain = _as_change(replace(plain_row, interval=plain_row.interval or _rough_interval(values, level)), values)
+    plain_interval = plain_row.interval or _rough_interval(values, level)
+    plain = _row_as_change(replace(plain_row, interval=plain_interval), values)
     margin = outcome.margin if outcome else None
     return Change(
         metric=values.metric,
@@ -42,12 +44,12 @@ def change_of(values: PairedValues, level: float, outcome: Outcome | None = None
         change=plain.change,
         interval=plain.interval,
         test=values.losses.p_value() if plain.interval else None,
-        verdict=UNDECIDED if values.problem else direction_of(rows[0].interval, margin),
+        verdict=UNDECIDED if values.problem else direction_of(judged_row.interval, margin),
         problem=values.problem,
         prompts=(),
-        judged=_as_change(rows[0], values),
-        kept=_kept(values, rows, tails),
-        rows=tuple(_as_change(row, values) for row in rows),
+        judged=_row_as_change(judged_row, values),
+        kept=_share_of_base(values, rows, tails),
+        rows=tuple(_row_as_change(row, values) for row in rows),
         wording=values.wording,
     )
 
@@ -55,25 +57,28 @@ def change_of(values: PairedValues, level: float, outcome: Outcome | None = None
 def _rough_interval(values: PairedValues, level: float) -> Interval | None:
     """An interval of the loss for prompts that are too few for a gate. It decides nothing. None for a single prompt."""
     losses = values.losses
-    inner = t_interval(losses.drops[losses.counted] if losses.n > 1 else losses.drops, level)
-    if inner is None or isinstance(losses, Share):  # equal answers would give Student's interval no width
-        return inner and losses.interval(_equal_tails(level))
-    low, high = losses.stated(inner.low), losses.stated(inner.high)
-    return replace(inner, low=min(low, losses.loss), high=max(high, losses.loss))
+    drops = losses.drops[losses.counted] if losses.n > 1 else losses.drops
+    of_drops = t_interval(drops, level)
+    if of_drops is None:
+        return None
+    if isinstance(losses, Share):  # equal yes-or-no answers would give the t interval no width
+        return losses.interval(_equal_tails(level))
+    low, high = losses.stated(of_drops.low), losses.stated(of_drops.high)
+    return replace(of_drops, low=min(low, losses.loss), high=max(high, losses.loss))
 
 
 def tone_of(results: AlignedResults, level: float) -> tuple[Judged, ...]:
     """A row for each aspect of tone that both results have. Sound students change the tone too, so it has no gate."""
     tone = []
     for name, column in TONE_COLUMNS.items():
-        before, after = statistic_by_prompt(results, column)
-        ids = [key for key in before if key in after]
-        base = np.maximum([before[key] for key in ids], LEAST_VISIBLE)
-        student = np.maximum([after[key] for key in ids], LEAST_VISIBLE)
+        base_means, student_means = statistic_by_prompt(results, column)
+        ids = [key for key in base_means if key in student_means]
+        base = np.maximum([base_means[key] for key in ids], LEAST_VISIBLE)
+        student = np.maximum([student_means[key] for key in ids], LEAST_VISIBLE)
         if ids and max(base.max(), student.max()) > LEAST_VISIBLE:
             values = PairedValues(name, "higher", base, student, scale_name=Ratio.name)
             (row,) = rows_of(values, _equal_tails(level))
-            tone.append(_as_change(replace(row, name=name), values))
+            tone.append(_row_as_change(replace(row, name=name), values))
     return tuple(tone)
 
 
@@ -88,32 +93,38 @@ def direction_of(loss: Interval | None, margin: float | None) -> str:
         return UNDECIDED
     if margin is not None and -margin < loss.low and loss.high < margin:
         return SAME
-    return WORSE if loss.low > 0 else BETTER if loss.high < 0 else UNDECIDED
+    if loss.low > 0:
+        return WORSE
+    if loss.high < 0:
+        return BETTER
+    return UNDECIDED
 
 
-def _as_change(row: Loss, values: PairedValues) -> Judged:
-    """A row with the sign of student minus base. Rounding errors become 0."""
-    unit = 1.0 if values.scale.name == Ratio.name else max(abs(row.base), abs(row.student))
+def _row_as_change(row: Loss, values: PairedValues) -> Judged:
+    """Return a row's loss and interval with the sign of student minus base. Rounding errors become 0."""
+    magnitude = 1.0 if values.scale.name == Ratio.name else max(abs(row.base), abs(row.student))
 
-    def as_stated(loss: float) -> float:
-        return as_change(loss, values.direction) if abs(loss) > NEGLIGIBLE * unit else 0.0
+    def to_change(loss: float) -> float:
+        return as_change(loss, values.direction) if abs(loss) > NEGLIGIBLE * magnitude else 0.0
 
-    change, interval = as_stated(row.loss), row.interval
+    interval = row.interval
     if interval:
-        low, high = sorted(map(as_stated, (interval.low, interval.high)))
+        low, high = sorted([to_change(interval.low), to_change(interval.high)])
         interval = replace(interval, low=low, high=high)
-    return Judged(row.n, change, interval, values.stopped, row.name, row.status, row.base, row.student)
+    return Judged(row.n, to_change(row.loss), interval, values.stopped, row.name, row.status, row.base, row.student)
 
 
-def _kept(values: PairedValues, rows: Sequence[Loss], tails: tuple[float, float]) -> ShareOfBase | None:
-    """The student's mean as a share of the base's mean; None if that means nothing, and for a single prompt. For flow,
-    its interval is that of the row MEAN."""
-    least = FLOW_FLOOR if values.is_flow else 0.0
-    if values.direction != "higher" or len(values.base) < 2 or values.base.mean() <= least:
+def _share_of_base(values: PairedValues, rows: Sequence[Loss], tails: tuple[float, float]) -> ShareOfBase | None:
+    """Return the student's mean as a share of the base's mean. For optical flow, the interval is that of the row MEAN.
+
+    Returns None if lower values are better, if there is only one prompt, or if the base has nothing to lose.
+    """
+    floor = FLOW_FLOOR if values.is_flow else 0.0
+    if values.direction != "higher" or len(values.base) < 2 or values.base.mean() <= floor:
         return None
     share = float(values.student.mean() / values.base.mean())
-    loss = next((row.interval for row in rows if row.name == MEAN), None)
-    loss = loss or RatioOfMeans(values.base, values.student).interval(tails)
+    interval_by_row = {row.name: row.interval for row in rows}
+    loss = interval_by_row.get(MEAN) or RatioOfMeans(values.base, values.student).interval(tails)
     return ShareOfBase(share, min(share, 1 - loss.high), max(share, 1 - loss.low))
 
 
@@ -124,7 +135,7 @@ def _mean(x: np.ndarray) -> float:
 def by_loss(values: PairedValues, results: AlignedResults) -> Iterator[PromptChange]:
     """Every prompt, from the greatest loss to the greatest gain; ties in the order of the prompts."""
     texts, losses = results.base.first("prompt"), values.losses.drops
-    files = results.base.first("file"), results.student.first("file")
+    base_files, student_files = results.base.first("file"), results.student.first("file")
     for i in np.argsort(-losses, kind="stable"):
         key = values.ids[i]
         yield PromptChange(
@@ -133,8 +144,8 @@ def by_loss(values: PairedValues, results: AlignedResults) -> Iterator[PromptCha
             base=float(values.base[i]),
             student=float(values.student[i]),
             loss=float(losses[i]),
-            base_file=files[0].get(key, ""),
-            student_file=files[1].get(key, ""),
+            base_file=base_files.get(key, ""),
+            student_file=student_files.get(key, ""),
         )
 
 

@@ -22,7 +22,10 @@ WORST_FIRST = FAILED, UNDECIDED, PASSED
 def worst(statuses: Iterable[str]) -> str:
     """The verdict of these statuses. If nothing was measured, it is undecided."""
     present = set(statuses)
-    return next((status for status in WORST_FIRST if status in present), UNDECIDED)
+    for status in WORST_FIRST:
+        if status in present:
+            return status
+    return UNDECIDED
 
 
 def word(status: str) -> str:
@@ -61,7 +64,8 @@ class Check:
 
     def under(self, name: str) -> str:
         """The check as one line that starts with this name."""
-        return f"{name}: {self.text}" + (f": {word(self.status)}" if self.status else "")
+        line = f"{name}: {self.text}"
+        return f"{line}: {word(self.status)}" if self.status else line
 
     @property
     def holds_up(self) -> bool:
@@ -101,7 +105,9 @@ class CheckedResult:
         return list(dict.fromkeys(check.name for check in self.failed_checks))
 
     def exit_code(self, fail_if_undecided: bool = False) -> int:
-        return int(self.verdict == FAILED or (fail_if_undecided and self.verdict == UNDECIDED))
+        if self.verdict == FAILED or (fail_if_undecided and self.verdict == UNDECIDED):
+            return 1
+        return 0
 
     def with_evidence(self, kind: type[T]) -> list[tuple[Check, T]]:
         """The checks against the base whose evidence is of this kind, each with its evidence."""

@@ -116,7 +116,10 @@ class Change:
 
     def by_row(self, name: str) -> Change:
         """The change with its row of this name as `judged`, if it has such a row."""
-        return replace(self, judged=next((row for row in self.rows if row.name == name), self.judged))
+        for row in self.rows:
+            if row.name == name:
+                return replace(self, judged=row)
+        return replace(self)
 
     @property
     def of_means(self) -> Change:
@@ -250,7 +253,8 @@ class Comparison(CheckedResult):
     @property
     def lost(self) -> set[str]:
         """Everything that failed, and the metrics with a significant loss."""
-        return {*self.failed, *(c.metric for c in self.changes if c.losses[0] > 0)}
+        significant = [change.metric for change in self.changes if change.losses[0] > 0]
+        return {*self.failed, *significant}
 
     @property
     def undecided(self) -> list[Outcome]:
@@ -264,9 +268,12 @@ class Comparison(CheckedResult):
         gate whose loss seems to exceed its margin matters most. Otherwise all gates have to pass."""
         to_fail, to_pass = [], []
         for outcome in self.undecided:
-            if outcome.needed and outcome.rows[0].loss > outcome.margin and (outcome.bound or 0) > 0:
+            if not outcome.needed:
+                continue
+            is_significant = outcome.bound is not None and outcome.bound > 0
+            if outcome.rows[0].loss > outcome.margin and is_significant:
                 to_fail.append(outcome.needed)
-            to_pass.append(outcome.needed or 0)
+            to_pass.append(outcome.needed)
         return min(to_fail) if to_fail else max(to_pass, default=0)
 
 

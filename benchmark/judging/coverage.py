@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from ..metrics.common.spec import share
+from ..metrics.common.spec import share as interval_of_shares
 from ..metrics.sets.coverage import NEIGHBOURS, covered, expected_coverage
 from ..metrics.table import CONTENT
 from ..stats import Interval
@@ -41,10 +41,11 @@ def coverage_of(results: AlignedResults) -> Coverage | None:
         return None
     reference = np.concatenate([list(by_seed.values()) for by_seed in base.values()])
     samples = np.concatenate([list(by_seed.values()) for by_seed in student.values()])
-    counts = [len(by_seed) for by_seed in base.values()]
-    seeds = int(np.median(counts))
+    seeds_per_prompt = [len(by_seed) for by_seed in base.values()]
+    seeds = int(np.median(seeds_per_prompt))
     neighbours = min(NEIGHBOURS, max(1, seeds // 2))  # a wider neighbourhood would hold all seeds of its prompt
-    by_prompt = np.split(covered(reference, samples, neighbours), np.cumsum(counts)[:-1])
+    is_covered = covered(reference, samples, neighbours)
+    by_prompt = np.split(is_covered, np.cumsum(seeds_per_prompt)[:-1])
     shares = [float(reached.mean()) for reached in by_prompt]
     expected = expected_coverage(seeds, seeds, neighbours) if seeds > 1 else None
-    return Coverage(float(np.mean(shares)), share(shares), len(base), neighbours, expected)
+    return Coverage(float(np.mean(shares)), interval_of_shares(shares), len(base), neighbours, expected)

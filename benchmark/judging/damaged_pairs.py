@@ -7,7 +7,7 @@ It reads the signatures that the results have kept, and no sample.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
@@ -66,7 +66,7 @@ class PairEvidence:
 
 def judge_pairs(results: AlignedResults, gates: Gates) -> PairEvidence:
     """Raises UserError if a file of signatures is damaged."""
-    student = results.samples[1]
+    student = results.student_samples
     if not student.rows or results.same_files or not results.base.result.has_prompts:
         return PairEvidence()
     is_large = np.median(np.minimum(student.own("height"), student.own("width"))) >= MIN_SIDE
@@ -92,118 +92,149 @@ class _Pairs:
     @property
     def rows(self) -> list[tuple[ItemRow, ItemRow]]:
         """The base's row and the student's, for each of the student's samples."""
-        student = self.results.samples[1]
+        student = self.results.student_samples
         return list(zip(student.partners, student.rows, strict=True))
 
     def against_partners(self) -> PairEvidence:
-        surveyed = list(filter(None, map(self._signatures, evenly(self.rows, SURVEYED_PAIRS))))
+        surveyed = list(self._usable_signatures(evenly(self.rows, SURVEYED_PAIRS)))
         if not surveyed:
-            may_share_scenes = self.results.samples[1].has("look") and not self.results.show_other_scenes
-            return (
-                self._lacking(DAMAGED, "the check for damaged samples did not run")
-                if may_share_scenes
-                else PairEvidence()
-            )
-        in_the_middle, at_the_start, is_same_scene = [], [], []
-        for base, student in surveyed:
-            middle = len(base.cells) // 2 if len(base) == len(student) else 0
-            lumas = base.cells[middle, ..., LUMA], student.cells[middle, ..., LUMA]
-            in_the_middle.append(similarity(*lumas))
-            is_similar = 1 - in_the_middle[-1] < MAX_REDRAWN  # aligning is slow, and never lowers the similarity
-            is_same_scene.append(is_similar or redrawn([align(*lumas)]) < MAX_REDRAWN)
-            at_the_start.append(similarity(base.cells[0, ..., LUMA], student.cells[0, ..., LUMA]))
-        evidence = self._damaged_pairs() if np.mean(is_same_scene) >= MIN_SURVEYED_SHARE else PairEvidence()
-        if np.mean([len(base) != len(student) for base, student in surveyed]) > 1 / 2:  # only beginnings are known
-            return evidence
-        if np.median(in_the_middle) > CLOSE:
+            # The thumbnails in the column `look` show whether the check would have applied.
+            if self.results.student_samples.has("look") and not self.results.show_other_scenes:
+                return self._caveat_on_missing_signatures(DAMAGED, "the check for damaged samples did not run")
+            return PairEvidence()
+
+        resemblances = [_resemblance(base, student) for base, student in surveyed]
+        evidence = PairEvidence()
+        if np.mean([pair.is_same_scene for pair in resemblances]) >= MIN_SURVEYED_SHARE:
+            evidence = self._damaged_pairs()
+        if np.mean([len(base) != len(student) for base, student in surveyed]) > 1 / 2:
+            return evidence  # for clips of different lengths, only the beginnings could be compared
+        if np.median([pair.in_the_middle for pair in resemblances]) > CLOSE:
             return replace(evidence, follows_its_base=True)
-        return replace(evidence, shares_first_frames=bool(np.median(at_the_start) > CLOSE))
+        shares_first_frames = np.median([pair.at_the_start for pair in resemblances]) > CLOSE
+        return replace(evidence, shares_first_frames=bool(shares_first_frames))
 
     def _damaged_pairs(self) -> PairEvidence:
         """Empty if most pairs show other scenes. A sound cache draws another scene now and then, so such pairs are
         only named. But they count if most of the rest is damaged, which they must not excuse."""
-        damage, in_same_scene, other_scenes = [], [], []
-        for rows in self.rows:
-            pair = self._signatures(rows)
-            failed = self._damage_of(*pair) if pair else []
-            is_other_scene = bool(failed) and failed[0].fault.name == SCENE
-            damage.append(failed)
-            in_same_scene.append([] if is_other_scene else failed)
-            other_scenes += [rows[1]["file"]] if is_other_scene else []
-        same_scenes = len(damage) - len(other_scenes)
-        if same_scenes < len(other_scenes):
+        all_damage = []  # of each pair
+        same_scene_damage: list[list[Damage]] = []  # likewise, but empty for a pair that shows different scenes
+        other_scene_files = []
+        for base_row, student_row in self.rows:
+            pair = self._signatures(base_row, student_row)
+            damage = self._damage_of_pair(*pair) if pair else []
+            all_damage.append(damage)
+            if damage and damage[0].fault.name == SCENE:
+                same_scene_damage.append([])
+                other_scene_files.append(student_row["file"])
+            else:
+                same_scene_damage.append(damage)
+        same_scenes = len(all_damage) - len(other_scene_files)
+        if same_scenes < len(other_scene_files):
             return PairEvidence()
-        is_mostly_damaged = 2 * sum(map(bool, in_same_scene)) > same_scenes
-        counted = damage if is_mostly_damaged else in_same_scene
-        note = f"unlike the other {self.results.what}, these do not show the base's scene: {listed(other_scenes)}"
-        checks = self._count(DAMAGED, counted, telling=in_same_scene)
-        return PairEvidence(checks, _main_cause(in_same_scene), notes=(note,) if other_scenes else ())
 
-    def _damage_of(self, base: Signature, student: Signature) -> list[Damage]:
-        """A pair's damage; none if nothing remains once a sound student's changes are undone. Its input may fix the
-        background, but not where things go. The table reports its tone, which only counts here if it is gross."""
-        allow = *JUDGED_ELSEWHERE, *self.gates.allowed_causes
-        failed = remaining = _failed(base, student, allow)
-        causes = {damage.cause for damage in failed}
+        damaged_same_scenes = [damage for damage in same_scene_damage if damage]
+        counted = all_damage if 2 * len(damaged_same_scenes) > same_scenes else same_scene_damage
+        checks = self._count(DAMAGED, counted, name_cause_from=same_scene_damage)
+        note = f"unlike the other {self.results.what}, these do not show the base's scene: {listed(other_scene_files)}"
+        return PairEvidence(checks, _main_cause(same_scene_damage), notes=(note,) if other_scene_files else ())
+
+    def _damage_of_pair(self, base: Signature, student: Signature) -> list[Damage]:
+        """Return a pair's damage, or an empty list if none remains once the harmless changes are undone.
+
+        Two changes are harmless (sound_changes.py). Things may be in other places, since a model's input may fix the
+        background but not where things go. The tone may differ unless the damage is gross, since the report shows the
+        tone separately.
+        """
+        allowed = *JUDGED_ELSEWHERE, *self.gates.allowed_causes
+        original = _failing_damage(base, student, allowed)
+        causes = {damage.cause for damage in original}
+        remaining = original
         if "region" in causes and SCENE not in causes and base.cells.shape == student.cells.shape:
             student = with_things_in_place(base, student, self._stuck_cells[base.cells.shape[1:]])
-            remaining = _failed(base, student, allow)
+            remaining = _failing_damage(base, student, allowed)
         if remaining and _largest_excess(remaining) <= GROSS_TOLERANCE and len(base) == len(student):
-            remaining = _failed(base, with_tone_of(base, student), allow)
-        return _mild_if_mirrored(failed) if remaining else []
+            remaining = _failing_damage(base, with_tone_of(base, student), allowed)
+        return _mild_if_mirrored(original) if remaining else []
 
     @cached_property
     def _stuck_cells(self) -> dict[tuple[int, ...], np.ndarray]:
         """The `stuck_cells` of all pairs, by the shape of a frame's cells."""
         changed: dict[tuple[int, ...], list[np.ndarray]] = {}
-        for base, student in filter(None, map(self._signatures, self.rows)):
+        for base, student in self._usable_signatures(self.rows):
             if base.cells.shape == student.cells.shape:
                 changed.setdefault(base.cells.shape[1:], []).append(changed_cells(base, student))
         return {shape: stuck_cells(of_pairs) for shape, of_pairs in changed.items()}
 
     def against_inputs(self) -> PairEvidence:
         """A clip does not count if the base's clip leaves the input image too."""
-        damage, has_reference = [], False
-        for base_row, row in self.rows:
-            base, student = self.read_base(base_row.get("sha256", "")), self.read_student(row.get("sha256", ""))
-            base_image = self.read_base(signatures.INPUT + base_row.get("sha256", ""))
-            image = self.read_student(signatures.INPUT + row.get("sha256", ""))
-            has_reference |= bool(student and (image or base))
-            is_excused = is_black(base_row) or _wrong_start(base_image or image, base)
-            damage.append([] if is_excused else _wrong_start(image or base, student, is_input=bool(image)))
+        damage_by_clip: list[list[Damage]] = []
+        has_reference = False
+        for base_row, student_row in self.rows:
+            base_key, student_key = base_row.get("sha256", ""), student_row.get("sha256", "")
+            base_clip, student_clip = self.read_base(base_key), self.read_student(student_key)
+            base_input = self.read_base(signatures.INPUT + base_key)
+            student_input = self.read_student(signatures.INPUT + student_key)
+            if student_clip and (student_input or base_clip):
+                has_reference = True
+            if is_black(base_row) or _wrong_start(base_input or student_input, base_clip):
+                damage_by_clip.append([])
+            elif student_input:
+                damage_by_clip.append(_wrong_start(student_input, student_clip))
+            else:
+                damage_by_clip.append(_wrong_start(base_clip, student_clip, is_input=False))
         if not has_reference:
-            return self._lacking(WRONG_START, "the first frames were not checked")
-        return PairEvidence(self._count(WRONG_START, damage, telling=damage))
+            return self._caveat_on_missing_signatures(WRONG_START, "the first frames were not checked")
+        return PairEvidence(self._count(WRONG_START, damage_by_clip, name_cause_from=damage_by_clip))
 
-    def _signatures(self, rows: tuple[ItemRow, ItemRow]) -> tuple[Signature, Signature] | None:
+    def _signatures(self, base_row: ItemRow, student_row: ItemRow) -> tuple[Signature, Signature] | None:
         """Both signatures of a pair. None if either is missing, or if the base's sample is black."""
-        base, student = self.read_base(rows[0].get("sha256", "")), self.read_student(rows[1].get("sha256", ""))
-        if not (base and student and _fit(base, student)) or is_black(rows[0]):
+        base, student = self.read_base(base_row.get("sha256", "")), self.read_student(student_row.get("sha256", ""))
+        if not (base and student and _have_same_grid(base, student)) or is_black(base_row):
             return None
         return _without_extra_frame(base, student), _without_extra_frame(student, base)
 
+    def _usable_signatures(self, rows: Iterable[tuple[ItemRow, ItemRow]]) -> Iterator[tuple[Signature, Signature]]:
+        """Yield the signatures of those pairs that can be compared."""
+        for base_row, student_row in rows:
+            pair = self._signatures(base_row, student_row)
+            if pair:
+                yield pair
+
     def _count(
-        self, name: str, damage: Sequence[Sequence[Damage]], telling: Sequence[Sequence[Damage]]
+        self, name: str, damage_by_sample: Sequence[Sequence[Damage]], name_cause_from: Sequence[Sequence[Damage]]
     ) -> tuple[Check, ...]:
         """The count of the samples with any `damage`, which names the most frequent cause in its `telling` part. Heavy
         damage makes a pair look like two scenes, which tells nothing of its cause."""
-        if not any(damage):
+        if not any(damage_by_sample):
             return ()
-        excess = np.array(list(map(_largest_excess, damage)))
-        ((cause, times),) = Counter(failed[0].words for failed in telling if failed).most_common(1)
-        cause = cause if 2 * times > np.count_nonzero(excess) else f"{cause}, among other faults"
+        excess = np.array([_largest_excess(damage) for damage in damage_by_sample])
+        causes = Counter(damage[0].words for damage in name_cause_from if damage)
+        [(cause, times)] = causes.most_common(1)
+        if 2 * times <= np.count_nonzero(excess):
+            cause = f"{cause}, among other faults"
+
         is_gross = excess > GROSS_TOLERANCE
         status = decide_majority(is_gross, self.gates)
         if status != FAILED and decide_majority(excess > 0, self.gates) != PASSED:
-            status = UNDECIDED
+            status = UNDECIDED  # mild damage cannot fail a model, but it keeps the model from passing
         notable = status != PASSED or is_gross.mean() >= 1 / 4
         count = count_of(name, f"{FAULTS[name].says} ({cause})", excess, self.results, status, notable)
         return (count.as_check(),)
 
-    def _lacking(self, name: str, consequence: str) -> PairEvidence:
-        sides = ("base", self.results.base, self.read_base), ("student", self.results.student, self.read_student)
-        for (side, saved, read), row in zip(sides, self.rows[0], strict=True):
-            if not self.gates.allows(name) and read(row.get("sha256", "")) is None:
+    def _caveat_on_missing_signatures(self, name: str, consequence: str) -> PairEvidence:
+        """Return evidence with only a caveat that says which side lacks its signatures, and with what `consequence`.
+
+        There is no caveat if the gates allow the fault `name` anyway, or if the first pair has both signatures.
+        """
+        if self.gates.allows(name):
+            return PairEvidence()
+        base_row, student_row = self.rows[0]
+        for side, saved, read, row in (
+            ("base", self.results.base, self.read_base, base_row),
+            ("student", self.results.student, self.read_student, student_row),
+        ):
+            if read(row.get("sha256", "")) is None:
                 cause = f"the {side} lacks {signatures.FILE}; measure it again"
                 if is_pointer(saved.path.with_name(signatures.FILE)):
                     cause = f"the {side}'s {signatures.FILE} is only a Git LFS pointer; run git lfs pull"
@@ -211,30 +242,63 @@ class _Pairs:
         return PairEvidence()
 
 
-def _main_cause(damage: Sequence[Sequence[Damage]]) -> str:
+@dataclass(frozen=True)
+class _Resemblance:
+    """How similar a pair's first frames and its middle frames are, and whether the pair shows the same scene."""
+
+    at_the_start: float
+    in_the_middle: float
+    is_same_scene: bool
+
+
+def _resemblance(base: Signature, student: Signature) -> _Resemblance:
+    """Compare the luma of two samples. If their lengths differ, the first frames stand in for the middle frames."""
+    middle = len(base.cells) // 2 if len(base) == len(student) else 0
+    base_luma, student_luma = base.cells[middle, ..., LUMA], student.cells[middle, ..., LUMA]
+    in_the_middle = similarity(base_luma, student_luma)
+    # Aligning is slow and never lowers the similarity, so it is only tried for frames that are not similar already.
+    is_same_scene = 1 - in_the_middle < MAX_REDRAWN or redrawn([align(base_luma, student_luma)]) < MAX_REDRAWN
+    at_the_start = similarity(base.cells[0, ..., LUMA], student.cells[0, ..., LUMA])
+    return _Resemblance(at_the_start, in_the_middle, is_same_scene)
+
+
+def _main_cause(damage_by_sample: Sequence[Sequence[Damage]]) -> str:
     """The most telling cause of more than half of the damaged samples; empty if they share none."""
-    causes = Counter(failed[0].cause for failed in damage if failed)
-    return next((cause for cause, times in causes.items() if 2 * times > causes.total()), "")
+    causes = Counter(damage[0].cause for damage in damage_by_sample if damage)
+    for cause, times in causes.items():
+        if 2 * times > causes.total():
+            return cause
+    return ""
 
 
 def with_repeats_marked(checks: Sequence[Check], main_cause: str) -> list[Check]:
     """Mark the count of damaged pairs if an artefact says the same: it has their `main_cause`, most of their prompts,
     and no better status."""
-    counts = [(check, check.evidence) for check in checks if isinstance(check.evidence, ArtefactCount)]
-    artefacts = [(check, count) for check, count in counts if main_cause and FAULTS[count.name].cause == main_cause]
+    marked = []
+    for check in checks:
+        if check.name == DAMAGED:
+            is_repeat = any(_says_the_same(other, check, main_cause) for other in checks)
+            check = replace(check, is_repeat=is_repeat)
+        marked.append(check)
+    return marked
 
-    def is_repeat(damaged: Check) -> bool:
-        prompts = set(damaged.evidence.prompts) if isinstance(damaged.evidence, ArtefactCount) else set()
-        for check, count in artefacts:
-            has_most_prompts = 2 * len(prompts.intersection(count.prompts)) > len(prompts)
-            if count.notable and has_most_prompts and worst([check.status, damaged.status]) == check.status:
-                return True
+
+def _says_the_same(other: Check, damaged: Check, main_cause: str) -> bool:
+    """Return whether the `other` check is a notable count of an artefact that explains the `damaged` pairs.
+
+    It must have their `main_cause`, most of their prompts, and a status that is no better.
+    """
+    artefact, damage = other.evidence, damaged.evidence
+    if not (isinstance(artefact, ArtefactCount) and isinstance(damage, ArtefactCount)):
         return False
+    if not main_cause or FAULTS[artefact.name].cause != main_cause:
+        return False
+    prompts = set(damage.prompts)
+    has_most_prompts = 2 * len(prompts.intersection(artefact.prompts)) > len(prompts)
+    return artefact.notable and has_most_prompts and worst([other.status, damaged.status]) == other.status
 
-    return [replace(check, is_repeat=is_repeat(check)) if check.name == DAMAGED else check for check in checks]
 
-
-def _fit(reference: Signature, new: Signature) -> bool:
+def _have_same_grid(reference: Signature, new: Signature) -> bool:
     return reference.cells.shape[1:] == new.cells.shape[1:]
 
 
@@ -247,8 +311,12 @@ def _without_extra_frame(clip: Signature, other: Signature) -> Signature:
     return Signature(clip.cells, min(timelines, key=lambda timeline: abs(timeline - other.timeline).sum()))
 
 
-def _failed(reference: Signature, new: Signature, allow: Collection[str]) -> list[Damage]:
-    """Sound caches jerk a little between their chunks, so only a gross jump counts."""
+def _failing_damage(reference: Signature, new: Signature, allow: Collection[str]) -> list[Damage]:
+    """Return the differences between two samples that exceed TOLERANCE times their limits, the most telling first.
+
+    Causes in `allow` are left out. Good caches jerk a little between their chunks, so a jump only counts if it is
+    gross.
+    """
     failed = []
     for damage in damage_of(differences_of_signatures(reference, new), TOLERANCE):
         is_mild_jump = damage.cause == "jump" and _largest_excess([damage]) <= GROSS_TOLERANCE
@@ -267,11 +335,13 @@ def _mild_if_mirrored(failed: list[Damage]) -> list[Damage]:
 def _wrong_start(reference: Signature | None, clip: Signature | None, is_input: bool = True) -> list[Damage]:
     """Against the base's first frame, a shift is harmless, and so is all that it changes but the colours: one pipeline
     may crop the image that another stretches."""
-    if not (reference and clip and _fit(reference, clip)):
+    if not (reference and clip and _have_same_grid(reference, clip)):
         return []
-    failed = _failed(reference.first_frame, clip.first_frame, HARMLESS_AT_THE_START)
+    failed = _failing_damage(reference.first_frame, clip.first_frame, HARMLESS_AT_THE_START)
     is_resized = not is_input and any(damage.fault.name == SHIFTED for damage in failed)
-    return [damage for damage in failed if not is_resized or damage.cause == "colour"]
+    if is_resized:
+        return [damage for damage in failed if damage.cause == "colour"]
+    return failed
 
 
 def _largest_excess(failed: Sequence[Damage]) -> float:

@@ -31,7 +31,7 @@ class Decaying:
     of each clip (n,), which is 0 within the limits, and the share of a clip after which it typically sets in."""
 
     kind: Decay
-    says: str
+    description: str
     excess: np.ndarray
     onset: float
 
@@ -42,31 +42,44 @@ def has_decay_curves(results: AlignedResults) -> bool:
 
 def decaying(student: Samples) -> Decaying | None:
     """None if no clip decays."""
-    allowance = _allowance(student)
-    curves, ends = {}, {}
+    allowance = _motion_allowance(student)
+    curves = {}  # by kind: each clip's excess over time (n, times)
+    final_excess = {}  # by kind: the mean of the later part of each curve (n,)
     for kind in DECAYS:
-        curves[kind] = np.array(list(map(kind.excess, student.rows, student.partners))) / allowance[:, None]
-        ends[kind] = kind.at_the_end(curves[kind])
-    excess = np.max(list(ends.values()), axis=0)
+        by_clip = [kind.excess(row, partner) for row, partner in zip(student.rows, student.partners, strict=True)]
+        curves[kind] = np.array(by_clip) / allowance[:, None]
+        final_excess[kind] = kind.at_the_end(curves[kind])
+    excess = np.max(list(final_excess.values()), axis=0)
     if not (excess > 1).any():
         return None
-    counts = {kind: int((ends[kind] > 1).sum()) for kind in DECAYS}
-    kind = max(DECAYS, key=counts.__getitem__)
-    onset = np.median(TIMES[(curves[kind][ends[kind] > 1] > 1).argmax(axis=1)])
+
+    has_kind = {kind: final_excess[kind] > 1 for kind in DECAYS}
+    main_kind = max(DECAYS, key=lambda kind: int(has_kind[kind].sum()))
+    decaying_curves = curves[main_kind][has_kind[main_kind]]
+    first_times_over_limit = TIMES[(decaying_curves > 1).argmax(axis=1)]
     return Decaying(
-        kind, _in_words(student, ends[COLOUR] > 1, ends[FADING] > 1), np.where(excess > 1, excess, 0), float(onset)
+        kind=main_kind,
+        description=_in_words(student, has_kind[COLOUR], has_kind[FADING]),
+        excess=np.where(excess > 1, excess, 0),
+        onset=float(np.median(first_times_over_limit)),
     )
 
 
 def _in_words(student: Samples, discolours: np.ndarray, fades: np.ndarray) -> str:
     """What is true of every decaying clip, from which clips have each kind of decay, bool (n,)."""
     either = f"{FADING.says} or {COLOUR.says}"
-    if (fades & ~discolours).any():
-        return either if (discolours & ~fades).any() else FADING.says
-    ways = colour_changes(list(compress(student.rows, discolours)))
-    if (fades == discolours).all():
-        return " and ".join([*ways[:1], FADING.says])
-    return " and ".join(ways[:2]) or (either if fades.any() else COLOUR.says)
+    some_only_fade = (fades & ~discolours).any()
+    some_only_discolour = (discolours & ~fades).any()
+    if some_only_fade:
+        return either if some_only_discolour else FADING.says
+
+    # Every decaying clip changes colour, so name the changes that they all share.
+    shared_changes = colour_changes(list(compress(student.rows, discolours)))
+    if not some_only_discolour:
+        return " and ".join([*shared_changes[:1], FADING.says])
+    if shared_changes:
+        return " and ".join(shared_changes[:2])
+    return either if fades.any() else COLOUR.says
 
 
 def check_artefacts(results: AlignedResults, gates: Gates) -> tuple[Check, ...]:
@@ -74,47 +87,63 @@ def check_artefacts(results: AlignedResults, gates: Gates) -> tuple[Check, ...]:
     sees little, but that little is so rare in sound clips that a minority can prove it."""
     if not has_decay_curves(results):
         return tuple(count.as_check() for count in count_artefacts(results, gates))
-    decay = decaying(results.samples[1])
-    counts = count_artefacts(results, gates, decay.excess > 0 if decay else np.zeros(1, bool))
-    checks = tuple(count.as_check() for count in counts)
-    of_decay = _check_decay(decay, results, gates) if decay else None
-    cast_fails = any(check.name == DRIFTING and check.status == FAILED for check in checks)
-    if of_decay is None or (cast_fails and of_decay.status != FAILED):
+    decay = decaying(results.student_samples)
+    is_decaying = decay.excess > 0 if decay else np.zeros(1, bool)
+    checks = tuple(count.as_check() for count in count_artefacts(results, gates, is_decaying))
+    decay_check = _check_decay(decay, results, gates) if decay else None
+    if decay_check is None:
         return checks
-    return of_decay, *(check for check in checks if check.name != DRIFTING)
+    colour_cast_fails = any(check.name == DRIFTING and check.status == FAILED for check in checks)
+    if colour_cast_fails and decay_check.status != FAILED:
+        return checks
+    other_checks = [check for check in checks if check.name != DRIFTING]
+    return decay_check, *other_checks
 
 
 def _check_decay(decay: Decaying, results: AlignedResults, gates: Gates) -> Check | None:
     """None unless most clips decay, or many decay grossly. Sound models have a few decaying clips too."""
-    student = results.samples[1]
+    student = results.student_samples
     base = Samples(student.partners, student.rows)
-    in_base = decaying(base)
-    base_excess = in_base.excess if in_base else np.zeros(1)
+    base_decay = decaying(base)
+    base_excess = base_decay.excess if base_decay else np.zeros(1)
     base_count = int(np.count_nonzero(base_excess))
     cannot_decay = _is_ruined(student) & ~_is_ruined(base)  # such clips must not excuse the others
     is_damaged = (decay.excess > 0) | cannot_decay
     if np.count_nonzero(decay.excess) < 2 or is_damaged.sum() < MIN_LEAD * base_count:
         return None
+
     status = decide_majority(is_damaged, gates)
     is_gross = decay.excess > GROSS
-    is_frequent = is_gross.sum() >= HEADLINE_PROMPTS and is_gross.mean() >= HEADLINE_RISE
-    if status == PASSED and (not is_frequent or (base_excess > GROSS).any()):
+    many_are_gross = is_gross.sum() >= HEADLINE_PROMPTS and is_gross.mean() >= HEADLINE_RISE
+    if status == PASSED and (not many_are_gross or (base_excess > GROSS).any()):
         return None
-    length, unit = duration_of(student.rows[int(decay.excess.argmax())])
-    time = round(decay.onset * length) or round(decay.onset * length, 1) or 0.1
-    says = f"{decay.says} after about {time} {unit}{'s' * (time != 1)}"
-    count = replace(count_of(DRIFTING, says, decay.excess, results, status, notable=True), base=base_count)
+
+    description = f"{decay.description} after about {_onset_in_words(decay, student)}"
+    count = count_of(DRIFTING, description, decay.excess, results, status, notable=True)
+    check = replace(count, base=base_count).as_check()
     is_allowed_blur = decay.kind == FADING and gates.allows(SOFT)
-    return count.as_check().allowed() if is_allowed_blur else count.as_check()
+    return check.allowed() if is_allowed_blur else check
+
+
+def _onset_in_words(decay: Decaying, student: Samples) -> str:
+    """Return the typical onset as a time in the worst clip, such as "2 seconds", "0.3 seconds" or "12 frames"."""
+    length, unit = duration_of(student.rows[int(decay.excess.argmax())])
+    time: float = round(decay.onset * length)
+    if time == 0:
+        time = max(round(decay.onset * length, 1), 0.1)
+    return f"{time} {unit}" if time == 1 else f"{time} {unit}s"
 
 
 def duration_of(row: ItemRow) -> tuple[float, str]:
     """A clip's length and its unit: "second", or "frame" if it states no frame rate."""
-    stated = format_of(row)
-    return (int(row["frames"]) / stated.fps, "second") if stated and stated.fps else (int(row["frames"]), "frame")
+    clip_format = format_of(row)
+    if clip_format and clip_format.fps:
+        return int(row["frames"]) / clip_format.fps, "second"
+    return int(row["frames"]), "frame"
 
 
-def _allowance(student: Samples) -> np.ndarray:
+def _motion_allowance(student: Samples) -> np.ndarray:
+    """Return the factor (n,) by which each clip's limits grow because the clip moves more than its partner."""
     slow = SLOW * np.minimum(student.own("height"), student.own("width"))
     more_motion = np.nan_to_num((student.own(FLOW) + slow) / (student.partner(FLOW) + slow), nan=1.0)
     return np.minimum(np.maximum(more_motion, 1) ** MOTION_POWER, MAX_ALLOWANCE)

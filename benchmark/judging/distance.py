@@ -26,19 +26,22 @@ def distance_to_base(results: AlignedResults) -> Estimate | None:
             pairs.append((number, base[prompt][base_seed], student[prompt][student_seed]))
     if len(pairs) < MIN_IMAGES:
         return None
-    prompts, twins, samples = map(np.array, zip(*evenly(pairs, MAX_PAIRS), strict=True))
-    return distance_over_prompts(prompts, twins, samples)
+    prompts, base_vectors, student_vectors = zip(*evenly(pairs, MAX_PAIRS), strict=True)
+    return distance_over_prompts(np.array(prompts), np.array(base_vectors), np.array(student_vectors))
 
 
-def distance_over_prompts(prompts: np.ndarray, twins: np.ndarray, samples: np.ndarray) -> Estimate:
+def distance_over_prompts(prompts: np.ndarray, base: np.ndarray, student: np.ndarray) -> Estimate:
     """The distance of paired embeddings (n, d), whose `prompts` (n,) are numbers. The seeds of a prompt are not
     independent, so the jackknife leaves out whole prompts. The interval of one or two prompts only describes those."""
-    groups = np.unique(prompts, return_inverse=True)[1] % GROUPS
+    _, prompt_indices = np.unique(prompts, return_inverse=True)
+    groups = prompt_indices % GROUPS
     if groups.max() + 1 < MIN_CONTENT_PROMPTS:
         groups = np.arange(len(prompts)) % GROUPS
-    distance, replicates = paired_kernel_distance(twins, samples), []
+    distance = paired_kernel_distance(base, student)
+    replicates = []
     for group in np.unique(groups):
-        replicates.append(paired_kernel_distance(twins[groups != group], samples[groups != group]))
+        is_kept = groups != group
+        replicates.append(paired_kernel_distance(base[is_kept], student[is_kept]))
     interval = t_interval(pseudo_values(distance, np.array(replicates)))
     assert interval is not None
     return Estimate(distance, interval.low, interval.high)

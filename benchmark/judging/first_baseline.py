@@ -24,19 +24,28 @@ def lenient(gates: Gates, results: AlignedResults) -> Gates:
 
 def with_first(comparison: Comparison, since_first: Comparison, is_early: bool) -> Comparison:
     """A comparison with the checks of the comparison against the first baseline."""
-    without_prompts = tuple(replace(change, prompts=()) for change in since_first.changes)
-    is_unchanged = comparison.same_files  # the baseline has stood against the first one with all prompts
-    checks = *comparison.checks, *_checks_since_first(since_first, is_early and not is_unchanged)
+    # A student with the current baseline's files needs no further round: those files have already been judged against
+    # the first baseline with all prompts.
+    checks = *comparison.checks, *_checks_since_first(since_first, is_early and not comparison.same_files)
+    caveats = _caveats_on_changed_code(comparison, since_first.results)
+    changes_without_prompts = tuple(replace(change, prompts=()) for change in since_first.changes)
+    first = replace(since_first, changes=changes_without_prompts)
+    return replace(comparison, checks=checks, first=first).with_caveats(*caveats)
+
+
+def _caveats_on_changed_code(comparison: Comparison, against_first: AlignedResults) -> list[Caveat]:
+    """Return a caveat for each judged metric of the user whose code has changed since the first baseline."""
     caveats = []
     for outcome in comparison.outcomes:
-        if outcome.rows and why_other_code(since_first.results, outcome.metric):
+        if not outcome.rows:  # the gate had no values to judge
+            continue
+        if why_other_code(against_first, outcome.metric):
             claim = f"{title(outcome.metric)} was not judged against the first baseline"
             caveats.append(Caveat(claim, "that was measured with other code"))
-        elif outcome.rows and is_edited(since_first.results.base, since_first.results.student, outcome.metric):
+        elif is_edited(against_first.base, against_first.student, outcome.metric):
             claim = f"{title(outcome.metric)} has changed since the first baseline without a new version"
             caveats.append(Caveat(claim, SAME_VERSION))
-    first = replace(since_first, changes=without_prompts)
-    return replace(comparison, checks=checks, first=first).with_caveats(*caveats)
+    return caveats
 
 
 def without_first(comparison: Comparison, reason: str) -> Comparison:
@@ -50,9 +59,21 @@ def _checks_since_first(first: Comparison, is_early: bool) -> list[Check]:
     round, so does whatever may still fail."""
     checks = []
     for check in first.checks:
-        is_undecided_loss = check.status == UNDECIDED and check.fault is None and check.name in first.lost
-        may_fail = not isinstance(check.evidence, Outcome) or may_fail_later(check.evidence)
-        is_open = is_early and check.status == UNDECIDED and may_fail
-        decides = check.decides and (check.status == FAILED or is_undecided_loss or is_open)
+        decides = check.decides and _counts_for_verdict(check, first, is_early)
         checks.append(replace(check, decides=decides, since_first=True))
     return checks
+
+
+def _counts_for_verdict(check: Check, first: Comparison, is_early: bool) -> bool:
+    """Return whether a check against the first baseline counts for the verdict.
+
+    A failure counts, and so does an undecided gate whose loss is significant. In an early round, any undecided check
+    counts that may still fail.
+    """
+    if check.status != UNDECIDED:
+        return check.status == FAILED
+    is_gate = check.fault is None
+    if is_gate and check.name in first.lost:
+        return True
+    may_still_fail = not isinstance(check.evidence, Outcome) or may_fail_later(check.evidence)
+    return is_early and may_still_fail

@@ -75,8 +75,13 @@ class Gates:
         """Whether the count of this name may pass. A file without `allow` is older than the counts, so only missing
         samples fail it."""
         fault = FAULTS[count]
-        is_allowed = fault.detector is not None if self.allow is None else count in self.allow
-        return (is_allowed or fault.opt_in) and count not in self.forbid
+        if count in self.forbid:
+            return False
+        if fault.opt_in:
+            return True
+        if self.allow is None:
+            return fault.detector is not None
+        return count in self.allow
 
     @property
     def allowed_causes(self) -> list[str]:
@@ -136,42 +141,61 @@ def parse_gates(text: str | bytes, where: str) -> Gates:
         raise UserError(f"gates {where}: not TOML ({first_line(error)})") from error
     if file.without_fidelity is not None:
         print(f"gates {visible(where)}: without_fidelity {UNNEEDED}", file=sys.stderr)
-    limits = {name: getattr(file, metric.gate) for name, metric in PAIR_METRICS.items()}
-    pair_limits = {name: limit for name, limit in limits.items() if limit is not None}
+    pair_limits = _pair_limits(file)
     if not file.gate and file.min_speedup is None and not pair_limits:
         advice = "write [gate.METRIC] and a margin, or for two files and --same-seed a limit such as min_psnr = 25"
         raise UserError(f"gates {where}: there is no gate; {advice}")
-    for name, row in file.gate.items():
-        if not spec(name).by_prompt:
-            raise UserError(f"gates {where}: {name} is not a mean over prompts, and a gate can only judge such means")
-        if spec(name) is not UNKNOWN_METRIC or row.margin <= 0:  # else the results say how large it may be
-            check_margin(where, name, row.margin, spec(name).max_margin)
-    counts = names_of_counts()
-    for name in file.allow or ():
-        check_known(f"gates {where}: allow names no artefact {name!r}", name, counts)
-    for name in file.forbid:
-        check_known(
-            f"gates {where}: forbid names no artefact {name!r}", name, [key for key in counts if key != MISSING]
-        )
-    companions = [Gate(name, COMPANION_MARGIN, optional=name != "fidelity") for name in PROMPT_FIDELITY_METRICS]
-    gates = [gate for gate in companions if gate.metric not in file.gate]
-    gates += [Gate(name, **vars(row)) for name, row in file.gate.items()]
+    _check_gate_tables(file, where)
+    count_names = names_of_counts()  # maps synonyms, such as "blur", to the name of their count
+    _check_count_names(file, count_names, where)
+
+    gates = []
+    for metric in PROMPT_FIDELITY_METRICS:
+        if metric not in file.gate:
+            gates.append(Gate(metric, COMPANION_MARGIN, optional=metric != "fidelity"))
+    gates += [Gate(metric, **vars(table)) for metric, table in file.gate.items()]
     return Gates(
         where,
         tuple(gates),
         file.level,
         file.suite,
-        allow=None if file.allow is None else tuple(counts[name] for name in file.allow),
+        allow=None if file.allow is None else tuple(count_names[name] for name in file.allow),
         min_speedup=file.min_speedup,
-        forbid=tuple(counts[name] for name in file.forbid),
+        forbid=tuple(count_names[name] for name in file.forbid),
         pair_limits=pair_limits,
         has_suite_gates=bool(file.gate or file.min_speedup or file.allow or file.forbid),
     )
 
 
+def _pair_limits(file: _GatesFile) -> dict[str, float]:
+    """Return the limits that a file sets for --same-seed, such as `min_psnr`, by the name of their metric."""
+    limits = {name: getattr(file, metric.gate) for name, metric in PAIR_METRICS.items()}
+    return {name: limit for name, limit in limits.items() if limit is not None}
+
+
+def _check_gate_tables(file: _GatesFile, where: str) -> None:
+    """Raise UserError for a gate on a metric that no gate can judge, and for a margin that is out of range."""
+    for name, table in file.gate.items():
+        if not spec(name).by_prompt:
+            raise UserError(f"gates {where}: {name} is not a mean over prompts, and a gate can only judge such means")
+        # For a metric that pdmd does not know, only the results can say how large the margin may be.
+        if spec(name) is not UNKNOWN_METRIC or table.margin <= 0:
+            check_margin(where, name, table.margin, spec(name).max_margin)
+
+
+def _check_count_names(file: _GatesFile, count_names: Mapping[str, str], where: str) -> None:
+    """Raise UserError if `allow` or `forbid` has a name that it does not take."""
+    for name in file.allow or ():
+        check_known(f"gates {where}: allow names no artefact {name!r}", name, count_names)
+    can_be_forbidden = [name for name in count_names if name != MISSING]
+    for name in file.forbid:
+        check_known(f"gates {where}: forbid names no artefact {name!r}", name, can_be_forbidden)
+
+
 def for_small_frames(gates: Gates) -> Gates:
     """The gates with their margins for small frames."""
-    return replace(gates, gates=tuple(replace(g, margin=g.small_frames_margin or g.margin) for g in gates.gates))
+    adapted = [replace(gate, margin=gate.small_frames_margin or gate.margin) for gate in gates.gates]
+    return replace(gates, gates=tuple(adapted))
 
 
 def check_margin(where: str, metric: str, margin: float, max_margin: float) -> None:

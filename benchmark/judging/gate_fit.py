@@ -16,6 +16,7 @@ from ..metrics.table import CONTENT, DIS, MISSING_REASON_FROM, PROMPT_FIDELITY_M
 from ..results.causes import causes_of, reasons_of
 from ..results.judging import is_custom, judging_of
 from ..results.saved import SavedResult
+from ..results.schema import Result
 from ..results.stored_user_metrics import MetricCode, measure_again, other_code, user_metrics_of
 from .align.aligned_results import AlignedResults
 from .align.paired_values import can_compare, why_incomparable
@@ -34,36 +35,52 @@ def gates_for(results: AlignedResults) -> Gates:
 def with_user_gates(gates: Gates, results: AlignedResults) -> Gates:
     """Add a gate for each metric of --metric that states a margin, unless the gates name it. The student's margin
     counts if it has one. If the student has the metric, the gate is optional, so an older baseline gets a caveat."""
-    student, margins = results.student.result, dict[str, float]()
-    for result in results.base.result, student:
-        margins |= {name: row.margin for name, row in user_metrics_of(result).items() if row.margin}
-    named, added = {gate.metric for gate in gates.gates}, []
+    base, student = results.base.result, results.student.result
+    margins: dict[str, float] = {}
+    for result in base, student:
+        for name, metric_spec in user_metrics_of(result).items():
+            if metric_spec.margin:
+                margins[name] = metric_spec.margin
+    already_gated = {gate.metric for gate in gates.gates}
+    added = []
     for name, margin in margins.items():
-        if name not in named:
+        if name not in already_gated:
             added.append(Gate(name, margin, optional=student.metric(name) is not None))
     return replace(gates, gates=(*gates.gates, *added))
 
 
 def check_gates(gates: Gates, results: AlignedResults) -> None:
     """Raise UserError for gates of another suite, or on metrics that neither result has."""
-    check_suite(gates, results.base.result.suite)
-    computed = {metric.name for metric in (*results.base.result.metrics, *results.student.result.metrics)}
-    computed |= {name for name in MISSING_REASON_FROM if can_compare(results.base, name)}
-    others = [gate for gate in gates.gates if gate.metric not in PROMPT_FIDELITY_METRICS]
-    causes = causes_of(results.student.result)
-    of_user = [name for name in causes.unusable_files if name in user_metrics_of(results.student.result)]
-    failures = reasons_of(results.student.result, [*causes.failed_network, *of_user])
+    base, student = results.base.result, results.student.result
+    check_suite(gates, base.suite)
+    available = {metric.name for metric in (*base.metrics, *student.metrics)}
+    # The keys of MISSING_REASON_FROM are the metrics that a comparison computes from stored embeddings.
+    available |= {name for name in MISSING_REASON_FROM if can_compare(results.base, name)}
+    # Every gates file gets the gates on fidelity to the prompt, so a result may lack them unless measuring failed.
+    main_gates = [gate for gate in gates.gates if gate.metric not in PROMPT_FIDELITY_METRICS]
+
+    failures = _failed_measurements(student)
     for gate in gates.gates:
+        if gate.optional or gate.metric in available:
+            continue
         failure = failures.get(MISSING_REASON_FROM.get(gate.metric, gate.metric))
-        if gate.metric not in computed and not gate.optional and (failure or gate in others):
-            why = failure or suggest(gate.metric, sorted(computed))
+        if failure or gate in main_gates:
+            why = failure or suggest(gate.metric, sorted(available))
             raise UserError(f"gates {gates.source}: neither result has {gate.metric!r}; {why}")
-    for gate in others:
-        judging = judging_of(gate.metric, results.base.result, results.student.result)
-        check_margin(gates.source, gate.metric, gate.margin, max(judging.max_margin, spec(gate.metric).max_margin))
-    if others and not computed & {gate.metric for gate in others}:
-        names = ", ".join(gate.metric for gate in others)
+    for gate in main_gates:
+        recorded = judging_of(gate.metric, base, student)
+        check_margin(gates.source, gate.metric, gate.margin, max(recorded.max_margin, spec(gate.metric).max_margin))
+    if main_gates and not any(gate.metric in available for gate in main_gates):
+        names = ", ".join(gate.metric for gate in main_gates)
         raise UserError(f"gates {gates.source}: neither result has any of {names}; there is nothing to compare")
+
+
+def _failed_measurements(result: Result) -> dict[str, str]:
+    """Return the reason, by metric, for each network that failed and each user's metric that could not use the
+    files."""
+    causes = causes_of(result)
+    user_metrics = [name for name in causes.unusable_files if name in user_metrics_of(result)]
+    return reasons_of(result, [*causes.failed_network, *user_metrics])
 
 
 def unjudged_gates(gates: Gates, results: AlignedResults) -> dict[str, str]:
@@ -77,16 +94,20 @@ def _why_unjudged(gate: Gate, results: AlignedResults) -> str:
     in_base, in_student = can_compare(results.base, metric), can_compare(results.student, metric)
     if in_base and in_student:
         return why_incomparable(results, metric)
-
-    is_of_user = is_custom(results.base.result, metric)
-    student_lacks_it = in_base and (is_of_user or _had_metric(results.student, metric))
-    if not (in_base or in_student) or (gate.optional and not student_lacks_it):
+    if not in_base and not in_student:  # `check_gates` has refused the gate if it is required
         return ""
+
+    if gate.optional:
+        student_should_have_it = is_custom(results.base.result, metric) or _version_knew_metric(results.student, metric)
+        if not in_base or not student_should_have_it:
+            return ""
     lacking = results.student if in_base else results.base
-    cause = "".join(reasons_of(lacking.result, [MISSING_REASON_FROM.get(metric, metric)]).values())
+    stored_name = MISSING_REASON_FROM.get(metric, metric)
+    cause = reasons_of(lacking.result, [stored_name]).get(stored_name, "")
     if not cause and in_base and metric in user_metrics_of(results.base.result):
         cause = f"add {_option_for(metric)} to its pdmd bench"
-    return why_one_sided(results, metric) + (f" ({cause})" if cause else "")
+    why = why_one_sided(results, metric)
+    return f"{why} ({cause})" if cause else why
 
 
 def check_planned_gates(
@@ -94,16 +115,18 @@ def check_planned_gates(
 ) -> None:
     """Raises UserError if a gate on a stored base's metric of --metric could not be judged. `codes` are those of the
     metrics that the student will have, and `gated` names those of them that state a margin."""
-    named = {gate.metric for gate in gates.gates} if gates else set()
+    in_gates_file = {gate.metric for gate in gates.gates} if gates else set()
     lacking = []
-    for metric, row in user_metrics_of(base.result).items():
+    for metric, metric_spec in user_metrics_of(base.result).items():
         name = metric.removesuffix(DIS)
-        if name not in codes and (row.margin or metric in named):
+        has_gate_already = metric_spec.margin or metric in in_gates_file
+        if has_gate_already and name not in codes:
             lacking.append(name)
-        has_gate = row.margin or name in gated or metric in named
-        if has_gate and (difference := other_code(base, metric, codes.get(name))):
-            advice = measure_again(base, codes[name])
-            raise UserError(f"{base.path.parent} was measured with {difference} for {name}; {advice}")
+        if has_gate_already or name in gated:
+            difference = other_code(base, metric, codes.get(name))
+            if difference:
+                advice = measure_again(base, codes[name])
+                raise UserError(f"{base.path.parent} was measured with {difference} for {name}; {advice}")
     if lacking:
         options = " ".join(map(_option_for, lacking))
         raise UserError(f"{base.path.parent} has a gate on {' and '.join(lacking)}, which would fail; add {options}")
@@ -113,10 +136,15 @@ def _option_for(metric: str) -> str:
     return f"--metric FILE.py:{metric.removesuffix(DIS)}"
 
 
-def _had_metric(saved: SavedResult, metric: str) -> bool:
-    """Whether the version that wrote this result already had the metric. Such a result has the metric or records why it
-    is missing. The metrics of CONTENT are never listed, but they were added in the same version as the column
-    `look`."""
-    name, result = MISSING_REASON_FROM.get(metric, metric), saved.result
-    stated = {m.name for m in result.metrics} | {m.metric for m in result.missing}
-    return name in stated or (name in CONTENT and any("look" in row for row in saved.items[:1]))
+def _version_knew_metric(saved: SavedResult, metric: str) -> bool:
+    """Return whether the version of pdmd that wrote this result already had the metric.
+
+    Such a result either has the metric or records why it is missing. The metrics of CONTENT are never listed, but they
+    were added in the same version as the column `look` of items.csv.
+    """
+    stored_name = MISSING_REASON_FROM.get(metric, metric)
+    measured = {entry.name for entry in saved.result.metrics}
+    missing = {entry.metric for entry in saved.result.missing}
+    if stored_name in measured or stored_name in missing:
+        return True
+    return stored_name in CONTENT and bool(saved.items) and "look" in saved.items[0]

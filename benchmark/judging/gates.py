@@ -127,8 +127,8 @@ def rows_of(paired: PairedValues, tails: tuple[float, float]) -> list[Loss]:
     """A metric's rows, without a status. `tails` are the chances that the true loss lies below or above an interval."""
     rows = []
     for name, losses in losses_of(paired).items():
-        sides = losses.average(losses.first), losses.average(losses.second)
-        base, student = sides if paired.direction == "higher" else reversed(sides)
+        first, second = losses.average(losses.first), losses.average(losses.second)
+        base, student = (first, second) if paired.direction == "higher" else (second, first)
         row = Loss(name, losses.n, base, student, losses.loss, None)
         if paired.same:
             row = replace(row, loss=0.0, interval=Interval(0.0, 0.0, 1 - sum(tails), "none: the files are the same"))
@@ -179,25 +179,41 @@ def decide_artefacts(gates: Gates, counts: Mapping[str, PairedCounts]) -> dict[s
 def decide_with_groups(gates: Gates, counts: Mapping[str, PairedCounts]) -> tuple[dict[str, str], list[str]]:
     """The statuses of `decide_artefacts`, and the artefacts that have the worst status only as a joint count."""
     judged = [name for name in counts if not gates.allows(name)]
-    total_failures = []
-    for failure in TOTAL_FAILURES:  # in this order, since a blank clip hides that it stands still
-        if failure in judged and not counts[failure].better:  # else it comes and goes by chance
-            total_failures.append(failure)
-            counts = {name: paired.without_falls_in(counts[failure]) for name, paired in counts.items()}
+    total_failures, counts = _discount_hidden_artefacts(judged, counts)
     statuses = {name: _status_of_count([name], paired, counts, gates) for name, paired in counts.items()}
     joint: list[str] = []
-    for names in *_groups(judged), *_groups_with_total_failures(judged, total_failures, counts):
-        together = PairedCounts.together([counts[name] for name in names])
-        status = _status_of_count(names, together, counts, gates)
-        if WORST_FIRST.index(status) < WORST_FIRST.index(worst(statuses[name] for name in judged)):
-            joint = _main_artefacts(names, together, counts)
+    for group in *_artefact_groups(judged), *_groups_with_total_failures(judged, total_failures, counts):
+        together = PairedCounts.together([counts[name] for name in group])
+        status = _status_of_count(group, together, counts, gates)
+        worst_so_far = worst(statuses[name] for name in judged)
+        if WORST_FIRST.index(status) < WORST_FIRST.index(worst_so_far):
+            joint = _main_artefacts(group, together, counts)
             statuses |= dict.fromkeys(joint, status)
     return statuses, joint
 
 
-def _groups(names: Sequence[str]) -> list[list[str]]:
-    """The artefacts that are counted together. A group needs as much evidence as its weakest member, so the artefacts
-    that need less also form groups of their own."""
+def _discount_hidden_artefacts(
+    judged: Sequence[str], counts: Mapping[str, PairedCounts]
+) -> tuple[list[str], Mapping[str, PairedCounts]]:
+    """Return the student's total failures (blank, pure noise or frozen), and the counts without what these hide.
+
+    For example, a blank clip does not flicker, but that is no improvement on a base that flickers. A total failure that
+    has become rarer in any prompt comes and goes by chance, and is not treated as one.
+    """
+    total_failures = []
+    for failure in TOTAL_FAILURES:  # in this order, since a blank clip hides that it stands still
+        if failure in judged and not counts[failure].better:
+            total_failures.append(failure)
+            counts = {name: paired.without_falls_in(counts[failure]) for name, paired in counts.items()}
+    return total_failures, counts
+
+
+def _artefact_groups(names: Sequence[str]) -> list[list[str]]:
+    """Return the groups of artefacts that are counted together, from the narrowest group to the group of all.
+
+    A group needs as much evidence as its weakest member, so the artefacts that need less also form groups of their own.
+    `Detector` (artefacts/detectors.py) explains the three properties that decide this.
+    """
     if BRIGHT in names:  # the partner of a bright sample is dim, which would cancel it
         names = [name for name in names if name != "dim"]
     detector_of = detectors()
@@ -212,8 +228,13 @@ def _groups_with_total_failures(
 ) -> list[list[str]]:
     """The `total_failures`, alone and with each other artefact that has risen. In a larger group, an unrelated artefact
     of the base could cancel them."""
-    risen = [name for name in names if name not in total_failures and counts[name].rise > 0]
-    return [total_failures, *([name, *total_failures] for name in risen)] if total_failures else []
+    if not total_failures:
+        return []
+    groups = [total_failures]
+    for name in names:
+        if name not in total_failures and counts[name].rise > 0:
+            groups.append([name, *total_failures])
+    return groups
 
 
 def _status_of_count(
@@ -225,28 +246,52 @@ def _status_of_count(
     the false-alarm rate (Bonferroni), but only with the artefacts of their kind that come and go by chance. So a
     further artefact of the student never makes another test stricter.
     """
-    detector_of, alpha = detectors(), gates.share * (1 - gates.level)
-    is_obvious, is_paired = paired.rise > OBVIOUS_RISE, any(detector_of[name].paired for name in names)
-    if not is_obvious:
-        of_its_kind = [other for other in counts if other not in names and detector_of[other].paired == is_paired]
-        by_chance = sum(counts[other].better >= CHANCE_PROMPTS for other in of_its_kind)
-        alpha *= (PAIRED_ALPHA_SHARE if is_paired else 1 - PAIRED_ALPHA_SHARE) / (1 + by_chance)
+    detector_of = detectors()
+    alpha = _false_alarm_rate(names, paired, counts, gates)
+    is_obvious = paired.rise > OBVIOUS_RISE
     is_proven = paired.p <= alpha or of_nearly_all(paired.base, paired.student)
-    is_unambiguous = is_obvious and all(detector_of[name].unambiguous for name in names)
+    needs_no_proof = is_obvious and all(detector_of[name].unambiguous for name in names)
     allowance = max(ALLOWED_RISE, ALLOWED_GROWTH * paired.base.mean())
-    if paired.rise > allowance - ROUNDING and (is_proven or is_unambiguous):
-        return UNDECIDED if gates.is_early and _p_of_allowed_rise(paired) > alpha else FAILED
-    if is_obvious or (gates.is_early and _may_rise_too_far(names, paired, allowance, 1 - gates.level)):
+    if paired.rise > allowance - ROUNDING and (is_proven or needs_no_proof):
+        if gates.is_early and _p_of_allowed_rise(paired) > alpha:
+            return UNDECIDED
+        return FAILED
+    if is_obvious:
+        return UNDECIDED
+    if gates.is_early and _may_rise_too_far(names, paired, allowance, 1 - gates.level):
         return UNDECIDED
     return PASSED
 
 
+def _false_alarm_rate(
+    names: Sequence[str], paired: PairedCounts, counts: Mapping[str, PairedCounts], gates: Gates
+) -> float:
+    """Return the p-value at or below which the rise of a count is proven.
+
+    The counts share the false-alarm rate (Bonferroni). But a count shares it only with the artefacts of its kind,
+    paired or not, that come and go by chance. So a further artefact of the student never makes another test stricter.
+    An obvious rise gets the whole rate.
+    """
+    alpha = gates.share * (1 - gates.level)
+    if paired.rise > OBVIOUS_RISE:
+        return alpha
+    detector_of = detectors()
+    is_paired = any(detector_of[name].paired for name in names)
+    share_of_kind = PAIRED_ALPHA_SHARE if is_paired else 1 - PAIRED_ALPHA_SHARE
+    same_kind = [other for other in counts if other not in names and detector_of[other].paired == is_paired]
+    by_chance = [other for other in same_kind if counts[other].better >= CHANCE_PROMPTS]
+    return alpha * (share_of_kind / (1 + len(by_chance)))
+
+
 def _p_of_allowed_rise(paired: PairedCounts) -> float:
     """The p-value of "the count has risen by no more than is allowed". Binomial tests must reject both allowances."""
-    base, student, n = int(paired.base.sum()), int(paired.student.sum()), len(paired.student)
-    of_rise = at_most(n - student, n, 1 - paired.base.mean() - ALLOWED_RISE)
-    of_growth = at_most(base, base + student, len(paired.base) / (len(paired.base) + (1 + ALLOWED_GROWTH) * n))
-    return max(of_rise, of_growth)
+    in_base, in_student = int(paired.base.sum()), int(paired.student.sum())
+    n_base, n_student = len(paired.base), len(paired.student)
+    # Does the student have too few clean samples for a rise of only ALLOWED_RISE?
+    p_of_rise = at_most(n_student - in_student, n_student, 1 - paired.base.mean() - ALLOWED_RISE)
+    # Are too few of all affected samples the base's for a growth of only ALLOWED_GROWTH?
+    p_of_growth = at_most(in_base, in_base + in_student, n_base / (n_base + (1 + ALLOWED_GROWTH) * n_student))
+    return max(p_of_rise, p_of_growth)
 
 
 def _may_rise_too_far(names: Sequence[str], paired: PairedCounts, allowance: float, alpha: float) -> bool:
@@ -259,7 +304,8 @@ def _may_rise_too_far(names: Sequence[str], paired: PairedCounts, allowance: flo
 
 def _main_artefacts(names: Sequence[str], together: PairedCounts, counts: Mapping[str, PairedCounts]) -> list[str]:
     """The artefacts to report, largest rise first. An artefact is skipped if earlier ones cover all its samples."""
-    main, unexplained = list[str](), together.student
+    main: list[str] = []
+    unexplained = together.student
     for name in sorted(names, key=lambda name: -counts[name].rise):
         if not main or (counts[name].rise > 0 and (unexplained & counts[name].student).any()):
             main.append(name)

@@ -13,7 +13,7 @@ from ..stats import sign_test
 from .align.aligned_results import AlignedResults
 from .artefact_counts import ArtefactCount
 from .checks import UNDECIDED, Check
-from .comparison import Change
+from .comparison import Change, Judged
 from .gates import MEAN, is_inflated
 
 #: A student may restore the motion that its base had lost. So up to this factor, more flow is only suspicious if the
@@ -23,26 +23,22 @@ MAX_RESTORED, MAX_STEADINESS_LOSS = 4.0, 0.05
 
 def without_merit(changes: Sequence[Change], results: AlignedResults) -> tuple[tuple[Change, ...], tuple[Check, ...]]:
     """Mark inflated changes as undecided. Returns all changes, and a count that names the inflated metrics."""
-    judged, factors, prompts = [], [], list[str]()
+    marked, phrases = [], []
+    risen_prompts: list[str] = []
     for change in changes:
-        row = next(row for row in change.rows if row.name in ("", MEAN))
-        is_redefined = change.metric in BUILT_IN and is_custom(results.base.result, change.metric)
-        is_restored = _is_restored_motion(change.metric, 1 + row.change, changes)
-        spec = gate_spec_in(results.student.result, change.metric)
-        if is_inflated(spec, row.change, row.interval) and not (is_redefined or is_restored):
-            factor = float(f"{1 + row.change:.2g}")
-            times = f"{factor:g} times the base's {title(change.metric.removesuffix(DIS))}"
-            factors.append("motion where the base has none" if change.has_still_base else times)
-            prompts += [prompt.id for prompt in reversed(change.prompts) if prompt.loss < 0]
+        if _is_suspicious(change, changes, results):
+            phrases.append(_rise_in_words(change))
+            risen_prompts += [prompt.id for prompt in reversed(change.prompts) if prompt.loss < 0]
             change = replace(change, verdict=UNDECIDED)
-        judged.append(change)
-    if not factors:
-        return tuple(judged), ()
-    risen, total = tuple(dict.fromkeys(prompts)), max(change.n for change in changes)
+        marked.append(change)
+    if not phrases:
+        return tuple(marked), ()
+    risen = tuple(dict.fromkeys(risen_prompts))
+    total = max(change.n for change in changes)
     count = ArtefactCount(
         name=INFLATED,
         what=results.base.result.units,
-        says=f"{FAULTS[INFLATED].says} ({' and '.join(factors)})",
+        says=f"{FAULTS[INFLATED].says} ({' and '.join(phrases)})",
         of=total,
         base=0,
         student=len(risen),
@@ -51,7 +47,30 @@ def without_merit(changes: Sequence[Change], results: AlignedResults) -> tuple[t
         notable=True,
         status=UNDECIDED,
     )
-    return tuple(judged), (count.as_check(),)
+    return tuple(marked), (count.as_check(),)
+
+
+def _is_suspicious(change: Change, all_changes: Sequence[Change], results: AlignedResults) -> bool:
+    """Return whether a metric has risen further than in any good student, without a harmless explanation."""
+    row = _main_row(change)
+    spec = gate_spec_in(results.student.result, change.metric)
+    if not is_inflated(spec, row.change, row.interval):
+        return False
+    is_redefined_by_user = change.metric in BUILT_IN and is_custom(results.base.result, change.metric)
+    return not is_redefined_by_user and not _is_restored_motion(change.metric, 1 + row.change, all_changes)
+
+
+def _main_row(change: Change) -> Judged:
+    """Return a metric's plain relative change. For optical flow, which has two, this is the change of the mean."""
+    return next(row for row in change.rows if row.name in ("", MEAN))
+
+
+def _rise_in_words(change: Change) -> str:
+    """Return a phrase such as "3.5 times the base's sharpness"."""
+    if change.has_still_base:
+        return "motion where the base has none"
+    factor = float(f"{1 + _main_row(change).change:.2g}")  # two significant digits
+    return f"{factor:g} times the base's {title(change.metric.removesuffix(DIS))}"
 
 
 def _is_restored_motion(metric: str, factor: float, changes: Sequence[Change]) -> bool:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from ..artefacts.faults import FAULTS, MISSING
 from ..samples.manifest import MAX_DAMAGED_SHARE
 from ..stats import sign_test
@@ -14,27 +16,41 @@ def check_missing(results: AlignedResults) -> tuple[Check, ...]:
     """One count of the prompts without a sample and of the unreadable samples. Empty if no prompt is missing and at
     most MAX_DAMAGED_SHARE of another tool's samples are unreadable. A prompt may have fewer seeds than in the base."""
     base, student = results.base.by_prompt, results.student.by_prompt
-    readable_in_base = [key for key, rows in base.items() if any(row["frames"] != "0" for row in rows)]
-    absent = []
-    for key in readable_in_base:
-        is_sample = any(row["file"] not in results.student.not_samples for row in base[key])  # older results have grids
-        if is_sample and key not in student:
-            absent.append(key)
-    damaged = [key for key in readable_in_base for row in student.get(key, ()) if row["frames"] == "0"]
-    total = len(absent) + sum(len(student.get(key, ())) for key in readable_in_base)
-    if not absent and len(damaged) <= MAX_DAMAGED_SHARE * total * results.student.may_lack_prompts:
+    absent, unreadable = [], []  # prompt ids; `unreadable` has one for each sample
+    present_samples = 0
+    for prompt, base_rows in base.items():
+        if all(_is_unreadable(row) for row in base_rows):
+            continue
+        if prompt in student:
+            present_samples += len(student[prompt])
+            unreadable += [prompt for row in student[prompt] if _is_unreadable(row)]
+        elif any(row["file"] not in results.student.not_samples for row in base_rows):
+            absent.append(prompt)  # an older base may also list grids of samples, which the student rightly left out
+    total = len(absent) + present_samples
+    tolerated = MAX_DAMAGED_SHARE * total if results.student.may_lack_prompts else 0
+    if not absent and len(unreadable) <= tolerated:
         return ()
-    missing = len(absent) + len(damaged)
+
+    phrases = []
+    if absent:
+        phrases.append(FAULTS[MISSING].says)
+    if unreadable:
+        phrases.append("cannot be read")
+    missing = len(absent) + len(unreadable)
     count = ArtefactCount(
         name=MISSING,
         what=results.what,
-        says=" or ".join([FAULTS[MISSING].says] * bool(absent) + ["cannot be read"] * bool(damaged)),
+        says=" or ".join(phrases),
         of=total,
         base=0,
         student=missing,
-        prompts=tuple(dict.fromkeys([*absent, *damaged])),
+        prompts=tuple(dict.fromkeys([*absent, *unreadable])),
         p=sign_test(missing, 0),
         notable=True,
         status=FAILED,
     )
     return (count.as_check(),)
+
+
+def _is_unreadable(row: Mapping[str, str]) -> bool:
+    return row["frames"] == "0"

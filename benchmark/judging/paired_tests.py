@@ -52,7 +52,9 @@ class Difference:
     @property
     def loss(self) -> float:
         """The drop of all prompts together, as users state it."""
-        return self.stated(self.drops[self.counted].sum() / self.weights[self.counted].sum()) if self.n else 0.0
+        if not self.n:
+            return 0.0
+        return self.stated(self.drops[self.counted].sum() / self.weights[self.counted].sum())
 
     def average(self, values: np.ndarray) -> float:
         """The average of one side from which `loss` follows."""
@@ -60,8 +62,8 @@ class Difference:
 
     def interval(self, tails: tuple[float, float]) -> Interval:
         """The interval of `loss`, which misses the truth on either side with the probabilities `tails`."""
-        inner = stats.subset_interval(self.drops * self.counted, self.weights * self.counted, tails)
-        return Interval(self.stated(inner.low), self.stated(inner.high), inner.level, inner.method)
+        of_drops = stats.subset_interval(self.drops * self.counted, self.weights * self.counted, tails)
+        return Interval(self.stated(of_drops.low), self.stated(of_drops.high), of_drops.level, of_drops.method)
 
     def p_value(self) -> PValue:
         """p-value of "no difference"."""
@@ -153,8 +155,13 @@ class Share(MeanShare):
 
     @cached_property
     def cells(self) -> Cells:
-        a, b = self.first > 0.5, self.second > 0.5
-        return Cells(int((a & b).sum()), int((a & ~b).sum()), int((~a & b).sum()), int((~a & ~b).sum()))
+        first, second = self.first > 0.5, self.second > 0.5
+        return Cells(
+            both=int((first & second).sum()),
+            first=int((first & ~second).sum()),
+            second=int((~first & second).sum()),
+            neither=int((~first & ~second).sum()),
+        )
 
     def interval(self, tails: tuple[float, float]) -> Interval:
         return stats.newcombe_interval(self.cells, tails)
@@ -169,7 +176,8 @@ SCALES = {"difference": Difference, "ratio": Ratio, "share": Share}
 def scale_of(metric: str, first: np.ndarray, second: np.ndarray, name: str = "") -> type[Difference]:
     """The scale of this `name`, by default the metric's own. `Share` needs a yes or no for each prompt, so means over
     several seeds get `MeanShare`."""
-    scale, values = SCALES[name or spec(metric).scale], np.concatenate([first, second])
+    scale = SCALES[name or spec(metric).scale]
+    values = np.concatenate([first, second])
     if scale is Share and not np.isin(values, (0.0, 1.0)).all():
         return MeanShare
     if scale is Ratio and metric.removesuffix(DIS) != FLOW and _floor_below(values) < FLOW_FLOOR:
@@ -216,8 +224,8 @@ class PairedValues:
     @property
     def wording(self) -> tuple[str, str]:
         """The words for a better and for a worse value."""
-        row = self.user_spec or spec(self.metric)
-        return row.better, row.worse
+        metric_spec = self.user_spec or spec(self.metric)
+        return metric_spec.better, metric_spec.worse
 
     @property
     def is_flow(self) -> bool:
@@ -231,17 +239,21 @@ class PairedValues:
     @cached_property
     def losses(self) -> Difference:
         """The drops that make the student worse. Slow drift is neither a loss nor a gain."""
-        base, student = self.base, np.where(self._among(self.nearly_still), self.base, self.student)
-        if self.is_flow:  # a frozen clip has no ratio to a moving clip, so it counts as barely visible
+        base = self.base
+        student = np.where(self._is_among(self.nearly_still), base, self.student)  # slow drift is no loss and no gain
+        if self.is_flow:
+            # A frozen clip has no ratio to a moving clip, so its flow counts as barely visible.
             floor = np.maximum(self._least_visible_flow, VISIBLE_SHARE * np.maximum(base, student))
             counted = self.is_visible if self.base_moves else None
             return self.scale(np.maximum(base, floor), np.maximum(student, floor), counted)
-        return self.scale(base, student) if self.direction == "higher" else self.scale(student, base)
+        if self.direction == "higher":
+            return self.scale(base, student)
+        return self.scale(student, base)
 
     @cached_property
     def is_visible(self) -> np.ndarray:
         """For optical flow: which prompts move visibly on at least one side, bool (n,)."""
-        return (np.maximum(self.base, self.student) > self._least_visible_flow) & ~self._among(self.nearly_still)
+        return (np.maximum(self.base, self.student) > self._least_visible_flow) & ~self._is_among(self.nearly_still)
 
     @property
     def base_moves(self) -> bool:
@@ -253,18 +265,18 @@ class PairedValues:
         """How many more prompts stand still in the student than in the base; 0 for metrics other than optical flow."""
         if not self.is_flow:
             return 0
-        stops, starts = self.student <= FLOW_FLOOR, self.base <= FLOW_FLOOR
-        return int(stops[self.is_visible].sum() - starts[self.is_visible].sum())
+        still_in_student, still_in_base = self.student <= FLOW_FLOOR, self.base <= FLOW_FLOOR
+        return int(still_in_student[self.is_visible].sum() - still_in_base[self.is_visible].sum())
 
     @cached_property
     def _least_visible_flow(self) -> np.ndarray:
         """In pixels a frame, for each prompt (n,)."""
         mean = self.base.mean() if len(self.base) else 0.0
         beside_others = np.clip(VISIBLE_SHARE * mean, FLOW_FLOOR, MAX_SLOW_DRIFT)
-        return np.where(self._among(self.moving_visibly), FLOW_FLOOR, beside_others)
+        return np.where(self._is_among(self.moving_visibly), FLOW_FLOOR, beside_others)
 
-    def _among(self, ids: frozenset[str]) -> np.ndarray:
-        """Which prompts have one of these ids, bool (n,)."""
+    def _is_among(self, ids: frozenset[str]) -> np.ndarray:
+        """Return which prompts have one of these ids, bool (n,)."""
         return np.array([key in ids for key in self.ids]) if self.ids else np.zeros(len(self.base), bool)
 
 
@@ -284,9 +296,13 @@ class PairedCounts:
         """Several artefacts as one. A sample has it if it has any of them, except those that both sides show equally
         often for its prompt: these belong to the prompt, and would hide the others."""
         base_prompts, student_prompts = counts[0].base_prompts, counts[0].student_prompts
-        base = np.any([paired.base & (paired._rises != 0)[base_prompts] for paired in counts], axis=0)
-        student = np.any([paired.student & (paired._rises != 0)[student_prompts] for paired in counts], axis=0)
-        return PairedCounts(base, student, base_prompts, student_prompts, any(paired.in_twos for paired in counts))
+        in_base, in_student = [], []
+        for paired in counts:
+            prompt_differs = paired._rises != 0
+            in_base.append(paired.base & prompt_differs[base_prompts])
+            in_student.append(paired.student & prompt_differs[student_prompts])
+        in_twos = any(paired.in_twos for paired in counts)
+        return PairedCounts(np.any(in_base, axis=0), np.any(in_student, axis=0), base_prompts, student_prompts, in_twos)
 
     def without_falls_in(self, ruined: PairedCounts) -> PairedCounts:
         """The counts without the prompts in which the artefact has fallen while `ruined` has risen."""
@@ -314,8 +330,9 @@ class PairedCounts:
 
     @cached_property
     def _rises(self) -> np.ndarray:
-        before = np.bincount(self.base_prompts, self.base) / np.bincount(self.base_prompts)
-        return np.bincount(self.student_prompts, self.student) / np.bincount(self.student_prompts) - before
+        base_shares = np.bincount(self.base_prompts, self.base) / np.bincount(self.base_prompts)
+        student_shares = np.bincount(self.student_prompts, self.student) / np.bincount(self.student_prompts)
+        return student_shares - base_shares
 
     def _evidence(self, prompts: np.ndarray) -> int:
         return math.ceil(prompts.sum() / 2) if self.in_twos else int(prompts.sum())

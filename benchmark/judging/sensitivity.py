@@ -40,7 +40,7 @@ class Sensitivity:
     @property
     def detectable(self) -> float:
         """The smallest true loss that fails a not-worse gate with the probability POWER."""
-        drop = self._inner(self.margin) + self._error_below * float(ndtri(POWER) - ndtri(self.tails[0]))
+        drop = self._on_normal_scale(self.margin) + self._error_below * float(ndtri(POWER) - ndtri(self.tails[0]))
         if self.scale != Ratio.name:
             return drop
         return Ratio.stated(drop) if self.direction == "higher" else RisingRatio.stated(drop)
@@ -48,24 +48,27 @@ class Sensitivity:
     @property
     def power(self) -> float:
         """The probability that a loss of twice the margin fails a not-worse gate."""
-        return float(ndtr(self._inner(self.margin) / self._error_below + ndtri(self.tails[0])))
+        return float(ndtr(self._on_normal_scale(self.margin) / self._error_below + ndtri(self.tails[0])))
 
     @property
     def unchanged(self) -> float:
         """The probability that a model without a loss passes."""
-        return float(ndtr(self._inner(self.margin) / self._error_above + ndtri(self.tails[1])))
+        return float(ndtr(self._on_normal_scale(self.margin) / self._error_above + ndtri(self.tails[1])))
 
     def prompts_needed(self, prompts: int) -> int:
         """About how many prompts decide the row with ADVISED_POWER: at least twice the present `prompts`. A
         loss that is closer to the margin than half the margin counts as half a margin away."""
-        error, tail = (self._error_below, self.tails[0]) if self._excess > 0 else (self._error_above, self.tails[1])
-        distance = max(abs(self._excess), self._inner(self.margin) / 2)
+        if self._excess > 0:  # the gate is heading for a failure, which the lower end decides
+            error, tail = self._error_below, self.tails[0]
+        else:
+            error, tail = self._error_above, self.tails[1]
+        distance = max(abs(self._excess), self._on_normal_scale(self.margin) / 2)
         growth = (error * (ndtri(ADVISED_POWER) - ndtri(tail)) / distance) ** 2
         return math.ceil(prompts * max(2.0, growth))
 
     @property
     def _excess(self) -> float:
-        return self._inner(self.loss) - self._inner(self.margin)
+        return self._on_normal_scale(self.loss) - self._on_normal_scale(self.margin)
 
     @property
     def _error_below(self) -> float:
@@ -76,9 +79,15 @@ class Sensitivity:
         return self._standard_error(self.interval.high, self.tails[1])
 
     def _standard_error(self, end: float, tail: float) -> float:
-        return max(ROUNDING, abs(self._inner(end) - self._inner(self.loss)) / -float(ndtri(tail)))
+        distance = abs(self._on_normal_scale(end) - self._on_normal_scale(self.loss))
+        return max(ROUNDING, distance / -float(ndtri(tail)))
 
-    def _inner(self, loss: float) -> float:
+    def _on_normal_scale(self, loss: float) -> float:
+        """Return a loss on the scale on which it is taken to be normal.
+
+        A difference stays as it is, and a share of the base becomes a log ratio. For example, if higher values are
+        better, a loss of 0.2 becomes -log(0.8).
+        """
         if self.scale != Ratio.name:
             return loss
         sign = -1 if self.direction == "higher" else 1

@@ -72,66 +72,85 @@ class Preference:
         return "people prefer" if self.question == QUESTION else self.question
 
     def __str__(self) -> str:
-        share, votes = f"the student gets {100 * self.share:.0f} %", f"{self.votes} vote{'s' * (self.votes != 1)}"
+        share = f"the student gets {100 * self.share:.0f} %"
+        votes = "1 vote" if self.votes == 1 else f"{self.votes} votes"
         if self.ties:
             votes += f" ({self.ties} for no difference)"
         if self.interval is None:
             return f"unknown; {share} of {votes}, but by one person or on one prompt: ask more people"
         low, high = self.interval.low, self.interval.high
-        who = "the student" if low > 0.5 else "the base" if high < 0.5 else "neither clearly"
-        text = f"{who}; {share} ({100 * low:.0f} to {100 * high:.0f}) of {votes} by {self.people} people"
+        if low > 0.5:
+            winner = "the student"
+        elif high < 0.5:
+            winner = "the base"
+        else:
+            winner = "neither clearly"
+        text = f"{winner}; {share} ({100 * low:.0f} to {100 * high:.0f}) of {votes} by {self.people} people"
         if self.more is None:
             return f"{text}; add prompts: more votes on these {self.prompts} would hardly decide"
-        return text + (f"; about {self.more} more votes would decide" if self.more else "")
+        if self.more:
+            return f"{text}; about {self.more} more votes would decide"
+        return text
 
 
 def read_ballots(paths: Sequence[Path]) -> Ballots:
     """The votes in files, and in the JSON files of folders. Raises UserError if a path does not exist, or none has
     votes."""
-    ballots: dict[str, tuple[Path, Ballot]] = {}
+    by_session: dict[str, tuple[Path, Ballot]] = {}
     left_out = []
-    for path in dict.fromkeys(file.absolute() for place in paths for file in _files(place)):
+    for path in _ballot_files(paths):
         try:
             ballot = read(Ballot, parse_json(path.read_bytes()), "not votes")
         except (UserError, ValueError, OSError) as error:
             reason = first_line(error) if isinstance(error, UserError) else f"damaged ({first_line(error)})"
             left_out.append(f"{path.name} is left out: {reason}")
             continue
-        other, longest = ballots.get(ballot.session, (path, ballot))
-        if other != path:
-            left_out.append(f"{path.name} and {other.name} are of one person: the one with more answers counts")
-        if len(ballot.votes) >= len(longest.votes):
-            ballots[ballot.session] = path, ballot
-    if not ballots:
+        if ballot.session in by_session:
+            other_path, other = by_session[ballot.session]
+            left_out.append(f"{path.name} and {other_path.name} are of one person: the one with more answers counts")
+            if len(ballot.votes) < len(other.votes):
+                continue
+        by_session[ballot.session] = path, ballot
+    if not by_session:
         why = f" ({left_out[0]})" if left_out else ""
         raise UserError(f"--votes {paths[0]}: there are no votes{why}; the page saves them as votes-*.json")
-    return Ballots(dict(ballots.values()), tuple(left_out))
+    return Ballots(dict(by_session.values()), tuple(left_out))
 
 
-def _files(path: Path) -> list[Path]:
-    if not path.exists():
-        raise UserError(f"--votes {path}: there is no such file or folder")
-    return sorted(path.glob("*.json")) if path.is_dir() else [path]
+def _ballot_files(paths: Sequence[Path]) -> list[Path]:
+    """Return the absolute paths of these files and of the JSON files in these folders, each once."""
+    files = []
+    for path in paths:
+        if not path.exists():
+            raise UserError(f"--votes {path}: there is no such file or folder")
+        files += sorted(path.glob("*.json")) if path.is_dir() else [path]
+    return list(dict.fromkeys(file.absolute() for file in files))
 
 
 def count_votes(ballots: Ballots, results: AlignedResults) -> tuple[tuple[Preference, ...], tuple[str, ...]]:
     """How people answered each question, and a line for each file that is left out. Raises UserError if no vote is on
     these results."""
-    students = {frozenset(pair.files): (pair.id, pair.student) for pair in blind_pairs(results)}
+    # A pair is known by the anonymous names of its two samples, whichever was on the left.
+    pair_by_names = {frozenset(pair.files): pair for pair in blind_pairs(results)}
     left_out = list(ballots.left_out)
-    answers: dict[str, list[tuple[str, str, float]]] = {}  # by question: prompt, person, vote for the student
+    answers: dict[str, list[tuple[str, str, float]]] = {}  # by question: prompt, person, score of the student
     for path, ballot in ballots.by_file.items():
-        votes = {frozenset((vote.left, vote.right)): vote for vote in ballot.votes}
-        known = [(*students[pair], vote) for pair, vote in votes.items() if pair in students]
-        if len(known) < len(votes):
-            left_out.append(f"{path.name}: {len(votes) - len(known)} of {len(votes)} votes are on other clips")
-        for prompt, student, vote in known:
-            value = SCORE_OF_LEFT[vote.choice]
-            share = value if vote.left == student else 1 - value
-            answers.setdefault(ballot.question, []).append((prompt, ballot.session, share))
+        last_votes = {frozenset((vote.left, vote.right)): vote for vote in ballot.votes}
+        known = [(pair_by_names[names], vote) for names, vote in last_votes.items() if names in pair_by_names]
+        if len(known) < len(last_votes):
+            left_out.append(
+                f"{path.name}: {len(last_votes) - len(known)} of {len(last_votes)} votes are on other clips"
+            )
+        for pair, vote in known:
+            score_of_left = SCORE_OF_LEFT[vote.choice]
+            score = score_of_left if vote.left == pair.student else 1 - score_of_left
+            answers.setdefault(ballot.question, []).append((pair.id, ballot.session, score))
     if not answers:
         raise UserError("; ".join(["--votes: none of the votes is for the clips in these two folders", *left_out[-1:]]))
-    preferences = (preference(question, *zip(*votes, strict=True)) for question, votes in answers.items())
+    preferences = []
+    for question, votes in answers.items():
+        prompts, people, scores = zip(*votes, strict=True)
+        preferences.append(preference(question, prompts, people, scores))
     return tuple(preferences), tuple(left_out)
 
 
@@ -143,35 +162,58 @@ def preference(question: str, prompts: Sequence[str], people: Sequence[str], sha
     votes: Korn and Graubard 1998, Survey Methodology 24:193. For this number, the interval is Wilson's, with the
     quantile of Student's t for the number of prompts or people, whichever is smaller.
     """
-    x = np.array(shares)
-    n, share, voters, n_prompts = len(x), float(x.mean()), len({*people}), len({*prompts})
-    interval, further_votes = None, None
-    if min(voters, n_prompts) > 1:
-        by_prompt, by_person, unclustered = (_variance(x, groups) for groups in (prompts, people, range(n)))
-        variance = max(by_prompt + by_person - unclustered, by_prompt, by_person)
-        z = float(special.stdtrit(min(voters, n_prompts) - 1, (1 + LEVEL) / 2))
-        below, above = _wilson_arms(share, int(_effective_votes(share, variance, n)), z)
-        interval = Interval(share - below, share + above, LEVEL, "Wilson, votes clustered by prompt and by person")
-        # More people make the variance smaller, but not the part that comes from the choice of prompts.
-        voter_counts = np.arange(voters, max(MAX_VOTERS, voters) + 1)
-        prompt_variance = max(by_prompt - unclustered, 0)
-        variances = prompt_variance + (variance - prompt_variance) * voters / voter_counts
-        z = special.stdtrit(np.minimum(voter_counts, n_prompts) - 1, (1 + LEVEL) / 2)
-        decided = abs(share - 0.5) * np.sqrt(_effective_votes(share, variances, n * voter_counts / voters)) > z / 2
-        if decided.any():
-            further_votes = int(float(f"{(voter_counts[decided.argmax()] - voters) * n / voters:.2g}"))
-    ties = int((x == SCORE_OF_LEFT["same"]).sum())
-    return Preference(question, share, interval, n, ties, voters, n_prompts, further_votes)
+    scores = np.array(shares)
+    n_votes, n_voters, n_prompts = len(scores), len(set(people)), len(set(prompts))
+    share = float(scores.mean())
+    ties = int((scores == SCORE_OF_LEFT["same"]).sum())
+    if min(n_voters, n_prompts) <= 1:
+        return Preference(question, share, None, n_votes, ties, n_voters, n_prompts, more=None)
+
+    by_prompt = _variance(scores, prompts)
+    by_person = _variance(scores, people)
+    unclustered = _variance(scores, range(n_votes))
+    variance = max(by_prompt + by_person - unclustered, by_prompt, by_person)
+    z = float(special.stdtrit(min(n_voters, n_prompts) - 1, (1 + LEVEL) / 2))
+    below, above = _wilson_arms(share, int(_effective_votes(share, variance, n_votes)), z)
+    interval = Interval(share - below, share + above, LEVEL, "Wilson, votes clustered by prompt and by person")
+
+    prompt_variance = max(by_prompt - unclustered, 0)
+    more = _further_votes_needed(share, variance, prompt_variance, n_votes, n_voters, n_prompts)
+    return Preference(question, share, interval, n_votes, ties, n_voters, n_prompts, more)
 
 
-def _variance(x: np.ndarray, groups: Iterable[object]) -> float:
+def _further_votes_needed(
+    share: float, variance: float, prompt_variance: float, n_votes: int, n_voters: int, n_prompts: int
+) -> int | None:
+    """Return about how many more votes would make the interval exclude one half, or None if MAX_VOTERS are too few.
+
+    It tries every number of voters, and assumes that the share stays as it is. More voters make the `variance` smaller,
+    but not `prompt_variance`, the part of it that comes from the choice of prompts.
+    """
+    voter_counts = np.arange(n_voters, max(MAX_VOTERS, n_voters) + 1)
+    variances = prompt_variance + (variance - prompt_variance) * n_voters / voter_counts
+    z = special.stdtrit(np.minimum(voter_counts, n_prompts) - 1, (1 + LEVEL) / 2)
+    effective_votes = _effective_votes(share, variances, n_votes * voter_counts / n_voters)
+    is_decided = abs(share - 0.5) * np.sqrt(effective_votes) > z / 2
+    if not is_decided.any():
+        return None
+    further_voters = voter_counts[is_decided.argmax()] - n_voters
+    return int(float(f"{further_voters * n_votes / n_voters:.2g}"))  # two significant digits
+
+
+def _variance(scores: np.ndarray, groups: Iterable[object]) -> float:
     """The variance of a mean whose values depend on each other within groups; there are two or more."""
-    numbers: dict[object, int] = {}
-    sums = np.bincount([numbers.setdefault(group, len(numbers)) for group in groups], x - x.mean())
-    return float(len(sums) / (len(sums) - 1) * (sums**2).sum() / len(x) ** 2)
+    number_of_group: dict[object, int] = {}
+    group_numbers = []
+    for group in groups:
+        group_numbers.append(number_of_group.setdefault(group, len(number_of_group)))
+    sums = np.bincount(group_numbers, scores - scores.mean())
+    return float(len(sums) / (len(sums) - 1) * (sums**2).sum() / len(scores) ** 2)
 
 
 def _effective_votes(share: float, variance: float | np.ndarray, n: float | np.ndarray) -> np.ndarray:
     """The number of independent votes, at most n, whose share has this variance."""
-    single = share * (1 - share)
-    return np.floor(single / np.maximum(variance, single / n) if single else n)
+    variance_of_one_vote = share * (1 - share)
+    if not variance_of_one_vote:
+        return np.floor(n)
+    return np.floor(variance_of_one_vote / np.maximum(variance, variance_of_one_vote / n))

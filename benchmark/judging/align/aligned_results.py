@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from itertools import compress
 from operator import itemgetter
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import numpy as np
 
@@ -59,19 +59,20 @@ class AlignedResults:
     @property
     def unpaired_seeds(self) -> list[str]:
         """For each side, a phrase that counts its samples whose prompt is in the other result but whose seed is not."""
-        shared = self.base.by_prompt.keys() & self.student.by_prompt.keys()
-        lines = []
+        shared_prompts = self.base.by_prompt.keys() & self.student.by_prompt.keys()
+        phrases = []
         for side, rows, compared in zip(("base", "student"), self.rows, self.in_both(*self.rows), strict=True):
-            count = sum(prompt in shared for prompt, _ in rows.keys() - compared.keys())
-            if count:
-                lines.append(f"{count} samples of the {side}")
-        return lines
+            unpaired = [prompt for prompt, _ in rows.keys() - compared.keys() if prompt in shared_prompts]
+            if unpaired:
+                phrases.append(f"{len(unpaired)} samples of the {side}")
+        return phrases
 
     @property
     def has_other_seed_count(self) -> bool:
         """Whether pdmd sampled the two models with different --seeds."""
-        before, after = (side.result.generation.get("suite", {}).get("seeds") for side in (self.base, self.student))
-        return bool(before and after and len(before) != len(after))
+        base_seeds = self.base.result.generation.get("suite", {}).get("seeds")
+        student_seeds = self.student.result.generation.get("suite", {}).get("seeds")
+        return bool(base_seeds and student_seeds and len(base_seeds) != len(student_seeds))
 
     @cached_property
     def readable(self) -> tuple[Mapping[str, list[ItemRow]], Mapping[str, list[ItemRow]]]:
@@ -98,10 +99,11 @@ class AlignedResults:
     def ruined_in_base(self) -> Mapping[Key, str]:
         """The base's files that are noise or blank, unlike their partners. They are no reference, so the built-in
         metrics skip their pairs. Empty if most of the base is like that. Black images are in `black_pairs`."""
-        base = self.samples[0]
+        base = self.base_samples
         if not base.has("look"):
             return {}
-        is_ruined = newly_static(base) | (blank(base) & ~blank(Samples(base.partners, base.rows)))
+        partners = Samples(base.partners, base.rows)
+        is_ruined = newly_static(base) | (blank(base) & ~blank(partners))
         ruined = {key_of(row): row["file"] for row in compress(base.rows, is_ruined) if not is_black_image(row)}
         return ruined if 2 * len(ruined) <= len(base.rows) else {}
 
@@ -125,12 +127,12 @@ class AlignedResults:
         """The prompts whose samples differ in size or frame rate, and how."""
         base, student = self.readable
         differing = {}
-        for key in base:
-            if key not in student:
+        for prompt in base:
+            if prompt not in student:
                 continue
-            before, after = format_of(base[key][0]), format_of(student[key][0])
-            if before and after and not before.fits(after):
-                differing[key] = f"{key} is {before} in the base, {after} in the student"
+            base_format, student_format = format_of(base[prompt][0]), format_of(student[prompt][0])
+            if base_format and student_format and not base_format.fits(student_format):
+                differing[prompt] = f"{prompt} is {base_format} in the base, {student_format} in the student"
         return differing
 
     @property
@@ -144,10 +146,12 @@ class AlignedResults:
         """The pairs of clips that differ in length. Tools that convert clips often lose one frame."""
         base, student = self.rows
         differing = []
-        for key, before in base.items():
-            after = student.get(key)
-            if after and before["fps"] and after["fps"] and not nearly(before["frames"], after["frames"], apart=1):
-                differing.append((before, after))
+        for key, base_row in base.items():
+            student_row = student.get(key)
+            if not (student_row and base_row["fps"] and student_row["fps"]):
+                continue
+            if not nearly(base_row["frames"], student_row["frames"], apart=1):
+                differing.append((base_row, student_row))
         return differing
 
     @cached_property
@@ -156,6 +160,14 @@ class AlignedResults:
         base, student = self.readable
         ids = [key for key in base if key in student and key not in self.other_format]
         return _with_partners(ids, base, student), _with_partners(ids, student, base)
+
+    @property
+    def base_samples(self) -> Samples:
+        return self.samples[0]
+
+    @property
+    def student_samples(self) -> Samples:
+        return self.samples[1]
 
     @property
     def pairing_advice(self) -> str:
@@ -172,7 +184,7 @@ class AlignedResults:
         moving = set[str]()
         for samples in self.samples:
             moving.update(samples.prompts[~samples.nearly_still].tolist())
-        return frozenset(self.samples[0].prompts.tolist()) - moving
+        return frozenset(self.base_samples.prompts.tolist()) - moving
 
     @cached_property
     def moving_visibly(self) -> frozenset[str]:
@@ -183,7 +195,7 @@ class AlignedResults:
     @cached_property
     def show_other_scenes(self) -> bool:
         """Whether most pairs look unrelated, as samples from different noise do."""
-        student = self.samples[1]
+        student = self.student_samples
         if not student.rows or not all(row.get("look") for row in (*student.rows, *student.partners)):
             return False
         correlations = (student.looks * looks(student.partners)).sum(axis=1)
@@ -197,8 +209,11 @@ class AlignedResults:
 
     @property
     def has_small_frames(self) -> bool:
-        base = self.samples[0]
-        return bool(base.rows) and bool((np.minimum(base.own("height"), base.own("width")) < SMALL_FRAMES).all())
+        base = self.base_samples
+        if not base.rows:
+            return False
+        short_sides = np.minimum(base.own("height"), base.own("width"))
+        return bool((short_sides < SMALL_FRAMES).all())
 
     @property
     def copies(self) -> list[str]:
@@ -212,14 +227,17 @@ class AlignedResults:
         """Whether both results were measured on the same files. The checksums decide; if an older result has none, all
         values that both results have must be equal."""
         base, student = self.rows
-        rows = [*base.values(), *student.values()]
         if not base or base.keys() != student.keys():
             return False
+        rows = [*base.values(), *student.values()]
         if all(row.get("sha256") for row in rows):
             return all(base[key]["sha256"] == student[key]["sha256"] for key in base)
-        columns = rows[0].keys() & rows[-1].keys() - {*LEADING_COLUMNS, "why", "sha256", "problems"}
-        same = all(base[key][name] == student[key][name] for key in base for name in columns)
-        return same and self.base.prompts == self.student.prompts
+        base_columns, student_columns = rows[0].keys(), rows[-1].keys()
+        measured_columns = (base_columns & student_columns) - {*LEADING_COLUMNS, "why", "sha256", "problems"}
+        for key in base:
+            if any(base[key][column] != student[key][column] for column in measured_columns):
+                return False
+        return self.base.prompts == self.student.prompts
 
     @property
     def is_unchanged(self) -> bool:
@@ -231,14 +249,19 @@ class AlignedResults:
 def _is_same_model(base: SavedResult, student: SavedResult) -> bool:
     """Whether two results with the same files are meant to be of one model. pdmd's students may be trained again under
     any name. Of another tool's samples only the folder is known. Other models keep their name, weights and LoRAs."""
-    before, after = base.result.generation.get("model", {}), student.result.generation.get("model", {})
-    before, after = before.get("made_by", before), after.get("made_by", after)  # its samples were measured again
-    if before.get("kind") == after.get("kind") == "student":
+    base_model, student_model = _model_record(base), _model_record(student)
+    if base_model.get("kind") == student_model.get("kind") == "student":
         return True
     base_folder, student_folder = media_folder(base.result, base.path), media_folder(student.result, student.path)
     if base_folder and student_folder:
         return base_folder.resolve() == student_folder.resolve()
-    return all(before.get(key) == after.get(key) for key in ("kind", "name", "sha256", "fine_tune"))
+    return all(base_model.get(key) == student_model.get(key) for key in ("kind", "name", "sha256", "fine_tune"))
+
+
+def _model_record(saved: SavedResult) -> Any:
+    """Return the record of the model that made a result's samples."""
+    model = saved.result.generation.get("model", {})
+    return model.get("made_by", model)  # "made_by" is there if the samples were measured again
 
 
 def _by_sample(saved: SavedResult) -> dict[Key, ItemRow]:
@@ -250,10 +273,15 @@ def _readable(rows: Mapping[Key, ItemRow]) -> dict[Key, ItemRow]:
 
 
 def _with_partners(
-    ids: Sequence[str], samples: Mapping[str, list[ItemRow]], others: Mapping[str, list[ItemRow]]
+    ids: Sequence[str], this_side: Mapping[str, list[ItemRow]], other_side: Mapping[str, list[ItemRow]]
 ) -> Samples:
     """The samples of these prompts, each with its partner: the other side's sample with the same seed, or else its
     first sample of the prompt."""
-    rows = [row for key in ids for row in samples[key]]
-    by_seed = {(row["id"], row["seed"]): row for key in ids for row in others[key]}
-    return Samples(rows, [by_seed.get((row["id"], row["seed"]), others[row["id"]][0]) for row in rows])
+    rows, partners = [], []
+    for prompt in ids:
+        candidates = other_side[prompt]
+        by_seed = {candidate["seed"]: candidate for candidate in candidates}
+        for row in this_side[prompt]:
+            rows.append(row)
+            partners.append(by_seed.get(row["seed"], candidates[0]))
+    return Samples(rows, partners)

@@ -6,9 +6,7 @@ import json
 import os
 import shlex
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from dataclasses import replace
-from itertools import chain
 from pathlib import Path
 from statistics import fmean
 from typing import Any, Literal, NamedTuple
@@ -31,7 +29,7 @@ from ...samples.matching.pairing import joint_table, paired_before
 from ...samples.rounds import PLANNED
 from .aligned_results import AlignedResults
 from .estimators import RAFT, flow_of, weights_of
-from .libraries import VERSION_KEYS, of_estimators
+from .libraries import VERSION_KEYS, estimator_versions
 from .pair_checks import check_formats, check_pairs, format_pairs, formats_of
 
 #: The settings that two results must share, and their keys in generation.json. If a result does not record a setting,
@@ -66,11 +64,14 @@ Agreements = Iterator[Agreement]
 
 def with_same_ids(base: SavedResult, student: SavedResult) -> AlignedResults:
     """Pair the samples of two results, so that paired samples have the same id and comparable seeds."""
-    if table := paired_before(base.samples, student.samples):
-        table = replace(table, readings=[*map(str, student.result.generation.get("model", {}).get("paired", []))])
+    table = paired_before(base.samples, student.samples)
+    if table:
+        stored_notes = student.result.generation.get("model", {}).get("paired", [])
+        table = replace(table, readings=[str(note) for note in stored_notes])
     else:
         table = joint_table(base.samples, student.samples)
-    return AlignedResults(base.with_samples(table.sides[0]), student.with_samples(table.sides[1]), table)
+    base_samples, student_samples = table.sides
+    return AlignedResults(base.with_samples(base_samples), student.with_samples(student_samples), table)
 
 
 def check_comparable(
@@ -85,25 +86,27 @@ def check_comparable(
     """
     check_has_samples(base)
     check_has_samples(student)
+
+    # Even out the differences that come from earlier versions of pdmd, and pair the samples.
     base = replace(base, result=with_corrected_digests(base.result, student.result))
     student = replace(student, result=with_corrected_digests(student.result, base.result))
-    base, student = _with_factors_of(student, base), _with_factors_of(base, student)
+    base, student = _with_shared_factors(base, student), _with_shared_factors(student, base)
     formats = formats_of(base), formats_of(student)
-    results = with_same_ids(_without_namesake(base, student), _without_namesake(student, base))
+    results = with_same_ids(_without_clashing_sharpness(base, student), _without_clashing_sharpness(student, base))
     base, student = results.base, results.student
 
-    def check(*agreements: Agreements) -> None:
-        for agreement in chain(*agreements):
-            if agreement.in_base != agreement.in_student:
-                raise UserError(_difference(agreement, base, student))
-
-    check(_settings(base, student, same_noise))
-    results = _in_round_of_student(results)
+    # Check how the samples were made.
+    _require(_settings(base, student, same_noise), base, student)
+    results = _limit_to_student_prompts(results)
     base = results.base
-    check(_prompt_texts(base, student), _sample_formats(base, student, by_prompt))
+    _require(_prompt_texts(base, student), base, student)
+    _require(_sample_formats(base, student, by_prompt), base, student)
     check_pairs(results.pairs, (base.path, student.path), same_noise)
     check_formats(format_pairs(results.pairs, formats), (base.home, student.home))
-    check(_metrics(base, student), _estimators(base, student))  # last, since another size gives another estimator too
+
+    # Check how they were measured. This comes last, since samples of another size get another estimator too.
+    _require(_metrics(base, student), base, student)
+    _require(_estimators(base, student), base, student)
     return results
 
 
@@ -112,60 +115,75 @@ def check_planned(base: SavedResult, generation: Mapping[str, Any], folder: Path
     stored base. Their result would go into `folder`."""
     check_has_samples(base)
     if base.result.stopped_early:
-        raise UserError(_lacks_prompts(base))
+        raise UserError(_stopped_early_message(base))
     suite, name, prompts = generation["suite"]["name"], generation["model"]["name"], generation["prompts"]["n"]
-    planned = SavedResult(folder, Result(SCHEMA_VERSION, suite, name, generation, {}, prompts, (), (), {}), (), ())
-    for agreement in _settings(base, planned, same_noise=True):
+    unmeasured = Result(SCHEMA_VERSION, suite, name, generation, {}, prompts, (), (), {})
+    planned = SavedResult(folder, unmeasured, items=(), prompts=())
+    _require(_settings(base, planned, same_noise=True), base, planned)
+
+
+def _require(agreements: Agreements, base: SavedResult, student: SavedResult) -> None:
+    """Raise UserError for the first agreement whose two values differ."""
+    for agreement in agreements:
         if agreement.in_base != agreement.in_student:
-            raise UserError(_difference(agreement, base, planned))
+            raise UserError(_error_message(agreement, base, student))
 
 
-def _in_round_of_student(results: AlignedResults) -> AlignedResults:
-    """If the student has stopped early, the base keeps only the student's prompts. Raises UserError if the base has
-    stopped before the student."""
+def _limit_to_student_prompts(results: AlignedResults) -> AlignedResults:
+    """Return the results without the base's prompts that the student did not reach, if `--until-decided` stopped the
+    student early. Raises UserError if the base stopped before the student did."""
     base, student = results.base, results.student
     if base.result.stopped_early and not student.by_prompt.keys() <= base.by_prompt.keys():
-        raise UserError(_lacks_prompts(base))
+        raise UserError(_stopped_early_message(base))
     if not student.result.stopped_early:
         return results
     return replace(results, base=base.with_prompts(student.by_prompt.keys()))
 
 
-def _lacks_prompts(base: SavedResult) -> str:
+def _stopped_early_message(base: SavedResult) -> str:
     return f"not comparable: the base {base.path} stopped after {base.result.round}; {HOW_TO_COMPLETE}"
 
 
-def _without_namesake(saved: SavedResult, other: SavedResult) -> SavedResult:
-    """A result without pdmd's `sharpness`, if the other result has a user's own metric of that name."""
+def _without_clashing_sharpness(saved: SavedResult, other: SavedResult) -> SavedResult:
+    """Return `saved` without the built-in `sharpness` if the `other` result has a user's metric of that name."""
     if is_custom(saved.result, SHARPNESS) or not is_custom(other.result, SHARPNESS):
         return saved
     metrics = tuple(metric for metric in saved.result.metrics if metric.name != SHARPNESS)
     return replace(saved, result=replace(saved.result, metrics=metrics))
 
 
-def _with_factors_of(other: SavedResult, saved: SavedResult) -> SavedResult:
-    """A result whose `factor_diversity` has only the `other` result's factors, if an earlier reader saw fewer there."""
-    earlier, metric = other.result.metric("factor_diversity"), saved.result.metric("factor_diversity")
-    if not (earlier and metric and metric.estimator.startswith(f"{earlier.estimator} with ")):
+def _with_shared_factors(saved: SavedResult, other: SavedResult) -> SavedResult:
+    """Return `saved` with its `factor_diversity` computed from only the factors that the `other` result has.
+
+    In a toy world, a reader recognises the factors of each sample, such as its colour. An earlier reader knew fewer
+    factors. Unless `other` was measured by such a reader, `saved` is returned as it is.
+    """
+    other_metric, metric = other.result.metric("factor_diversity"), saved.result.metric("factor_diversity")
+    if not (other_metric and metric and metric.estimator.startswith(f"{other_metric.estimator} with ")):
         return saved
     reader = domain_of(saved.result.generation["prompts"]["domain"]).reader
     assert reader
-    factors = [name for name in reader.choices(clips=True) if name in other.items[0]]
-    rows = [dict(row) for row in saved.prompts]
-    for row in rows:
+    shared_factors = [name for name in reader.choices(clips=True) if name in other.items[0]]
+    prompt_rows = [dict(row) for row in saved.prompts]
+    for row in prompt_rows:
         if not row[metric.name]:
             continue
-        items, readings = saved.by_prompt[row["id"]], []
+        items = saved.by_prompt[row["id"]]
+        readings = []
         for item in items:
-            readings.append({name: item[name] or None for name in factors})
-        row[metric.name] = ""
-        with suppress(ValueError):  # the prompt leaves none of these factors open
+            readings.append({name: item[name] or None for name in shared_factors})
+        try:
             row[metric.name] = str(fmean(open_entropies(reader, items[0]["prompt"], readings).values()))
-    metrics = tuple(replace(m, estimator=earlier.estimator) if m is metric else m for m in saved.result.metrics)
-    return replace(saved, result=replace(saved.result, metrics=metrics), prompts=rows, stored=saved)
+        except ValueError:  # the prompt leaves none of these factors open
+            row[metric.name] = ""
+    renamed = replace(metric, estimator=other_metric.estimator)
+    metrics = tuple(renamed if entry is metric else entry for entry in saved.result.metrics)
+    return replace(saved, result=replace(saved.result, metrics=metrics), prompts=prompt_rows, stored=saved)
 
 
-def _difference(agreement: Agreement, base: SavedResult, student: SavedResult) -> str:
+def _error_message(agreement: Agreement, base: SavedResult, student: SavedResult) -> str:
+    """Return the error for an agreement whose values differ: both values, and then the advice for its topic."""
+
     def text(value: Any) -> str:
         return value if isinstance(value, str) else json.dumps(value, default=str)
 
@@ -185,24 +203,25 @@ def _difference(agreement: Agreement, base: SavedResult, student: SavedResult) -
     if topic == "weights" or (topic == "flow" and flow == flow_of(student) == RAFT):
         message += "; benchmark the student again, and name the base's file with --weights"
     elif topic == "flow" and flow:
-        message += f"; {_measure_again(student, base, flow)}"
+        message += f"; {_advice_to_remeasure_flow(student, base, flow)}"
     return message
 
 
-def _measure_again(saved: SavedResult, base: SavedResult, flow: str) -> str:
-    """How to measure a result's clips with the base's `flow`. The new result goes beside the old one."""
-    clips = media_folder(saved.result, saved.path) or saved.path.parent
-    out = saved.path.parent / os.pardir / flow
-    options = {
-        "--suite": saved.result.suite,
-        "--media": relative_path(clips),
-        **({"--base": relative_path(base.path.parent)} if flow == RAFT else {"--flow": flow}),
-        "--out": relative_path(out),
-    }
-    command = shlex.join(["pdmd", "bench", *chain(*options.items()), *["--fetch"] * (flow == RAFT)])
-    are_gone = not any((clips / row["file"]).exists() for row in saved.items)
-    without_clips = f"add --base {relative_path(base.path.parent)} to its pdmd bench, or put its clips back, and "
-    return f"{without_clips if are_gone else ''}compare the result of: {command}"
+def _advice_to_remeasure_flow(student: SavedResult, base: SavedResult, flow: str) -> str:
+    """Return advice with the command that measures the student's clips with `flow`, the base's estimator of optical
+    flow. The command puts the new result next to the old one."""
+    clips = media_folder(student.result, student.path) or student.path.parent
+    base_folder = relative_path(base.path.parent)
+    out = relative_path(student.path.parent / os.pardir / flow)
+    command = ["pdmd", "bench", "--suite", student.result.suite, "--media", relative_path(clips)]
+    if flow == RAFT:
+        command += ["--base", base_folder, "--out", out, "--fetch"]
+    else:
+        command += ["--flow", flow, "--out", out]
+    advice = f"compare the result of: {shlex.join(command)}"
+    if any((clips / row["file"]).exists() for row in student.items):
+        return advice
+    return f"add --base {base_folder} to its pdmd bench, or put its clips back, and {advice}"
 
 
 def _settings(base: SavedResult, student: SavedResult, same_noise: bool) -> Agreements:
@@ -210,26 +229,32 @@ def _settings(base: SavedResult, student: SavedResult, same_noise: bool) -> Agre
     frame rate for images."""
     yield Agreement("suite", base.result.suite, student.result.suite)
     has_images = _has_only_images(base) or _has_only_images(student)
-    for what, (part, key) in SETTINGS.items():
-        before = base.result.generation.get(part, {}).get(key)
-        after = student.result.generation.get(part, {}).get(key)
-        if before is None or after is None or (key == "seeds" and not same_noise):
+    for what, (section, key) in SETTINGS.items():
+        in_base = base.result.generation.get(section, {}).get(key)
+        in_student = student.result.generation.get(section, {}).get(key)
+        if in_base is None or in_student is None:
             continue
-        if key == "seeds" and before[: len(after)] == after[: len(before)]:  # --seeds has added some
-            continue
-        if key == "fps" and (has_images or _is_same_rate(before, after)):
-            continue
-        if key == "n":
-            before = base.result.generation[part].get(PLANNED, before)
-            after = student.result.generation[part].get(PLANNED, after)
-            yield Agreement(what, before, after, "prompts")
+        if key == "seeds":
+            # One list may continue the other, since --seeds adds further seeds at the end.
+            if same_noise and in_base[: len(in_student)] != in_student[: len(in_base)]:
+                yield Agreement(what, in_base, in_student, "seeds")
+        elif key == "fps":
+            if not has_images and not _is_same_rate(in_base, in_student):
+                yield Agreement(what, in_base, in_student)
+        elif key == "n":
+            # A benchmark in rounds may stop early, so the number of prompts that it planned counts.
+            in_base = base.result.generation[section].get(PLANNED, in_base)
+            in_student = student.result.generation[section].get(PLANNED, in_student)
+            yield Agreement(what, in_base, in_student, "prompts")
         else:
-            yield Agreement(what, before, after, "seeds" if key == "seeds" else "")
+            yield Agreement(what, in_base, in_student)
 
 
-def _is_same_rate(before: object, after: object) -> bool:
+def _is_same_rate(base_fps: object, student_fps: object) -> bool:
     """Tools that convert clips round their frame rate."""
-    return nearly(before, after) or is_rounded_rate(*(frame_format(0, 0, str(fps)).fps for fps in (before, after)))
+    if nearly(base_fps, student_fps):
+        return True
+    return is_rounded_rate(frame_format(0, 0, str(base_fps)).fps, frame_format(0, 0, str(student_fps)).fps)
 
 
 def _has_only_images(saved: SavedResult) -> bool:
@@ -250,22 +275,25 @@ def _metrics(base: SavedResult, student: SavedResult) -> Agreements:
         yield Agreement(f"estimator of {metric.name}", *estimators, _topic_of(metric.name))
 
 
-def _topic_of(metric: str) -> Literal["", "flow", "judge", "weights"]:
-    if metric == "flow" or spec(metric).of_flow:
-        return "flow" if metric.removesuffix(DIS) in ("flow", FLOW) else ""
-    return "judge" if metric == "prompt_match" else "weights" if spec(metric).network in SOURCES else ""
+def _topic_of(name: str) -> Literal["", "flow", "judge", "weights"]:
+    if name == "flow" or spec(name).of_flow:
+        return "flow" if name.removesuffix(DIS) in ("flow", FLOW) else ""
+    if name == "prompt_match":  # a vision-language model judges this metric
+        return "judge"
+    return "weights" if spec(name).network in SOURCES else ""
 
 
 def _estimators(base: SavedResult, student: SavedResult) -> Agreements:
     """The provenance of the networks and algorithms that measured the samples."""
-    for name, record in base.result.provenance.items():
-        other = student.result.provenance.get(name)
-        if isinstance(record, Mapping) and isinstance(other, Mapping) and "name" in record:
-            keys = (record.keys() | other.keys()) - {*INCIDENTAL, *VERSION_KEYS}
-            if weights_of(record) == weights_of(other):
-                keys.discard("sha256")
-            for key in sorted(keys, key=lambda key: (key != "name", key)):
-                yield Agreement(f"{key} of the {name} estimator", record.get(key), other.get(key), _topic_of(name))
+    for name, in_base in base.result.provenance.items():
+        in_student = student.result.provenance.get(name)
+        if not (isinstance(in_base, Mapping) and isinstance(in_student, Mapping) and "name" in in_base):
+            continue
+        keys = (in_base.keys() | in_student.keys()) - {*INCIDENTAL, *VERSION_KEYS}
+        if weights_of(in_base) == weights_of(in_student):  # different files can hold the same weights
+            keys.discard("sha256")
+        for key in sorted(keys, key=lambda key: (key != "name", key)):
+            yield Agreement(f"{key} of the {name} estimator", in_base.get(key), in_student.get(key), _topic_of(name))
 
 
 def _prompt_texts(base: SavedResult, student: SavedResult) -> Agreements:
@@ -279,13 +307,13 @@ def _prompt_texts(base: SavedResult, student: SavedResult) -> Agreements:
 
 def _sample_formats(base: SavedResult, student: SavedResult, by_prompt: bool) -> Agreements:
     """The sizes and frame rates behind the means, unless the samples will be compared one by one."""
-    mixed = not all(map(base.averaged, base.items)) or not all(map(student.averaged, student.items))
+    is_mixed = not all(map(base.averaged, base.items)) or not all(map(student.averaged, student.items))
     by_other_tools = base.may_lack_prompts and student.may_lack_prompts
-    if by_prompt and (mixed or by_other_tools):
+    if by_prompt and (is_mixed or by_other_tools):
         return
-    before, after = _averaged_formats(base), _averaged_formats(student)
-    if before and after and not same_formats(before, after):
-        yield Agreement("the samples' size or frame rate", _in_words(before), _in_words(after), "format")
+    in_base, in_student = _averaged_formats(base), _averaged_formats(student)
+    if in_base and in_student and not same_formats(in_base, in_student):
+        yield Agreement("the samples' size or frame rate", _in_words(in_base), _in_words(in_student), "format")
 
 
 def _in_words(formats: set[FrameFormat]) -> str:
@@ -294,12 +322,12 @@ def _in_words(formats: set[FrameFormat]) -> str:
 
 def _averaged_formats(saved: SavedResult) -> set[FrameFormat]:
     formats = [format_of(row) for row in saved.items if saved.averaged(row)]
-    return set(filter(None, formats))
+    return {sample_format for sample_format in formats if sample_format}
 
 
 def _without_versions(metric: Metric, result: Result) -> str:
     """A metric's estimator, without the versions of libraries that its name may have."""
     text = metric.estimator
-    for version in of_estimators(result).values():
+    for version in estimator_versions(result).values():
         text = text.replace(version, "")
     return text

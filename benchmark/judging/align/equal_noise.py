@@ -41,6 +41,7 @@ MAX_NOISE = 5
 STRONG_NOISE = 4
 #: This many noise images are used in rotation, so that consecutive frames never share their noise.
 NOISE_IMAGES = 3
+BASE, STUDENT = 0, 1  # the two sides, as indices into tuples
 
 
 @dataclass(frozen=True)
@@ -67,7 +68,8 @@ class NoisyFrames:
         return len(self.frames)
 
     def __iter__(self) -> Iterator[np.ndarray]:
-        rng, grains = np.random.default_rng(0), list[np.ndarray]()
+        rng = np.random.default_rng(0)
+        grains: list[np.ndarray] = []
         for turn, frame in zip(cycle(range(NOISE_IMAGES)), self.frames, strict=False):
             if len(grains) < NOISE_IMAGES:
                 grain = rng.normal(0, self.noise, frame.shape[:2]).astype(np.float32)
@@ -88,43 +90,78 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
     if not (noisier or pure_noise) or paired.same:
         return paired, []
 
-    seeds = Counter((clip.side, clip.row["id"]) for clip in clips)  # how many clips a prompt's value averages
-    flows, left_out = (paired.base.copy(), paired.student.copy()), set[str]()
-    for clip in pure_noise:
-        prompt, corrected = clip.row["id"], without_blank_frames(clip.row, paired.metric)
-        flow = float(clip.row[paired.metric]) if corrected is None else corrected
-        flows[clip.side][paired.ids.index(prompt)] -= flow / seeds[clip.side, prompt]
-    for clip, after in zip(noisier, in_parallel(noisier, partial(_flow_of_partner, results)), strict=True):
-        prompt, flow, before = clip.row["id"], float(clip.row[paired.metric]), float(clip.partner[paired.metric])
-        if after is not None:
-            equalised = after if clip.extra_noise > STRONG_NOISE else median((before, flow, after))
-            change = (equalised - before) / seeds[clip.partner_side, prompt]
-            flows[clip.partner_side][paired.ids.index(prompt)] += change
-        elif not flow < before:
-            left_out.add(prompt)
+    # A prompt's flow is a mean over its clips, so a change of one clip is divided by their number.
+    clip_counts = Counter((clip.side, clip.row["id"]) for clip in clips)
+    flows = paired.base.copy(), paired.student.copy()
 
-    remeasured = len({clip.row["id"] for clip in noisier} - left_out)
-    steps = [f"for {remeasured} of the pairs, noise was made equal before the flow was compared"] if remeasured else []
-    steps += [f"the flow of {len(left_out)} of the prompts was left out"] if left_out else []
-    note = f"noise counts as motion: {', and '.join(steps)}"
+    def change_flow(side: int, prompt: str, change: float) -> None:
+        flows[side][paired.ids.index(prompt)] += change / clip_counts[side, prompt]
+
+    for clip in pure_noise:
+        change_flow(clip.side, clip.row["id"], -_compared_flow(clip.row, paired.metric))
+
+    left_out: set[str] = set()
+    remeasured = in_parallel(noisier, partial(_flow_of_partner, results))
+    for clip, partner_with_noise in zip(noisier, remeasured, strict=True):
+        flow, partner_flow = float(clip.row[paired.metric]), float(clip.partner[paired.metric])
+        if partner_with_noise is not None:
+            equalised = _equalised_flow(flow, partner_flow, partner_with_noise, clip.extra_noise)
+            change_flow(clip.partner_side, clip.row["id"], equalised - partner_flow)
+        elif not flow < partner_flow:
+            left_out.add(clip.row["id"])
+
     is_kept = [prompt not in left_out for prompt in paired.ids]
-    base, student = np.maximum(flows, 0.0)[:, is_kept]  # a prompt's value may lack the flow of blank frames
+    # A flow may have become negative, since a prompt's value may already lack the flow of blank frames.
+    base, student = np.maximum(flows, 0.0)[:, is_kept]
     ids = tuple(compress(paired.ids, is_kept))
-    return replace(paired, ids=ids, base=base, student=student), [note] if noisier else []
+    notes = [_note(noisier, left_out)] if noisier else []
+    return replace(paired, ids=ids, base=base, student=student), notes
+
+
+def _compared_flow(row: ItemRow, metric: str) -> float:
+    """Return a clip's flow as comparisons use it, which is without the flow of its blank frames."""
+    corrected = without_blank_frames(row, metric)
+    return float(row[metric]) if corrected is None else corrected
+
+
+def _equalised_flow(flow: float, partner_flow: float, partner_with_noise: float, extra_noise: float) -> float:
+    """Return the partner's flow to compare with the `flow` of the noisier clip.
+
+    With strong noise, this is the new measurement. With weak noise, it is the value between the old and the new
+    measurement that is closest to `flow`. For example, a partner with 1.0 before and 1.5 after counts as 1.2 against a
+    flow of 1.2, and as 1.5 against a flow of 2.0.
+    """
+    if extra_noise > STRONG_NOISE:
+        return partner_with_noise
+    return median((partner_flow, flow, partner_with_noise))
+
+
+def _note(noisier: list[PairedClip], left_out: set[str]) -> str:
+    """Return a note that counts the prompts that were measured again, and the prompts that were left out."""
+    remeasured = {clip.row["id"] for clip in noisier} - left_out
+    steps = []
+    if remeasured:
+        steps.append(f"for {len(remeasured)} of the pairs, noise was made equal before the flow was compared")
+    if left_out:
+        steps.append(f"the flow of {len(left_out)} of the prompts was left out")
+    return f"noise counts as motion: {', and '.join(steps)}"
 
 
 def _paired_clips(paired: PairedValues, results: AlignedResults) -> Iterator[PairedClip]:
     """The clips of both sides whose flow is compared."""
     prompts, metric = set(paired.ids), paired.metric
-    for side, partner_side in (1, 0), (0, 1):
+    for side, partner_side in (STUDENT, BASE), (BASE, STUDENT):
         samples = results.samples[side]
         columns = samples.rows, samples.partners, samples.own("noise"), samples.partner("noise"), newly_static(samples)
         for row, partner, noise, partner_noise, is_pure_noise in zip(*columns, strict=True):
-            if row["id"] in prompts and row[metric] and partner[metric] and key_of(row) not in results.ruined_in_base:
-                is_noisier = not is_pure_noise and partner_noise < noise - NOISE_TOLERANCE
-                needs_noise = is_noisier and not (_mostly_blank(row, metric) or _mostly_blank(partner, metric))
-                extra_noise = float(np.sqrt(noise**2 - partner_noise**2)) if needs_noise else 0.0
-                yield PairedClip(side, partner_side, row, partner, is_pure_noise, extra_noise)
+            has_flows = row["id"] in prompts and row[metric] and partner[metric]
+            if not has_flows or key_of(row) in results.ruined_in_base:
+                continue
+            extra_noise = 0.0
+            is_noisier = not is_pure_noise and partner_noise < noise - NOISE_TOLERANCE
+            if is_noisier and not (_mostly_blank(row, metric) or _mostly_blank(partner, metric)):
+                extra_noise = float(np.sqrt(noise**2 - partner_noise**2))  # variances add up
+            yield PairedClip(side, partner_side, row, partner, is_pure_noise, extra_noise)
 
 
 def _flow_of_partner(results: AlignedResults, clip: PairedClip, progress: TaskProgress) -> float | None:
@@ -134,7 +171,8 @@ def _flow_of_partner(results: AlignedResults, clip: PairedClip, progress: TaskPr
     if not estimator:
         return None
     try:
-        path = (results.base, results.student)[clip.partner_side].file_of(clip.partner)
+        saved = results.base if clip.partner_side == BASE else results.student
+        path = saved.file_of(clip.partner)
         return _flow(path, size_of(clip.partner), clip.extra_noise, estimator())
     except (OSError, UserError):
         return None

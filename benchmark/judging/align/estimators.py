@@ -19,7 +19,9 @@ RAFT = "RAFT"  # stands beside the names of DIS's versions
 def flow_of(saved: SavedResult) -> str | None:
     """RAFT, or the version of DIS that measured a result; None if it has no flow that this version can measure."""
     name = saved.result.provenance.get("flow", {}).get("name")
-    return RAFT if name == "raft_large" else name if name in VERSIONS else None
+    if name == "raft_large":
+        return RAFT
+    return name if name in VERSIONS else None
 
 
 def weights_of(record: Mapping[str, Any]) -> str | None:
@@ -29,8 +31,8 @@ def weights_of(record: Mapping[str, Any]) -> str | None:
         return "C_T_V1"
     if _is_published_vgg(record):
         return "ImageNet (VGG-16)"
-    size = RELEASED.get(str(record.get("sha256"))[:8])
-    return f"LVD-1689M ({size})" if size else record.get("sha256")
+    dinov3_size = RELEASED.get(str(record.get("sha256"))[:8])
+    return f"LVD-1689M ({dinov3_size})" if dinov3_size else record.get("sha256")
 
 
 def _is_published_vgg(record: Mapping[str, Any]) -> bool:

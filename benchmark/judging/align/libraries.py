@@ -16,8 +16,8 @@ READING = ("av", "pillow", OPENCV)
 MEASURING = ("torch", "torchvision", "transformers")
 
 
-def of_estimators(result: Result) -> dict[str, str]:
-    """The versions of the libraries that a result's estimators name."""
+def estimator_versions(result: Result) -> dict[str, str]:
+    """Return the version of each library that a result's estimators record, by the library's name."""
     versions = {}
     for name, record in result.provenance.items():
         if isinstance(record, Mapping) and "name" in record:
@@ -26,24 +26,26 @@ def of_estimators(result: Result) -> dict[str, str]:
     return versions
 
 
-def _behind(result: Result) -> dict[str, str]:
-    """The versions of all libraries behind a result's values."""
+def _library_versions(result: Result) -> dict[str, str]:
+    """Return the version of each library that can have affected a result's values, by the library's name."""
     packages = list(READING)
     if any(spec(metric.name).network for metric in result.metrics):
         packages += MEASURING
-    if result.generation.get("model", {}).get("kind") != "media":
+    if result.generation.get("model", {}).get("kind") != "media":  # pdmd generated the samples
         packages += SAMPLING
-    recorded, versions = result.provenance.get("packages") or {}, {}
+    recorded = result.provenance.get("packages") or {}
+    versions = {}
     for package in packages:
-        if recorded.get(package):  # a suffix such as +cu130 only names the build
-            versions["opencv" if package == OPENCV else package] = str(recorded[package]).partition("+")[0]
-    return versions | of_estimators(result)
+        if recorded.get(package):
+            name = "opencv" if package == OPENCV else package
+            versions[name] = str(recorded[package]).partition("+")[0]  # a suffix such as +cu130 only names the build
+    return versions | estimator_versions(result)
 
 
 def other_libraries(base: Result, student: Result) -> Iterator[str]:
     """One note that names each library whose version differs, if any does."""
-    before, after = _behind(base), _behind(student)
-    names = [name for name in sorted(before.keys() & after.keys()) if before[name] != after[name]]
+    in_base, in_student = _library_versions(base), _library_versions(student)
+    names = [name for name in sorted(in_base.keys() & in_student.keys()) if in_base[name] != in_student[name]]
     if names:
-        versions = ", ".join(f"{name} {before[name]} and {after[name]}" for name in names)
+        versions = ", ".join(f"{name} {in_base[name]} and {in_student[name]}" for name in names)
         yield f"other libraries can change values ({versions}); in doubt, benchmark both models in one environment"

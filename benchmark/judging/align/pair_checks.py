@@ -32,13 +32,19 @@ class OnlyCountersError(NoPairsError):
 
 
 def formats_of(saved: SavedResult) -> Formats:
-    return dict(zip((row["file"] for row in saved.items), map(format_of, saved.items), strict=True)).get
+    format_by_file = {row["file"]: format_of(row) for row in saved.items}
+    return format_by_file.get
 
 
 def format_pairs(pairs: JointTable, formats: Sequence[Formats], step: int = 1) -> FormatPairs:
     """The formats of each prompt's first samples, if both can be read."""
-    both = [(formats[0](base.samples[0].file), formats[1](new.samples[0].file)) for base, new in pairs.pairs[::step]]
-    return [(base, student) for base, student in both if base and student]
+    readable = []
+    for base, student in pairs.pairs[::step]:
+        base_format = formats[0](base.samples[0].file)
+        student_format = formats[1](student.samples[0].file)
+        if base_format and student_format:
+            readable.append((base_format, student_format))
+    return readable
 
 
 def some_format_pairs(pairs: JointTable, formats: Sequence[Formats]) -> FormatPairs:
@@ -51,7 +57,8 @@ def check_enough_pairs(pairs: JointTable) -> None:
     paired = sum(len(base.samples) for base, _ in pairs.pairs)
     fewer_files = min(map(len, pairs.sides))
     if 0 < paired < MIN_PAIRED_FILES * fewer_files:
-        name = visible(pairs.pairs[0][0].samples[0].file)
+        base, _ = pairs.pairs[0]
+        name = visible(base.samples[0].file)
         raise NoPairsError(f"not comparable: only {paired} of {fewer_files} files have a partner, such as {name}")
 
 
@@ -59,7 +66,8 @@ def check_more_than_counters(pairs: JointTable, folders: Sequence[Path], formats
     """Raises OnlyCountersError if the files are merely counted and hardly any pair has one size, as with a data set's
     photographs and a model's samples."""
     for side in pairs.sides:
-        if len({re.sub(r"\d+", "", Path(sample.file).stem) for sample in side}) > 1:
+        names_without_digits = {re.sub(r"\d+", "", Path(sample.file).stem) for sample in side}
+        if len(names_without_digits) > 1:
             return
     checked = some_format_pairs(pairs, formats)
     differing = [(base, student) for base, student in checked if not base.fits(student)]

@@ -21,7 +21,8 @@ import numpy as np
 from pdmd.errors import UserError
 from pdmd.io.strict import ANY
 
-from ...artefacts.detectors import ItemRow, blank, newly_static
+from ...artefacts.detectors import ItemRow, Samples, blank, newly_static
+from ...metrics.common.spec import MetricSpec
 from ...metrics.diversity.pictures_alike import nearest
 from ...metrics.diversity.prompts_alike import prompts_alike
 from ...metrics.diversity.seeds_alike import seeds_alike
@@ -31,7 +32,6 @@ from ...metrics.quality.sharpness import MIN_SHARPNESS
 from ...metrics.table import (
     CONTENT,
     LIKENESS,
-    MISSING_REASON_FROM,
     PICTURES_ALIKE,
     PROMPT_FIDELITY_METRICS,
     SHARPNESS,
@@ -51,7 +51,7 @@ from ...results.stored_user_metrics import (
     spec_in,
     user_metrics_of,
 )
-from ...results.values import prompt_means, without_blank
+from ...results.values import Values, prompt_means, without_blank
 from ...samples.manifest import MAX_DAMAGED_SHARE
 from ...samples.matching.file_names import listed
 from ..paired_tests import PairedValues
@@ -66,10 +66,11 @@ MIN_CONTENT_PROMPTS = 3  # the metrics on content compare prompts with each othe
 
 def can_compare(saved: SavedResult, metric: str) -> bool:
     """Whether a result can be compared by a metric."""
-    if metric in CONTENT:  # in a test world, `fidelity` knows better
+    if metric in CONTENT:  # the toy worlds have `fidelity`, which measures this better
         return has_dinov2(saved) and saved.result.metric("fidelity") is None
-    stated = saved.result.metric(MISSING_REASON_FROM.get(metric, metric)) is not None
-    return stated and (metric not in MISSING_REASON_FROM or _embeddings_file(saved, metric).is_file())
+    if metric == LIKENESS:
+        return saved.result.metric(SIMILARITY) is not None and _embeddings_file(saved, metric).is_file()
+    return saved.result.metric(metric) is not None
 
 
 def has_dinov2(saved: SavedResult) -> bool:
@@ -93,10 +94,14 @@ def pair_all(results: AlignedResults) -> list[PairedValues]:
     base, student = results.base, results.student
     shared = [m.name for m in base.result.metrics if student.result.metric(m.name) and spec(m.name).by_prompt]
     shared.sort(key=lambda name: name not in PROMPT_FIDELITY_METRICS)
-    by_sample = {PICTURES_ALIKE: pair_over_shared_samples, "factor_diversity": pair_entropy}
-    if not is_custom(base.result, SHARPNESS):
-        by_sample[SHARPNESS] = pair_over_shared_samples
-    paired = [by_sample.get(name, pair_values)(results, name) for name in shared]
+    paired = []
+    for metric in shared:
+        if metric == PICTURES_ALIKE or (metric == SHARPNESS and not is_custom(base.result, SHARPNESS)):
+            paired.append(pair_over_shared_samples(results, metric))
+        elif metric == "factor_diversity":
+            paired.append(pair_entropy(results, metric))
+        else:
+            paired.append(pair_values(results, metric))
     if can_compare(base, CONTENT[0]) and can_compare(student, CONTENT[0]):
         paired += pair_content(results)
     if can_compare(base, LIKENESS) and can_compare(student, LIKENESS):
@@ -118,58 +123,44 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
     """
     base, student = without_blank(results.base, metric), without_blank(results.student, metric)
     base_values, student_values = results.in_both(base.samples, student.samples)
-    before, after = prompt_means(base_values), prompt_means(student_values)
-    shared = [key for key in before if key in after]
-    ids = tuple(key for key in shared if key not in results.other_format)
-    by_other_tools = results.base.may_lack_prompts and results.student.may_lack_prompts
+    base_means, student_means = prompt_means(base_values), prompt_means(student_values)
+    shared = [prompt for prompt in base_means if prompt in student_means]
+    ids = tuple(prompt for prompt in shared if prompt not in results.other_format)
+
+    # Find out whether the metric can be judged. Other formats are only a problem if pdmd generated both sides.
     user_spec = user_metrics_of(results.student.result).get(metric)
-    may_skip_samples = by_other_tools or user_spec or spec_in(results.student.result, metric).needs_prompt
-    missing_in_both = base.missing.keys() & student.missing.keys() if may_skip_samples else set()
-    problems, left_out = list[str](), list[str]()
-    if missing_in_both:
-        reasons = [why for key, why in base.missing.items() if key in missing_in_both]
-        left_out.append(f"no value on either side for {len(missing_in_both)}: {listed(reasons, '; ')}")
-    for which, saved, side in (("base", results.base, base), ("student", results.student, student)):
-        problems += [f"{which}: {text}" for text in side.problems.values()]
-        rows = saved.rows(metric)
-        if rows is not saved.items and len(rows) < len(saved.prompts):
-            left_out.append(f"the {which} was stored with other groups of files; measure it again")
-        if missing := {key: why for key, why in side.missing.items() if key not in missing_in_both}:
-            what = "samples" if rows is saved.items else "prompts"
-            lost = sum(_lost_samples(results, saved, key) for key in missing)
-            text = f"{which}: no value for {len(missing)} of {len(rows)} {what}: "
-            allowed_share = MAX_DAMAGED_SHARE if saved.may_lack_prompts or user_spec else 0
-            is_skipped_by_metric = user_spec and saved is results.base  # which is not the student's fault
-            if lost > allowed_share * len(saved.items) and not is_skipped_by_metric:
-                problems.append(text + next(iter(missing.values())))
-            else:
-                left_out.append(text + listed([*missing.values()], "; "))
+    problems, left_out = _explain_missing_values(results, metric, base, student, user_spec)
     if not (results.base.may_lack_prompts or results.student.may_lack_prompts):
-        problems += [results.other_format[key] for key in shared if key in results.other_format]
-    problem = listed(problems, "; ") if problems else None if ids else "no prompt has it on both sides"
+        problems += [results.other_format[prompt] for prompt in shared if prompt in results.other_format]
+    problem = None
+    if problems:
+        problem = listed(problems, "; ")
+    elif not ids:
+        problem = "no prompt has it on both sides"
     problem = why_incomparable(results, metric) or problem
     if why_other_code(results, metric):
         ids = ()
-    without_black = tuple(key for key in ids if key not in results.averaged_with_black)
-    if 1 < len(without_black) < len(ids) and not is_custom(results.base.result, metric):
+
+    # The built-in metrics leave out black images, and the pairs in which the base is noise or blank.
+    is_built_in = not is_custom(results.base.result, metric)
+    without_black = tuple(prompt for prompt in ids if prompt not in results.averaged_with_black)
+    if is_built_in and 1 < len(without_black) < len(ids):
         ids = without_black
         left_out.append("prompts whose values include black images")
-    if results.ruined_in_base and not is_custom(results.base.result, metric):
-        skipped = set(results.ruined_in_base)
-        whole_prompts = {(prompt, "") for prompt, _ in skipped if prompt in ids and prompt not in recomputed}
-        if 2 * len(whole_prompts) <= len(ids):
-            skipped |= whole_prompts
-        before, after = _means_without(skipped, base_values), _means_without(skipped, student_values)
-        ids = tuple(key for key in ids if key in before and key in after)
+    if results.ruined_in_base and is_built_in:
+        skipped = _keys_with_ruined_base(results, ids, recomputed)
+        base_means, student_means = _means_without(skipped, base_values), _means_without(skipped, student_values)
+        ids = tuple(prompt for prompt in ids if prompt in base_means and prompt in student_means)
         if recomputed or not skipped.isdisjoint(base_values):
             left_out.append(f"pairs in which the base is noise or blank: {listed([*results.ruined_in_base.values()])}")
+
     base_metric = results.base.result.metric(metric)
     assert base_metric is not None
     return PairedValues(
         metric=metric,
         direction=base_metric.direction,
-        base=np.array([before[key] for key in ids]),
-        student=np.array([after[key] for key in ids]),
+        base=np.array([base_means[prompt] for prompt in ids]),
+        student=np.array([student_means[prompt] for prompt in ids]),
         ids=ids,
         unit=base_metric.unit,
         problem=problem,
@@ -177,6 +168,68 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
         left_out=tuple(left_out),
         user_spec=user_spec,
     )
+
+
+def _explain_missing_values(
+    results: AlignedResults, metric: str, base: Values, student: Values, user_spec: MetricSpec | None
+) -> tuple[list[str], list[str]]:
+    """Return two lists of lines about a metric's missing or invalid values: the problems, and the harmless notes.
+
+    `user_spec` describes the metric if it comes from --metric, and is None otherwise.
+    """
+    problems: list[str] = []
+    notes: list[str] = []
+
+    # Some metrics and some files may rightly have no value, provided that both sides lack it.
+    by_other_tools = results.base.may_lack_prompts and results.student.may_lack_prompts
+    may_skip_samples = by_other_tools or user_spec or spec_in(results.student.result, metric).needs_prompt
+    missing_in_both = base.missing.keys() & student.missing.keys() if may_skip_samples else set()
+    if missing_in_both:
+        reasons = [why for key, why in base.missing.items() if key in missing_in_both]
+        notes.append(f"no value on either side for {len(missing_in_both)}: {listed(reasons, '; ')}")
+
+    for side, saved, values in (("base", results.base, base), ("student", results.student, student)):
+        problems += [f"{side}: {text}" for text in values.problems.values()]
+        rows = saved.rows(metric)
+        is_per_sample = rows is saved.items
+        if not is_per_sample and len(rows) < len(saved.prompts):
+            notes.append(f"the {side} was stored with other groups of files; measure it again")
+        missing = {key: why for key, why in values.missing.items() if key not in missing_in_both}
+        if not missing:
+            continue
+        text = f"{side}: no value for {len(missing)} of {len(rows)} {'samples' if is_per_sample else 'prompts'}: "
+        reasons = list(missing.values())
+        if _lacks_too_many(results, saved, missing.keys(), is_user_metric=user_spec is not None):
+            problems.append(text + reasons[0])
+        else:
+            notes.append(text + listed(reasons, "; "))
+    return problems, notes
+
+
+def _lacks_too_many(results: AlignedResults, saved: SavedResult, missing: Set[Key], is_user_metric: bool) -> bool:
+    """Return whether the values that are `missing` in `saved`, one of the two results, make a metric's gate fail.
+
+    Usually no sample may lack its value. If another tool made the samples, MAX_DAMAGED_SHARE of them may. A user's
+    metric may skip that share of the student's samples too, and any of the base's, which is not the student's fault.
+    """
+    lost = sum(_lost_samples(results, saved, key) for key in missing)
+    if is_user_metric and saved is results.base:
+        return False
+    allowed_share = MAX_DAMAGED_SHARE if saved.may_lack_prompts or is_user_metric else 0
+    return lost > allowed_share * len(saved.items)
+
+
+def _keys_with_ruined_base(results: AlignedResults, ids: Sequence[str], recomputed: Set[str]) -> set[Key]:
+    """Return the keys of the values to skip because a sample of the base is noise or blank.
+
+    A value of a whole prompt includes such a sample, so it is skipped too, unless the prompt will be `recomputed`. If
+    that would lose most of the prompts `ids`, all values of whole prompts stay.
+    """
+    skipped = set(results.ruined_in_base)
+    whole_prompts = {(prompt, "") for prompt, _ in skipped if prompt in ids and prompt not in recomputed}
+    if 2 * len(whole_prompts) <= len(ids):
+        skipped |= whole_prompts
+    return skipped
 
 
 def why_incomparable(results: AlignedResults, metric: str) -> str:
@@ -190,7 +243,9 @@ def why_other_code(results: AlignedResults, metric: str, unreached: bool = False
     """Why the values of a custom metric are not paired, with the remedy; empty if both come from the same code."""
     code = code_in(results.student, metric)
     difference = other_code(results.base, metric, code, unreached)
-    return difference and f"the base was measured with {difference}; {measure_again(results.base, code)}"
+    if not difference:
+        return ""
+    return f"the base was measured with {difference}; {measure_again(results.base, code)}"
 
 
 def _means_without(skipped: Set[Key], values: Mapping[Key, float]) -> dict[str, float]:
@@ -201,28 +256,34 @@ def _lost_samples(results: AlignedResults, saved: SavedResult, key: Key) -> int:
     """How many samples a missing value stands for: the unreadable ones if there are any, otherwise all. Returns 0 for
     the student's unreadable samples, which are counted separately, and for a prompt with fewer seeds than on the other
     side."""
-    rows = [row for row in saved.by_prompt.get(key[0], ()) if key[1] in ("", row["seed"])]  # of the sample, or prompt
+    prompt, seed = key
     other = results.student if saved is results.base else results.base
+    prompt_rows = saved.by_prompt.get(prompt, ())
+    if len(prompt_rows) < len(other.by_prompt.get(prompt, ())):
+        return 0
+    rows = [row for row in prompt_rows if seed in ("", row["seed"])]
     unreadable = sum(row["frames"] == "0" for row in rows)
-    has_fewer_seeds = len(saved.by_prompt.get(key[0], ())) < len(other.by_prompt.get(key[0], ()))
-    return 0 if has_fewer_seeds or (unreadable and saved is results.student) else unreadable or len(rows)
+    if not unreadable:
+        return len(rows)
+    return 0 if saved is results.student else unreadable
 
 
 def pair_over_shared_samples(results: AlignedResults, metric: str) -> PairedValues:
     """`sharpness` or `pictures_alike`, computed again on the samples that both results have. Sharpness differs much
     between seeds, and the nearest picture is closer in a folder with more images."""
-    before, after = statistic_by_prompt(results, metric)
-    paired = pair_values(results, metric, recomputed=before.keys() & after.keys())
-    base = np.array([before.get(key, stored) for key, stored in zip(paired.ids, paired.base, strict=True)])
-    student = np.array([after.get(key, stored) for key, stored in zip(paired.ids, paired.student, strict=True)])
-    gain = contrast_gain(results, paired.ids) if metric == SHARPNESS else None
-    return replace(paired, base=base, student=student, contrast_gain=gain)
+    base_means, student_means = statistic_by_prompt(results, metric)
+    stored = pair_values(results, metric, recomputed=base_means.keys() & student_means.keys())
+    base = [base_means.get(prompt, value) for prompt, value in zip(stored.ids, stored.base, strict=True)]
+    student = [student_means.get(prompt, value) for prompt, value in zip(stored.ids, stored.student, strict=True)]
+    gain = contrast_gain(results, stored.ids) if metric == SHARPNESS else None
+    return replace(stored, base=np.array(base), student=np.array(student), contrast_gain=gain)
 
 
 def contrast_gain(results: AlignedResults, ids: Sequence[str]) -> np.ndarray | None:
-    before, after = statistic_by_prompt(results, CONTRAST)
-    gains = [max(after.get(key, 1), 1) / max(before.get(key, 1), 1) for key in ids]
-    return np.array(gains) if before and after else None
+    base, student = statistic_by_prompt(results, CONTRAST)
+    if not (base and student):
+        return None
+    return np.array([max(student.get(prompt, 1), 1) / max(base.get(prompt, 1), 1) for prompt in ids])
 
 
 def statistic_by_prompt(results: AlignedResults, column: str) -> tuple[dict[str, float], dict[str, float]]:
@@ -237,8 +298,9 @@ def statistic_by_prompt(results: AlignedResults, column: str) -> tuple[dict[str,
         elif column == PICTURES_ALIKE and is_counted.any():  # a ruined image adds no diversity
             is_ruined = newly_static(samples) | blank(samples)
             values = np.where(is_ruined[is_counted], 1.0, nearest(samples.looks[is_counted]))
-        by_sample = zip(map(key_of, compress(samples.rows, is_counted)), values.tolist(), strict=True)
-        means.append(prompt_means({key: value for key, value in by_sample if value in ANY}))
+        keys = [key_of(row) for row in compress(samples.rows, is_counted)]
+        by_sample = zip(keys, values.tolist(), strict=True)
+        means.append(prompt_means({key: value for key, value in by_sample if value in ANY}))  # ANY excludes NaN
     return means[0], means[1]
 
 
@@ -246,14 +308,18 @@ def _without_diversity_of_noise(paired: PairedValues, results: AlignedResults) -
     """Pure noise differs from every other seed, so a prompt with such a sample counts as having no diversity."""
     if paired.metric not in NO_DIVERSITY:
         return paired
-    # The base's stored values include its noise. The student's texture is not called noise beside a ruined partner.
-    skipped_by_side = results.ruined_in_base if paired.metric in CONTENT else {}, results.ruined_in_base
-    sides = []
-    for values, samples, skipped in zip((paired.base, paired.student), results.samples, skipped_by_side, strict=True):
-        noise = compress(samples.rows, newly_static(samples))
-        has_noise = np.isin(paired.ids, [row["id"] for row in noise if key_of(row) not in skipped])
-        sides.append(np.where(has_noise, NO_DIVERSITY[paired.metric], values))
-    return replace(paired, base=sides[0], student=sides[1])
+
+    def corrected(values: np.ndarray, samples: Samples, skipped: Mapping[Key, str]) -> np.ndarray:
+        noise_rows = compress(samples.rows, newly_static(samples))
+        has_noise = np.isin(paired.ids, [row["id"] for row in noise_rows if key_of(row) not in skipped])
+        return np.where(has_noise, NO_DIVERSITY[paired.metric], values)
+
+    # The base's stored values include its noise, whereas the metrics of CONTENT were computed without those samples.
+    skipped_in_base = results.ruined_in_base if paired.metric in CONTENT else {}
+    base = corrected(paired.base, results.base_samples, skipped_in_base)
+    # The student's texture is not called noise if the base's sample of that pair is ruined.
+    student = corrected(paired.student, results.student_samples, results.ruined_in_base)
+    return replace(paired, base=base, student=student)
 
 
 def pair_entropy(results: AlignedResults, metric: str) -> PairedValues:
@@ -282,27 +348,28 @@ def pair_content(results: AlignedResults) -> list[PairedValues]:
     other metrics report them."""
     base, student = content_embeddings(results)
     shared = list(base)
-    with_several_seeds = [key for key in shared if min(len(base[key]), len(student[key])) > 1]
+    with_several_seeds = [prompt for prompt in shared if min(len(base[prompt]), len(student[prompt])) > 1]
 
-    def paired(metric: str, measure: Callable[..., np.ndarray], ids: list[str]) -> PairedValues:
-        before = measure([base[key] for key in ids])
-        after = measure([student[key] for key in ids])
-        return PairedValues(metric, spec(metric).direction, before, after, tuple(ids), spec(metric).unit)
+    def pair(metric: str, measure: Callable[..., np.ndarray], ids: list[str]) -> PairedValues:
+        base_values = measure([base[prompt] for prompt in ids])
+        student_values = measure([student[prompt] for prompt in ids])
+        return PairedValues(metric, spec(metric).direction, base_values, student_values, tuple(ids), spec(metric).unit)
 
-    comparable = []
+    paired = []
     if len(shared) >= MIN_CONTENT_PROMPTS:
-        content = partial(prompt_discrimination, base=[base[key] for key in shared])
-        one_sample_each = all(len(base[key]) == 1 for key in shared)
-        comparable.append(replace(paired("content", content, shared), base_against_itself=one_sample_each))
-        comparable.append(paired("prompts_alike", prompts_alike, shared))
+        content = partial(prompt_discrimination, base=[base[prompt] for prompt in shared])
+        one_sample_each = all(len(base[prompt]) == 1 for prompt in shared)
+        paired.append(replace(pair("content", content, shared), base_against_itself=one_sample_each))
+        paired.append(pair("prompts_alike", prompts_alike, shared))
     if len(with_several_seeds) > 1:
-        comparable.append(paired("seeds_alike", seeds_alike, with_several_seeds))
-    return comparable
+        paired.append(pair("seeds_alike", seeds_alike, with_several_seeds))
+    return paired
 
 
 def _shared_embeddings(saved: SavedResult, readable: Mapping[str, Sequence[ItemRow]], skipped: Set[Key]) -> Embeddings:
     """A result's embeddings, restricted to the samples that both results have and can read, without the `skipped`."""
-    unpaired = set(map(key_of, saved.items)) - set(map(key_of, chain.from_iterable(readable.values())))
+    paired = {key_of(row) for row in chain.from_iterable(readable.values())}
+    unpaired = {key_of(row) for row in saved.items} - paired
     unpaired.update(skipped)
     shared: Embeddings = {}
     for prompt, seeds in _embeddings(saved, CONTENT[0]).items():
@@ -315,26 +382,33 @@ def _shared_embeddings(saved: SavedResult, readable: Mapping[str, Sequence[ItemR
 def pair_likeness(results: AlignedResults) -> PairedValues:
     """`dinov3_likeness`: the base's similarity to itself, paired with the student's similarity to the base. Raises
     UserError if a result's embeddings come from another run."""
-    paired = pair_values(results, SIMILARITY)
+    similarity = pair_values(results, SIMILARITY)
     base, student = _embeddings(results.base, LIKENESS), _embeddings(results.student, LIKENESS)
-    for saved, vectors, stated in ((results.base, base, paired.base), (results.student, student, paired.student)):
-        for key, value in zip(paired.ids, stated, strict=True):
-            if key not in vectors or not math.isclose(likeness(vectors[key], vectors[key]), value, abs_tol=ROUNDING):
-                file = _embeddings_file(saved, LIKENESS)
-                raise UserError(f"{file} and the values of prompt {key} beside it are from different runs")
-    to_base = np.array([likeness(student[key], base[key]) for key in paired.ids])
-    row = spec(LIKENESS)
-    return replace(paired, metric=LIKENESS, direction=row.direction, unit=row.unit, student=to_base)
+    _check_same_run(results.base, base, similarity.ids, similarity.base)
+    _check_same_run(results.student, student, similarity.ids, similarity.student)
+    to_base = np.array([likeness(student[prompt], base[prompt]) for prompt in similarity.ids])
+    metric_spec = spec(LIKENESS)
+    return replace(similarity, metric=LIKENESS, direction=metric_spec.direction, unit=metric_spec.unit, student=to_base)
+
+
+def _check_same_run(saved: SavedResult, vectors: Embeddings, ids: Sequence[str], stored: np.ndarray) -> None:
+    """Raise UserError unless a result's DINOv3 embeddings reproduce its `stored` similarities of the prompts `ids`."""
+    for prompt, value in zip(ids, stored, strict=True):
+        if prompt in vectors and math.isclose(likeness(vectors[prompt], vectors[prompt]), value, abs_tol=ROUNDING):
+            continue
+        file = _embeddings_file(saved, LIKENESS)
+        raise UserError(f"{file} and the values of prompt {prompt} beside it are from different runs")
 
 
 def _embeddings(saved: SavedResult, metric: str) -> Embeddings:
     """The embeddings for a metric, by the ids and seeds that the result's rows have."""
+    new_ids = {stored_id: new_id for (stored_id, _), (new_id, _) in saved.renamed.items()}
     vectors: Embeddings = {}
-    ids = {before: now for (before, _), (now, _) in saved.renamed.items()}
-    for key, seeds in embeddings.load(_embeddings_file(saved, metric)).items():
-        for seed, vector in seeds.items():
-            name, number = saved.renamed.get((key, str(seed)), (ids.get(key, key), seed))
-            vectors.setdefault(name, {})[int(number)] = vector
+    for stored_id, by_seed in embeddings.load(_embeddings_file(saved, metric)).items():
+        for stored_seed, vector in by_seed.items():
+            with_stored_seed = new_ids.get(stored_id, stored_id), stored_seed
+            prompt, seed = saved.renamed.get((stored_id, str(stored_seed)), with_stored_seed)
+            vectors.setdefault(prompt, {})[int(seed)] = vector
     return vectors
 
 

@@ -76,18 +76,25 @@ def align_saved(base: SavedResult, student: SavedResult, same_noise: bool, by_pr
         values = replace(values, same=results.same_files)
         if values.metric.removesuffix(DIS) in (FLOW, "steadiness"):
             values = replace(values, nearly_still=results.nearly_still, moving_visibly=results.moving_visibly)
-        if values.is_flow and base.result.metric("fidelity") is None:  # a test world has no grain
+        # Only the built-in toy worlds have the metric `fidelity`, and their clips have no grain.
+        if values.is_flow and base.result.metric("fidelity") is None:
             values, noise_notes = under_equal_noise(values, results)
         all_values.append(values)
-    notes = [*_left_out(all_values), *_pairing(results), *_blank_frames(results), *_not_samples(results)]
+    notes = [
+        *_notes_on_left_out_values(all_values),
+        *_notes_on_pairing(results),
+        *_notes_on_blank_frames(results),
+        *_notes_on_odd_files(results),
+    ]
     notes += other_libraries(base.result, student.result)
-    background = [*noise_notes, *_how_compared(results), *results.pairs.readings]
+    background = [*noise_notes, *_notes_on_method(results), *results.pairs.readings]
     return Aligned(results, all_values, noise_notes, notes, background)
 
 
-def _blank_frames(results: AlignedResults) -> Iterator[str]:
-    """A line about the clips whose flow is compared without that of their blank frames."""
-    base, student = (len(corrected_for_blank(side, FLOW)) for side in (results.base, results.student))
+def _notes_on_blank_frames(results: AlignedResults) -> Iterator[str]:
+    """Yield a line that counts the clips whose flow is compared without the flow of their blank frames."""
+    base = len(corrected_for_blank(results.base, FLOW))
+    student = len(corrected_for_blank(results.student, FLOW))
     if base or student:
         yield (
             f"RAFT sees motion in blank frames and noise: such frames count as still in {student} of the student's "
@@ -95,8 +102,8 @@ def _blank_frames(results: AlignedResults) -> Iterator[str]:
         )
 
 
-def _not_samples(results: AlignedResults) -> Iterator[str]:
-    """Lines that name each side's grids, copies and black images."""
+def _notes_on_odd_files(results: AlignedResults) -> Iterator[str]:
+    """Yield lines that name each side's grids of samples, copies and black images."""
     for side, saved in ("base", results.base), ("student", results.student):
         left_out = list(saved.not_samples)
         if left_out:
@@ -106,7 +113,7 @@ def _not_samples(results: AlignedResults) -> Iterator[str]:
             yield f"{len(black)} of the {side}'s images are black: {listed(black)}"
 
 
-def _left_out(all_values: Sequence[PairedValues]) -> Iterator[str]:
+def _notes_on_left_out_values(all_values: Sequence[PairedValues]) -> Iterator[str]:
     reasons: list[str] = []
     for values in all_values:
         reasons += values.left_out
@@ -118,7 +125,8 @@ def _has_no_prompts(results: AlignedResults) -> bool:
     return bool(results.student.result.generation.get("model", {}).get("domain") == NO_PROMPTS)
 
 
-def _how_compared(results: AlignedResults) -> Iterator[str]:
+def _notes_on_method(results: AlignedResults) -> Iterator[str]:
+    """Yield lines on pairing by file name, on downscaling, and on pairs that may have been mismatched."""
     if _has_no_prompts(results):
         how = "" if any(IN_ORDER in reading for reading in results.pairs.readings) else " with the same name"
         yield f"{results.pairs.paired_files} pairs of files{how} were compared, since no prompt is known"
@@ -129,24 +137,25 @@ def _how_compared(results: AlignedResults) -> Iterator[str]:
         yield results.pairing_advice
 
 
-def _pairing(results: AlignedResults) -> Iterator[str]:
-    """Notes on the samples that have no proper partner, one line each."""
+def _notes_on_pairing(results: AlignedResults) -> Iterator[str]:
+    """Yield a line for each kind of imperfect pair: missing prompts, copies, and other seeds, lengths or formats."""
     base, student = results.base.by_prompt.keys(), results.student.by_prompt.keys()
-    suite = results.base.result.generation.get("prompts", {}).get("n") or 0
+    expected = results.base.result.generation.get("prompts", {}).get("n") or 0
     if results.student.result.stopped_early:
-        suite = results.student.result.expected
-    both = len(base & student)
-    if not _has_no_prompts(results) and both < max(len(base), len(student), suite):
-        yield f"prompts on both sides: {both} (base: {len(base)}, student: {len(student)}, suite: {suite or 'unknown'})"
+        expected = results.student.result.expected
+    shared = len(base & student)
+    if not _has_no_prompts(results) and shared < max(len(base), len(student), expected):
+        counts = f"base: {len(base)}, student: {len(student)}, suite: {expected or 'unknown'}"
+        yield f"prompts on both sides: {shared} ({counts})"
     if results.copies and not results.same_files:
         yield f"{len(results.copies)} of the student's files are identical to the base's: {listed(results.copies)}"
     if results.unpaired_seeds:
         yield f"only seeds that both sides have are compared; left out: {listed(results.unpaired_seeds)}"
     if results.other_length:
-        before, after = results.other_length[0]
-        lengths = f"{before['frames']} frames in the base, {after['frames']} in the student"
+        base_row, student_row = results.other_length[0]
+        lengths = f"{base_row['frames']} frames in the base, {student_row['frames']} in the student"
         pairs = "1 pair differs" if len(results.other_length) == 1 else f"{len(results.other_length)} pairs differ"
-        yield f"{pairs} in length: {before['file']} has {lengths}"
+        yield f"{pairs} in length: {base_row['file']} has {lengths}"
     if results.other_format:
         differing = list(results.other_format.values())
         pairs = "1 pair is" if len(differing) == 1 else f"{len(differing)} pairs are"
