@@ -1,27 +1,34 @@
-"""The details of judge.py.
+"""The details of judge.py, which turns two results into a verdict: "passed", "undecided" or "failed".
 
-align/              the values of two results, prompt by prompt
-base.py             which of several results is the base
-gate_files.py       reads gates; gate_fit.py checks that they fit the results
-gates.py            the rules: how losses and counts become statuses
-paired_tests.py     the intervals of losses; sensitivity.py says what a gate could have shown
-checks.py           what every rule returns, and the verdict that follows
-comparison.py       the comparison of two results, as data
-changes.py          how the metrics and the tone changed
-caveats.py          what the verdict does not cover, and why
-first_baseline.py   the losses that add up since the first baseline
+The student is the model being judged, and the base is the model that it is compared with. A gate limits how much the
+student may lose in one metric. Read judge.py first, and then gates.py, which lists all rules.
 
-The rules that count samples:
+align/              lines up the values of two results, prompt by prompt
+base.py             chooses which of several results is the base
+gate_files.py       reads the gates from a TOML file
+gate_fit.py         checks that the gates fit the results
+gates.py            holds the rules by which losses and counts become statuses
+paired_tests.py     computes a loss and its confidence interval
+sensitivity.py      estimates what a gate could have shown, and how many prompts it needs
+checks.py           defines what every rule returns, and the verdict that follows
+comparison.py       holds the finished comparison as data
+changes.py          describes how the metrics, the contrast, the colour and the brightness changed
+caveats.py          says what the verdict does not cover, and why
+first_baseline.py   judges the losses that have added up since the first accepted baseline
 
-missing_samples.py  those that the student lacks
-artefact_counts.py  those with each visible artefact
-damaged_pairs.py    those that are damaged against their partner; sound_changes.py says what may change
-decaying_clips.py   the clips that decay from their own beginning
-inflated_values.py  rises of sharpness and flow that no good student shows
+These files count faulty samples:
 
-Without a gate:
+missing_samples.py  counts the samples that the student lacks
+artefact_counts.py  counts the samples with each visible artefact
+damaged_pairs.py    counts the samples that are damaged versions of the base's sample or of their input image
+sound_changes.py    undoes harmless changes for damaged_pairs.py
+decaying_clips.py   counts the clips that lose colour or detail as they go on
+inflated_values.py  finds rises of sharpness and flow that no good student shows
 
-coverage.py         how much of the base's distribution the student reaches
-distance.py         how far the student's samples are from the base's
-votes.py            people's votes on the pairs of blind_pairs.py
+These findings are only reported, and have no gate:
+
+coverage.py         measures how much of the base's distribution the student reaches
+distance.py         measures how far the student's samples are from the base's
+blind_pairs.py      chooses the anonymous pairs of samples on which people vote
+votes.py            counts people's votes
 """

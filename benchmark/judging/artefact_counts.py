@@ -1,6 +1,12 @@
-"""Counts of visible artefacts. "5 of 20 clips stand still" is a finding, however wide the interval of a mean is.
+"""Counts the samples with each visible artefact, in the student and in the base that it is compared with.
 
-artefacts/faults.py lists the artefacts, and gates.py decides which counts fail.
+"5 of 20 clips stand still" is a finding, however wide the confidence interval of a mean is. artefacts/faults.py lists
+the artefacts and their detectors, which work on the statistics in items.csv. gates.py decides which counts fail. This
+module runs the detectors, and decides which counts are worth reporting. The other modules that count faulty samples use
+`ArtefactCount` too.
+
+A sample's partner is the other model's sample for the same prompt. A paired artefact, such as blur, is detected by
+comparing a sample with its partner.
 """
 
 from __future__ import annotations
@@ -20,21 +26,31 @@ from .gate_files import Gates
 from .gates import ALLOWED_GROWTH, ALLOWED_RISE, decide_artefacts, decide_with_groups
 from .paired_tests import PairedCounts
 
-#: Sound pairs differ in a paired artefact by chance. It is listed if the sign test's p is at most the first value (four
-#: prompts against none), or at most the second (three against none) if it rose by LISTED_RISE.
+#: Good samples differ in a paired artefact by chance. So it is only listed if the sign test's p is at most LISTED_P
+#: (four prompts against none). If it rose by LISTED_RISE, LISTED_P_IF_FREQUENT is enough (three against none).
 LISTED_P, LISTED_P_IF_FREQUENT, LISTED_RISE = 0.07, 0.13, 1 / 6
-#: The headline also names a rise that is not significant, if the base does not have the artefact at all: from this many
-#: prompts and this share of the samples on, or from two prompts on for a rare artefact. See reports/artefacts.
+#: If the base does not have an artefact at all, the headline also names a rise that is not significant. That takes
+#: HEADLINE_PROMPTS prompts and the share HEADLINE_RISE of the samples, or less for an artefact that is rare in good
+#: samples. See reports/artefacts.
 HEADLINE_PROMPTS, HEADLINE_RISE, HEADLINE_PROMPTS_IF_RARE = 4, 0.25, 2
-NAMED_PARTS = 2  # of a joint count
+NAMED_PARTS = 2  # a joint count names at most this many of its artefacts
 
 
 @dataclass(frozen=True)
 class ArtefactCount:
-    """How many samples of the `base` and of the `student` have an artefact, out of `of` samples each. `prompts` are the
-    student's affected prompts, and `what` is "clips" or "images". `p` is the one-sided p-value of the increase. The
-    headline mentions the count if it is `notable`. If it only has its status together with other artefacts, `joint`
-    counts the samples that have any of them."""
+    """How many samples have an artefact. It prints as "{student} of {of} {what} {says}": "5 of 20 clips stand still".
+
+    name           the artefact's key in FAULTS
+    what           the word for the samples, such as "clips" or "images"
+    says           the rest of the sentence, such as "stand still"
+    of             the number of samples on each side
+    base, student  how many samples of each side have the artefact
+    prompts        the ids of the student's affected prompts
+    p              the one-sided p-value of the increase
+    notable        whether the headline of the verdict mentions the count
+    status         "passed", "undecided" or "failed"
+    joint          if the count only has its status together with other artefacts, the count of samples with any of them
+    """
 
     name: str
     what: str
@@ -70,11 +86,12 @@ class ArtefactCount:
 
     @property
     def stands_out(self) -> bool:
-        """Whether a page shows these samples. A few more than the base has are no reason to."""
+        """Whether a report shows these samples. If the base has such samples too, a few more are no reason to."""
         return self.student > self.base and (self.notable or not self.base)
 
     def as_check(self) -> Check:
-        """The count's check, before the gates' `allow` applies. Its text has the base's count and the first prompts."""
+        """Return the count as a check, before the gates' `allow` applies. The check's text adds the base's count and
+        the first prompts."""
         text = f"{self} (base: {self.base}): {listed(self.prompts)}"
         if self.joint:
             text += f"; counted together, {self.brief}"
@@ -84,8 +101,12 @@ class ArtefactCount:
 def count_artefacts(
     results: AlignedResults, gates: Gates, decays: np.ndarray | None = None
 ) -> tuple[ArtefactCount, ...]:
-    """The counts of all artefacts that any sample has. There are none if a result lacks the artefacts' statistics.
-    If it is known which of the student's clips `decays` (n,), no other clip drifts unless its partner does."""
+    """Return the count and the status of each artefact that any sample has, except chance findings of paired artefacts.
+
+    There are no counts if a result lacks the artefacts' statistics. `decays`, bool (n,), says which of the student's
+    clips decay (decaying_clips.py), if that is known. Any other clip then only counts as drifting in colour if its
+    partner drifts too.
+    """
     base, student = results.samples
     detected = _detect(base, student, decays)
     for name in results.base.inapplicable_artefacts:
@@ -119,7 +140,7 @@ def count_artefacts(
 def _joint_count(
     names: list[str], detected: dict[str, PairedCounts], statuses: dict[str, str], results: AlignedResults
 ) -> ArtefactCount:
-    """The count of the samples with any of these artefacts, of which the first has risen most."""
+    """Return the count of the samples that have any of the artefacts `names`, which begin with the largest rise."""
     student = results.student_samples
     parts = [detected[name] for name in names]
     in_base = np.any([part.base for part in parts], axis=0)
@@ -144,8 +165,11 @@ def _joint_count(
 def count_of(
     name: str, says: str, excess: np.ndarray, results: AlignedResults, status: str, notable: bool
 ) -> ArtefactCount:
-    """The count of the student's samples whose damage against a reference has an `excess` (n,) above 0. Its prompts
-    begin with the worst."""
+    """Return the count of the student's samples that are damaged against a reference, such as their own first frame.
+
+    `excess` (n,) says how badly each sample is damaged, and is 0 for an undamaged sample. The count lists the worst
+    prompts first. The other arguments become the fields of the same names.
+    """
     damaged = int(np.count_nonzero(excess))
     worst_first = np.argsort(-excess, kind="stable")[:damaged]
     return ArtefactCount(
@@ -163,7 +187,8 @@ def count_of(
 
 
 def _statuses_if_forbidden(gates: Gates, detected: dict[str, PairedCounts]) -> dict[str, str]:
-    """The status that each artefact which the gates allow would have if they allowed none."""
+    """Return the status that each allowed artefact would have if the gates allowed none, so that a report can say what
+    would have failed."""
     allowed = [name for name in detected if gates.allows(name)]
     if not allowed:
         return {}
@@ -172,7 +197,10 @@ def _statuses_if_forbidden(gates: Gates, detected: dict[str, PairedCounts]) -> d
 
 
 def _detect(base: Samples, student: Samples, decays: np.ndarray | None) -> dict[str, PairedCounts]:
-    """The artefacts that some sample has, and that both results have the statistics for."""
+    """Return which samples have each artefact, by its name.
+
+    An artefact is left out if no sample has it, or if a result lacks the statistics for it.
+    """
     if not (base.has("look") and student.has("look")):  # the column with each sample's thumbnail
         return {}
     in_base, in_student = find_artefacts(base, student=False), find_artefacts(student)

@@ -1,4 +1,9 @@
-"""Which of several results is the base that the others are judged against."""
+"""Chooses which of several results is the base, the result that all others are judged against.
+
+`pdmd bench` and the report command call `with_base_first` when they put several models into one table. The natural base
+of a distilled student is its teacher. An undistilled baseline, which is the teacher sampled with few steps, is only the
+default base if there is nothing else.
+"""
 
 from __future__ import annotations
 
@@ -13,9 +18,13 @@ from ..results.schema import Result, is_teacher, is_undistilled
 
 
 def with_base_first(paths: Sequence[Path], name: str | Path | None = None) -> dict[str, SavedResult]:
-    """Load the results at these paths, by their labels and in their order, but with the base first. Unless it has a
-    `name` or a path, the base is a student's teacher if that is among them, and otherwise the first result that is not
-    an undistilled baseline. Raises UserError if a result is named twice, or if `name` is none of them."""
+    """Load the results at these paths, and return them by label: first the base, then the others in their order.
+
+    `name` is the label or the path of the base. By default, the base is a student's teacher. If no teacher is among the
+    results, it is the first result that is not an undistilled baseline.
+
+    Raises UserError if a result is named twice, or if `name` is none of the results.
+    """
     saved = []
     for path in paths:
         saved += read_all_saved(path)
@@ -41,8 +50,11 @@ def _find_by_name(saved: Sequence[SavedResult], name: str) -> SavedResult:
 
 
 def _teacher_among(models: Sequence[SavedResult]) -> SavedResult | None:
-    """The model that a student records as its teacher, with as many network calls as in training. Sampled in another
-    way it may be a fast model itself, so then it counts only against a student that is named first."""
+    """Return the result of a student's teacher, or None if there is none among the `models`.
+
+    The teacher should have been sampled with as many network calls as in the student's training. Sampled in another
+    way, it may be meant as a fast model itself. It then counts only if the student is the first of the `models`.
+    """
     for student in models:
         if student.result.generation.get("model", {}).get("kind") != "student":
             continue
@@ -57,8 +69,11 @@ def _teacher_among(models: Sequence[SavedResult]) -> SavedResult | None:
 
 
 def _may_be_teacher(result: Result, recorded: Mapping[str, Any] | None) -> bool:
-    """Whether a model has the weights that a student has `recorded`. Results up to version 0.4.0 have no record. Their
-    students may have an older checksum, so the name counts too."""
+    """Return whether a result comes from a teacher with the weights and LoRAs that a student has `recorded`.
+
+    Results up to version 0.4.0 have no record, so any teacher will do for them. A student of those versions may also
+    have an older checksum of its teacher, so an equal name counts as well.
+    """
     if not is_teacher(result):
         return False
     if recorded is None:
@@ -74,7 +89,7 @@ def _lora_checksums(identity: Mapping[str, Any]) -> list[str]:
 
 
 def nfe_of(result: Result) -> int:
-    """The NFE of a sample; 0 if the result does not have it."""
+    """Return the number of network calls (NFE) for one sample, or 0 if the result does not record it."""
     if not result.speed:
         return 0
     return result.speed.network_calls or 0

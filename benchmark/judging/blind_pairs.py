@@ -1,5 +1,8 @@
-"""The pairs of samples on which people vote. Each file is named after its hash, which votes.py can trace to the model,
-but a voter cannot."""
+"""Chooses the pairs of samples for a blind vote between two models, the base and the student.
+
+render/comparison_report/blind_page.py shows these pairs to people. Each file is named after its hash, so a voter cannot
+tell which model made it. votes.py builds the same pairs again, to trace each vote back to its model.
+"""
 
 from __future__ import annotations
 
@@ -20,9 +23,15 @@ QUESTION = "Which one do you prefer?"
 
 @dataclass(frozen=True)
 class BlindPair:
-    """The first samples of the base and the student for one prompt. `base` and `student` are their anonymous names, and
-    `files` has their paths by name. Both are shown at the `size` at which they were measured. `small` pictures are
-    enlarged without smoothing."""
+    """The first sample of the base and of the student for one prompt.
+
+    id, prompt     the prompt's id and its text
+    base, student  the anonymous names of the two samples
+    files          the path of each sample, by its anonymous name
+    moving         whether either sample is a clip
+    small          whether the pictures are so small that they are enlarged without smoothing
+    size           the size at which both were measured, and at which they are shown
+    """
 
     id: str
     prompt: str
@@ -35,8 +44,10 @@ class BlindPair:
 
 
 def blind_pairs(results: AlignedResults) -> list[BlindPair]:
-    """A pair for each prompt whose samples can be compared and differ. Raises UserError if there is none, or files are
-    gone."""
+    """Return one pair for each prompt whose samples can be compared and are not the same file.
+
+    Raises UserError if there is no such prompt, or if a file is gone.
+    """
     pairs: dict[str, BlindPair] = {}
     base = results.base_samples
     for base_row, student_row in zip(base.rows, base.partners, strict=True):

@@ -1,7 +1,11 @@
-"""What a verdict does not cover, and why. Every headline, report and file takes its caveats from here.
+"""Works out what a verdict does not cover, and why, as in "passed, but 3 of 220 prompts were not judged".
 
-A caveat never changes the verdict or the exit code. An optional gate that was measured on neither side gets no caveat,
-unless its network has failed.
+judge.py calls `caveats_of` after it has judged the student against the base. Every headline, report and file takes its
+caveats from here. A caveat never changes the verdict or the exit code. Each private generator below looks for one kind
+of gap, and yields nothing if there is none.
+
+A gate limits the loss in one metric, and `judged` names the metrics whose gates got a status other than "not measured".
+An optional gate that was measured on neither side gets no caveat, unless its network has failed.
 """
 
 from __future__ import annotations
@@ -39,8 +43,12 @@ from .paired_tests import PairedValues
 
 @dataclass(frozen=True)
 class Caveat:
-    """A `claim` that can follow "passed, but", and its `cause`. If it is about frames or prompts that are missing, they
-    are this `share` of all."""
+    """Something that a verdict does not cover.
+
+    claim  words that can follow "passed, but"
+    cause  the reason, or what to do about it
+    share  for a caveat about missing frames or prompts, their share of all frames or prompts; otherwise 0
+    """
 
     claim: str
     cause: str
@@ -51,10 +59,12 @@ class Caveat:
 
 
 WITHOUT_FIRST_BASELINE = Caveat("the losses since the first baseline were not judged", "it cannot be compared")
+#: The cause of a caveat about a user's metric that was edited but still states the same version.
 SAME_VERSION = "the checksums of its code or weights differ; raise its version if that changes its values"
 
 
 def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> tuple[Caveat, ...]:
+    """Return the caveats of a comparison in which the `gates` had these `outcomes`."""
     results = aligned.results
     judged = [outcome.metric for outcome in outcomes if outcome.status != NOT_MEASURED]
     return (
@@ -74,12 +84,16 @@ def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> t
 
 
 def missing_parts(results: AlignedResults) -> list[Caveat]:
-    """The caveats on prompts and frames that no figure includes."""
+    """Return only the caveats about prompts and frames that no number of the comparison includes."""
     return [*_skipped_prompts(results), *_missing_frames(results)]
 
 
 def why_one_sided(results: AlignedResults, metric: str, pronoun: str = "it") -> str:
-    """Why a metric that was measured on at least one side cannot be compared; empty otherwise."""
+    """Return why only one side can supply a metric, such as "the base was measured without it".
+
+    A lost file of embeddings is named first. Otherwise the text is empty if both sides have the metric, or if neither
+    has it.
+    """
     sides = {"base": results.base, "student": results.student}
     for side, saved in sides.items():
         if file := lost_embeddings(saved, metric):
@@ -89,12 +103,14 @@ def why_one_sided(results: AlignedResults, metric: str, pronoun: str = "it") -> 
 
 
 def _stale_results(results: AlignedResults) -> Iterator[Caveat]:
+    """Yield a caveat for each result that a later benchmark should have replaced, had it not failed."""
     for side, saved in ("base", results.base), ("student", results.student):
         if error := why_stale(saved.path):
             yield Caveat(f"the {side}'s result is from an earlier run", f"its last benchmark ended with: {error}")
 
 
 def _missing_frames(results: AlignedResults) -> Iterator[Caveat]:
+    """Yield a caveat if some of the student's clips are shorter than the base's clips for the same prompts."""
     student = results.student_samples
     lengths, base_lengths = student.own("frames"), student.partner("frames")
     is_short = lengths < base_lengths
@@ -106,6 +122,7 @@ def _missing_frames(results: AlignedResults) -> Iterator[Caveat]:
 
 
 def _unmeasured_decay(results: AlignedResults) -> Iterator[Caveat]:
+    """Yield a caveat if only one result has measured how its clips decay over time."""
     in_base, in_student = results.base_samples.has(COLOUR.column), results.student_samples.has(COLOUR.column)
     are_clips = all((side.own("frames") > 2).any() for side in results.samples)
     if in_base != in_student and are_clips:
@@ -114,6 +131,7 @@ def _unmeasured_decay(results: AlignedResults) -> Iterator[Caveat]:
 
 
 def _roughly_judged_noise(results: AlignedResults) -> Iterator[Caveat]:
+    """Yield a caveat if samples may be coarse noise, and an older base has only thumbnails to compare them with."""
     student = results.student_samples
     is_uncertain = judged_by_thumbnail(student) & (student.own("noise") <= PURE_NOISE)
     if is_uncertain.any():
@@ -122,7 +140,10 @@ def _roughly_judged_noise(results: AlignedResults) -> Iterator[Caveat]:
 
 
 def _open_question(results: AlignedResults, gates: Gates, judged: Sequence[str]) -> Iterator[Caveat]:
-    """The suite's own question, if it was not asked. Users' own gates may ask another one."""
+    """Yield a caveat if what the suite is meant to measure, such as diversity or motion, was not judged.
+
+    A user's gates may ask another question on purpose, so only the default gates are expected to cover the topic.
+    """
     suite = SUITES.get(results.base.result.suite)
     if suite is None:
         return
@@ -147,6 +168,7 @@ def _prompts_with_one_seed(results: AlignedResults) -> Iterator[Caveat]:
 
 
 def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator[Caveat]:
+    """Yield caveats for the gates that were not measured. Gates with the same cause share one caveat."""
     base, student = results.base.result, results.student.result
     failures = reasons_of(base, causes_of(base).failed_network)
     failures |= reasons_of(student, [*causes_of(student).unusable_files, *causes_of(student).failed_network])
@@ -184,7 +206,8 @@ def _why_skipped(gate: Gate, results: AlignedResults, failures: Mapping[str, str
 
 
 def _rough_gates(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
-    """The gates that lack a part of their evidence."""
+    """Yield caveats for gates that were judged on less evidence than usual: diversity without a network, and sharpness
+    without the contrast."""
     results = aligned.results
     compares_by_network = any(metric == "seeds_alike" or compares_seeds(metric) for metric in judged)
     if results.has_seeds and PICTURES_ALIKE in judged and not compares_by_network:
@@ -196,7 +219,8 @@ def _rough_gates(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
 
 
 def _skipped_prompts(results: AlignedResults) -> Iterator[Caveat]:
-    """The student's prompts that no gate saw. Prompts that the student lacks are counted in missing_samples.py."""
+    """Yield caveats for the student's prompts that no gate saw. missing_samples.py counts the prompts that the student
+    lacks."""
     base, student = results.base.by_prompt.keys(), results.student.by_prompt.keys()
     _, readable = results.readable
     prompts_by_cause = {
@@ -211,7 +235,7 @@ def _skipped_prompts(results: AlignedResults) -> Iterator[Caveat]:
 
 
 def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
-    """The prompts that have a pair of samples, but no pair of values for some gates."""
+    """Yield one caveat for the prompts that have a pair of samples, but no pair of values for some gates."""
     results = aligned.results
     paired = set(results.student_samples.prompts.tolist())
     skipped: set[str] = set()
@@ -234,7 +258,7 @@ def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator
 
 
 def _changed_metrics(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
-    """The metrics whose definition differs between the two results, or is not known."""
+    """Yield caveats for the metrics whose definition differs between the two results, or is not known."""
     results = aligned.results
     base, student = results.base.result, results.student.result
     if is_custom(base, SHARPNESS) != is_custom(student, SHARPNESS) and SHARPNESS not in judged:
@@ -279,14 +303,16 @@ def _unknown_definition(metric: str, recorded: Judging | None, is_judged: bool) 
 
 
 def _edited_metrics(aligned: Aligned) -> Iterator[Caveat]:
-    """Name the metrics that are compared only because both results state the same version."""
+    """Yield a caveat for each user's metric that was edited, and is compared only because both results state the same
+    version of it."""
     for values in aligned.values:
         if is_edited(aligned.results.base, aligned.results.student, values.metric):
             yield Caveat(f"{title(values.metric)} has changed without a new version", SAME_VERSION)
 
 
 def _one_sided_user_metrics(results: AlignedResults, gates: Gates) -> Iterator[Caveat]:
-    """The student's metrics of --metric that the base lacks. Those with a gate are among the skipped gates."""
+    """Yield a caveat for each of the student's metrics from --metric that only one side has. `_skipped_gates` covers
+    those that have a gate."""
     gated = {gate.metric for gate in gates.gates}
     for metric in user_metrics_of(results.student.result):
         if metric in gated:

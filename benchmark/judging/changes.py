@@ -1,4 +1,12 @@
-"""How the metrics and the tone changed from the base to the student: means, rows, and the change of each prompt."""
+"""Describes how each metric changed from the base to the student, in the form that the reports show.
+
+judge.py calls `changes_of` once the gates are decided, and `tone_of` for the tone: contrast, colour and brightness. A
+gate limits a metric's loss to a margin, and works on rows. A row is one way of measuring the loss, with its confidence
+interval. Most metrics have one row, and optical flow has two: MEAN, and TYPICAL for the typical prompt.
+
+A loss is positive if the student is worse. The reports show changes instead, which are student minus base. `level` is a
+confidence, such as 0.95.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +33,10 @@ NEGLIGIBLE = 5e-7  # a change by a smaller share of the values is a rounding err
 
 
 def change_of(values: PairedValues, level: float, outcome: Outcome | None = None) -> Change:
-    """How a metric changed, with `prompts` left empty. With a gate, it has the intervals that decided the `outcome`."""
+    """Return how one metric changed, with the field `prompts` left empty.
+
+    If the metric has a gate, pass its `outcome`, so that the change shows the very intervals that decided the gate.
+    """
     tails = _equal_tails(level)
     rows = outcome.rows if outcome and outcome.rows else rows_of(values, tails)
     judged_row = rows[0]  # a gate lists its worst row first
@@ -55,7 +66,7 @@ def change_of(values: PairedValues, level: float, outcome: Outcome | None = None
 
 
 def _rough_interval(values: PairedValues, level: float) -> Interval | None:
-    """An interval of the loss for prompts that are too few for a gate. It decides nothing. None for a single prompt."""
+    """Return an interval of the loss to show when there are too few prompts for a gate, or None for a single prompt."""
     losses = values.losses
     drops = losses.drops[losses.counted] if losses.n > 1 else losses.drops
     of_drops = t_interval(drops, level)
@@ -68,7 +79,10 @@ def _rough_interval(values: PairedValues, level: float) -> Interval | None:
 
 
 def tone_of(results: AlignedResults, level: float) -> tuple[Judged, ...]:
-    """A row for each aspect of tone that both results have. Sound students change the tone too, so it has no gate."""
+    """Return the relative change of each aspect of tone that both results have and that is visible in either.
+
+    Good students change the tone too, so it has no gate.
+    """
     tone = []
     for name, column in TONE_COLUMNS.items():
         base_means, student_means = statistic_by_prompt(results, column)
@@ -83,12 +97,16 @@ def tone_of(results: AlignedResults, level: float) -> tuple[Judged, ...]:
 
 
 def _equal_tails(level: float) -> tuple[float, float]:
+    """Return the chances that the truth lies below and above a symmetric interval of this confidence."""
     return (1 - level) / 2, (1 - level) / 2
 
 
 def direction_of(loss: Interval | None, margin: float | None) -> str:
-    """What the interval of a loss says, whatever a gate allows: SAME if it lies between -margin and +margin, and
-    otherwise WORSE or BETTER if it excludes 0."""
+    """Return what the interval of a loss shows: SAME, WORSE, BETTER or UNDECIDED.
+
+    It is SAME if the interval lies between -margin and +margin. Otherwise it is WORSE or BETTER if the interval
+    excludes 0, even if a gate would allow that loss.
+    """
     if loss is None:
         return UNDECIDED
     if margin is not None and -margin < loss.low and loss.high < margin:
@@ -133,7 +151,7 @@ def _mean(x: np.ndarray) -> float:
 
 
 def by_loss(values: PairedValues, results: AlignedResults) -> Iterator[PromptChange]:
-    """Every prompt, from the greatest loss to the greatest gain; ties in the order of the prompts."""
+    """Yield the change of every prompt, from the greatest loss to the greatest gain. Ties keep the prompts' order."""
     texts, losses = results.base.first("prompt"), values.losses.drops
     base_files, student_files = results.base.first("file"), results.student.first("file")
     for i in np.argsort(-losses, kind="stable"):
@@ -150,6 +168,7 @@ def by_loss(values: PairedValues, results: AlignedResults) -> Iterator[PromptCha
 
 
 def changes_of(aligned: Aligned, outcomes: tuple[Outcome, ...], level: float) -> tuple[Change, ...]:
+    """Return the change of every metric that both results have, each with the changes of its prompts."""
     outcome_of = {outcome.metric: outcome for outcome in outcomes}
     changes = []
     for values in aligned.values:

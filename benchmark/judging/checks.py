@@ -1,5 +1,10 @@
-"""Every rule of a comparison returns checks, and only checks decide. The verdict and the exit code are computed here,
-for comparisons of prompts, of sets and of samples from the same seed."""
+"""Checks, and the verdict and exit code that follow from them.
+
+When pdmd compares a student with a base model, every rule returns `Check`s. A rule is, for example, a gate that limits
+the loss in one metric, or a count of the samples with an artefact. Only checks decide: the verdict is the worst status
+among them. All three kinds of comparison (prompt by prompt, of unpaired sets, and of samples from the same seed) derive
+from `CheckedResult`, and so share this logic.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +25,7 @@ WORST_FIRST = FAILED, UNDECIDED, PASSED
 
 
 def worst(statuses: Iterable[str]) -> str:
-    """The verdict of these statuses. If nothing was measured, it is undecided."""
+    """Return the worst of these statuses. NOT_MEASURED is ignored, and if nothing was measured, return UNDECIDED."""
     present = set(statuses)
     for status in WORST_FIRST:
         if status in present:
@@ -29,7 +34,7 @@ def worst(statuses: Iterable[str]) -> str:
 
 
 def word(status: str) -> str:
-    """A status as people read it."""
+    """Return a status as it is shown to people, with a failure in capitals."""
     return "FAILED" if status == FAILED else status
 
 
@@ -37,15 +42,15 @@ def word(status: str) -> str:
 class Check:
     """What one rule found.
 
-    name         that of a gate, a count or a pair
-    status       empty for a finding that nothing judges
+    name         the name of the gate's metric, of the counted fault, or of the pair of samples
+    status       one of the statuses above; empty for a finding that nothing judges
     text         the finding in words, with further `details` for JUnit XML; no code reads either
-    decides      False if the status does not count for the verdict, as that of an undecided secondary gate
+    decides      False if the status does not count for the verdict, as for an undecided gate on a secondary metric
     fault        what was counted, or what is wrong with a pair
     evidence     the rule's numbers: an Outcome, an ArtefactCount or a CheckedPair
-    would_fail   it passes only because the user's gates allow its fault
-    is_repeat    another check has a better name for the same fault, so people only read that one
-    since_first  it compares the student with the first baseline
+    would_fail   True if the check passes only because the user's gates allow its fault
+    is_repeat    True if another check has a better name for the same fault, so that people are only shown the other
+    since_first  True if it compares the student with the first baseline that was ever accepted, and not with the base
     """
 
     name: str
@@ -63,7 +68,7 @@ class Check:
         return self.under(title(self.name))
 
     def under(self, name: str) -> str:
-        """The check as one line that starts with this name."""
+        """Return the check as one line that starts with `name`, in the form "name: text: status"."""
         line = f"{name}: {self.text}"
         return f"{line}: {word(self.status)}" if self.status else line
 
@@ -73,14 +78,16 @@ class Check:
         return self.decides and self.status in (FAILED, UNDECIDED)
 
     def allowed(self) -> Check:
-        """The check once the user has allowed its fault."""
+        """Return the check as passed, because the user allows its fault. `would_fail` remembers a failure."""
         return replace(self, status=PASSED, would_fail=self.would_fail or self.status == FAILED)
 
 
 @dataclass(frozen=True, repr=False, kw_only=True)
 class CheckedResult:
-    """What all comparisons share. The `caveats` say what the verdict does not cover; neither they nor the `notes`
-    change it."""
+    """The base class of all comparisons, which derives the verdict from the `checks`.
+
+    The `caveats` say what the verdict does not cover. Neither they nor the `notes` change the verdict.
+    """
 
     checks: Sequence[Check] = ()
     caveats: Sequence[str] = ()
@@ -110,13 +117,17 @@ class CheckedResult:
         return 0
 
     def with_evidence(self, kind: type[T]) -> list[tuple[Check, T]]:
-        """The checks against the base whose evidence is of this kind, each with its evidence."""
+        """Return each check whose evidence is of this type, with that evidence. Checks against the first baseline are
+        left out."""
         current = [check for check in self.checks if not check.since_first]
         return [(check, check.evidence) for check in current if isinstance(check.evidence, kind)]
 
     def __bool__(self) -> bool:
-        """Programs may rely on every comparison being true, so a failed comparison only warns, even if warnings are
-        errors."""
+        """Return True, because existing programs may rely on every comparison being true.
+
+        `if comparison:` is probably a mistake, so a failed comparison warns. It never raises, even if warnings have
+        been turned into errors.
+        """
         if self.verdict == FAILED:
             message = "this comparison failed, but every comparison is true; test its .passed or .failed"
             try:

@@ -1,4 +1,13 @@
-"""The comparison of two results, as data."""
+"""The finished comparison of two results, as data.
+
+judge.py builds a `Comparison` of the student, which is the model being judged, with the base. The reports and the JSON
+are made from it, and `pdmd.compare` returns it. Its checks hold the verdict (checks.py), and it has one `Change` for
+each metric.
+
+A gate allows a metric to get worse by at most a margin. Two signs are in use: a loss is positive if the student is
+worse, whereas a change is always student minus base. The properties `old` and `new` are other names for `base` and
+`student`.
+"""
 
 from __future__ import annotations
 
@@ -29,13 +38,16 @@ SCHEMA_VERSION = 1
 
 
 def as_change(loss: float, direction: str) -> float:
-    """A loss or a margin as a change, student minus base."""
+    """Return a loss or a margin as a change, student minus base. `direction` says which values are better.
+
+    For example, a loss of 0.2 is a change of -0.2 if "higher" values are better.
+    """
     return 0.0 - loss if direction == "higher" else loss
 
 
 @dataclass(frozen=True)
 class ShareOfBase:
-    """A model's value as a share of the base's value, with its interval."""
+    """A model's value as a share of the base's value, where 1 means equal, and the ends of its confidence interval."""
 
     share: float
     low: float
@@ -46,7 +58,8 @@ class ShareOfBase:
         return f"{100 * self.share:.0f} %"
 
     def interval(self, without_width: str = "all prompts alike") -> str:
-        """Such as "88 to 98", or the words for an interval `without_width`."""
+        """Return the interval in per cent, such as "88 to 98". If its ends are equal, return the words `without_width`,
+        or "no loss" if both ends are 1."""
         if self.low == self.high == 1:
             return "no loss"
         if math.isclose(self.low, self.high):
@@ -73,9 +86,19 @@ class PromptChange:
 
 @dataclass(frozen=True)
 class Judged:
-    """A row of a metric as a change, student minus base, over `n` prompts. `name` tells the two rows of flow or of
-    sharpness apart, or names an aspect of tone. `status` is empty without a gate. `stopped` is how many more prompts
-    stand still in the student than in the base."""
+    """One way of measuring a metric's change, which is called a row because the reports' tables give it one.
+
+    Most metrics have one row. Optical flow has "mean" and "typical prompt", and sharpness has a second row "at equal
+    contrast".
+
+    n              the number of prompts that count
+    change         student minus base; for a metric that is compared by ratio, as a share of the base
+    interval       the confidence interval of the change; None if there are too few prompts
+    stopped        how many more prompts stand still in the student than in the base
+    name           the name of the row, or of an aspect of tone such as "contrast"; empty for a metric's plain row
+    status         what the gate decided for this row; empty without a gate
+    base, student  the two averages that `change` compares
+    """
 
     n: int
     change: float
@@ -83,16 +106,27 @@ class Judged:
     stopped: int
     name: str = ""
     status: str = ""
-    base: float = 0.0  # the averages that `change` compares: geometric means for sharpness and, with a floor, flow
+    base: float = 0.0  # a geometric mean for sharpness, and for the typical prompt's flow, which also has a floor
     student: float = 0.0
 
 
 @dataclass(frozen=True)
 class Change:
-    """How one metric changed. `base` and `student` are means over the `n` prompts that both have; `change` is student
-    minus base, or, on the scale "ratio", the ratio of geometric means minus 1. `judged` is the worst of the `rows`,
-    which decides the gate. `prompts` run from the greatest loss to the greatest gain. `kept` is the ratio of the two
-    means, if higher values are better. `wording` has the words for a better and for a worse value."""
+    """How one metric changed from the base to the student.
+
+    direction      which values are better: "higher" or "lower"
+    scale          how the values are compared: "difference", "ratio" or "share"
+    base, student  the means over the `n` prompts that both results have
+    change         student minus base; on the scale "ratio", the ratio of the geometric means minus 1
+    interval       the confidence interval of `change`
+    test           the p-value of "no difference"
+    verdict        "better", "worse", "same within margin" or "undecided"; this is not the status of the gate
+    problem        why the metric cannot be judged; None if it can
+    prompts        the change of each prompt, from the greatest loss to the greatest gain
+    judged         the worst of the `rows`, which decides the gate
+    kept           the ratio of the two means, if higher values are better
+    wording        the words for a better and for a worse value
+    """
 
     metric: str
     unit: str
@@ -115,7 +149,7 @@ class Change:
     old, new = property(attrgetter("base")), property(attrgetter("student"))
 
     def by_row(self, name: str) -> Change:
-        """The change with its row of this name as `judged`, if it has such a row."""
+        """Return a copy in which the row of this name is `judged`. Without such a row, `judged` stays as it is."""
         for row in self.rows:
             if row.name == name:
                 return replace(self, judged=row)
@@ -123,17 +157,19 @@ class Change:
 
     @property
     def of_means(self) -> Change:
+        """This change with the row "mean" as `judged`, if it has that row, as optical flow does."""
         return self.by_row(MEAN)
 
     @property
     def has_still_base(self) -> bool:
-        """Whether this is the flow of a base without visible motion. Its ratio then only reflects the floor."""
+        """Whether this is the optical flow of a base without visible motion. Its ratio then means little, since it only
+        reflects the floor that stands in for a flow of zero."""
         return self.metric.removesuffix(DIS) == FLOW and all(row.name != MEAN for row in self.rows)
 
     @property
     def losses(self) -> tuple[float, float]:
-        """Both ends of the judged interval, the lower one first, as losses: positive where the student is worse;
-        zeros without an interval."""
+        """The lower and the upper end of the judged interval, as losses, which are positive where the student is worse.
+        Both are 0 if there is no interval."""
         interval = self.judged.interval
         if interval is None:
             return 0.0, 0.0
@@ -153,10 +189,13 @@ class ResultOrigin:
 
 @dataclass(frozen=True, repr=False)
 class Comparison(CheckedResult):
-    """Everything that a report of a comparison needs. `level` is the confidence of all gates together. `first` compares
-    the student with the first accepted baseline, if that is not the base; its checks are among these `checks` too.
-    `same_files` is true if both results were measured on the same files. `results` are the two results that were
-    compared."""
+    """Everything that a report of a comparison needs. Comments explain the optional fields.
+
+    gates    where the gates came from, such as the name of their file
+    level    the confidence of all gates together
+    changes  how each metric changed
+    results  the two results that were compared, with their samples paired
+    """
 
     schema_version: int
     suite: str
@@ -167,17 +206,19 @@ class Comparison(CheckedResult):
     changes: tuple[Change, ...]
     results: AlignedResults
     summary: tuple[str, ...] = ()  # the outcome in words, then each metric's
+    #: The comparison with the first baseline that was ever accepted, if that is not the base. Its checks are among this
+    #: comparison's `checks` too.
     first: Comparison | None = None
-    same_files: bool = False
+    same_files: bool = False  # both results were measured on the same files
     people: tuple[Preference, ...] = ()  # human preference, by question
-    coverage: Coverage | None = None  # has no gate
+    coverage: Coverage | None = None  # how much of the base's distribution the student reaches; has no gate
     speedup: Speedup | None = None  # if both models were timed
     distance: Estimate | None = None  # to the base, by DINOv2; has no gate
     background: tuple[str, ...] = ()  # those `notes` that do not change the answer
     tone: tuple[Judged, ...] = ()  # contrast, colour and brightness; they have no gate
-    follows_its_base: bool = False  # it draws nearly the same frames, as a cache does
+    follows_its_base: bool = False  # the student draws nearly the base's frames, as a model with a cache does
     shares_first_frames: bool = False  # only the clips' beginnings agree, as in image-to-video
-    to_html: Callable[[Comparison], str] | None = None  # how it shows itself at the end of a notebook's cell
+    to_html: Callable[[Comparison], str] | None = None  # renders the comparison in a notebook
     short_caveats: tuple[str, ...] = ()  # the `caveats` without their causes, for the headline
 
     old, new = property(attrgetter("base")), property(attrgetter("student"))
@@ -192,7 +233,7 @@ class Comparison(CheckedResult):
         return self.to_html(self) if self.to_html else None
 
     def with_caveats(self, *caveats: Caveat) -> Comparison:
-        """The comparison with these caveats added, as plain strings that programs can store."""
+        """Return a copy with these caveats added, as plain strings that programs can store."""
         texts = *self.caveats, *map(str, caveats)
         claims = *self.short_caveats, *(caveat.claim for caveat in caveats)
         return replace(self, caveats=texts, short_caveats=claims)
@@ -216,7 +257,7 @@ class Comparison(CheckedResult):
 
     @property
     def round(self) -> Round | None:
-        """The round after which the student is judged, if it was sampled with --until-decided."""
+        """The round of prompts after which the student is judged; None unless it was sampled with --until-decided."""
         return self.results.student.result.round
 
     @property
@@ -230,12 +271,15 @@ class Comparison(CheckedResult):
 
     @property
     def units(self) -> str:
-        """The word for what the two results are paired by."""
+        """The word for what the two results are paired by: "prompts" or "groups of samples"."""
         return self.results.base.result.units
 
     @property
     def fails_on_quality(self) -> bool:
-        """Whether a guard or an artefact failed, in which case more motion or diversity does not count as a gain."""
+        """Whether a count of artefacts or a guard failed. A guard is a metric whose low values mean bad samples.
+
+        In that case, more motion or diversity does not count as a gain.
+        """
         artefacts = [count for count in self.faults if count.status == FAILED and count.name != MISSING]
         failed = [outcome.metric for outcome in self.outcomes if outcome.status == FAILED]
         return bool(artefacts) or any(spec_in(self.results.student.result, metric).is_guard for metric in failed)
@@ -252,20 +296,24 @@ class Comparison(CheckedResult):
 
     @property
     def lost(self) -> set[str]:
-        """Everything that failed, and the metrics with a significant loss."""
+        """The names of everything that failed, and of the metrics with a significant loss."""
         significant = [change.metric for change in self.changes if change.losses[0] > 0]
         return {*self.failed, *significant}
 
     @property
     def undecided(self) -> list[Outcome]:
-        """The undecided gates that hold up the verdict. Against the first baseline, only significant losses do."""
+        """The undecided gates that keep the verdict from being "passed". Against the first baseline, a gate only does
+        so if its loss is significant."""
         checks = [check for check in self.checks if check.decides and check.status == UNDECIDED]
         return [check.evidence for check in checks if isinstance(check.evidence, Outcome)]
 
     @property
     def prompts_needed(self) -> int:
-        """How many prompts will probably decide the verdict; 0 if that is not known. One gate is enough to fail, so a
-        gate whose loss seems to exceed its margin matters most. Otherwise all gates have to pass."""
+        """How many prompts will probably decide the verdict; 0 if that is not known.
+
+        One gate is enough to fail. So if some gates look like failing, the one that needs the fewest prompts counts.
+        Otherwise all gates have to pass, and the one that needs the most counts.
+        """
         to_fail, to_pass = [], []
         for outcome in self.undecided:
             if not outcome.needed:

@@ -1,4 +1,8 @@
-"""Coverage for prompted samples: does the student reach all modes of its base?"""
+"""Measures whether the student reaches all modes of the base, the model that it is compared with.
+
+This is the coverage of Naeem et al. (metrics/sets/coverage.py), on DINOv2's embeddings of both models' samples for the
+same prompts. judge.py adds it to a comparison as information, and it does not affect the verdict.
+"""
 
 from __future__ import annotations
 
@@ -16,8 +20,15 @@ from .align.paired_values import MIN_CONTENT_PROMPTS, can_compare, content_embed
 
 @dataclass(frozen=True)
 class Coverage:
-    """The share of the base's samples that have a sample of the student among their nearest `neighbours`, as a mean
-    over `n` prompts. `expected` is what the base would reach with other seeds; None if prompts have one sample."""
+    """The share of the base's samples that are covered by the student.
+
+    A sample of the base is covered if some sample of the student is as close to it as its k-th nearest neighbour in the
+    base.
+
+    value       the share, as a mean over `n` prompts, with its confidence `interval`
+    neighbours  k
+    expected    the share that the base itself would reach with other seeds; None if prompts have only one sample
+    """
 
     value: float
     interval: Interval | None
@@ -32,8 +43,7 @@ class Coverage:
 
 
 def coverage_of(results: AlignedResults) -> Coverage | None:
-    """The student's coverage of the base. None if a result has no DINOv2 embeddings, or if there are too few
-    prompts."""
+    """Return the student's coverage of the base, or None without DINOv2's embeddings or with too few prompts."""
     if not (can_compare(results.base, CONTENT[0]) and can_compare(results.student, CONTENT[0])):
         return None
     base, student = content_embeddings(results)

@@ -1,7 +1,14 @@
-"""Holds each of the student's samples against its nearest reference, by the rule for one pair (same_sample.py): against
-its partner if the two models draw the same scenes, and a clip's first frame against its input image.
+"""Counts the student's samples that are damaged versions of a reference that they should resemble.
 
-It reads the signatures that the results have kept, and no sample.
+judge.py calls `judge_pairs`, which uses two kinds of reference:
+
+- The sample's partner, which is the base model's sample for the same prompt. This only works if both models draw the
+  same scenes, as a quantised model or a model with a cache does.
+- In image-to-video, the input image, which a clip's first frame should show.
+
+Each pair is judged by the rule in artefacts/same_sample.py, which returns a `Damage` for each kind of difference. Its
+`excess` is the difference divided by its limit. No sample is opened. The results have stored a signature of each
+sample, which holds its first, middle and last frame as coarse grids of cells, and a timeline of all frames.
 """
 
 from __future__ import annotations
@@ -35,26 +42,36 @@ from .gate_files import Gates
 from .gates import decide_majority
 from .sound_changes import changed_cells, stuck_cells, with_things_in_place, with_tone_of
 
-#: Sound caches change more than a kernel does: their median pair reaches 1.2 times the limits. A pair is damaged from
-#: the first multiple on, which holds up "passed". A model fails from the second on; swapped colours or a flash reach 4.
+#: Multiples of the limits in same_sample.py. A good cache changes more than another kernel does: its median pair
+#: reaches 1.2. A pair above TOLERANCE is damaged, and a majority of such pairs makes the verdict undecided. A majority
+#: above GROSS_TOLERANCE fails it. Swapped colours or a flash reach 4.
 TOLERANCE, GROSS_TOLERANCE = 1.7, 3.0
-#: The gates on motion judge this.
+#: The causes of damage that are ignored here, because the gates on motion judge them.
 JUDGED_ELSEWHERE = ("speed",)
 #: Resizing and an autoencoder change the detail of a first frame.
 HARMLESS_AT_THE_START = "blur", "noise"
-MIN_SIDE = 96  # pixels: the limits were made for real samples, and in a toy a redrawn object is a damaged region
-#: All pairs are only read if this share of a few of them shows the same scene.
+#: Samples with a shorter side, in pixels, are not compared with their partners. The limits were made for real samples,
+#: and in a toy model's sample a redrawn object looks like a damaged region.
+MIN_SIDE = 96
+#: A few pairs are surveyed first. All pairs are only read if this share of the surveyed pairs shows the same scene.
 SURVEYED_PAIRS, MIN_SURVEYED_SHARE = 9, 2 / 9
 CLOSE = 0.75  # the median similarity of caches and quantised models exceeds this, and that of trained students does not
 
+#: Reads a signature by its key, which is the sample's sha256. It returns None if the signature is not stored.
 Read = Callable[[str], Signature | None]
 
 
 @dataclass(frozen=True)
 class PairEvidence:
-    """The `checks` of damaged pairs and of wrong first frames. The student `follows_its_base` if it draws nearly the
-    same frames, and `shares_first_frames` if only its clips' beginnings are the base's. Most damaged pairs have the
-    `main_cause`."""
+    """What the comparison of samples with their references found.
+
+    checks               the counts of damaged pairs and of wrong first frames
+    main_cause           the cause that most damaged pairs share, such as "blur"; empty if there is none
+    caveats              what could not be checked
+    notes                a line on the pairs that show different scenes, if there are any
+    follows_its_base     whether the student draws nearly the same frames as the base
+    shares_first_frames  whether only the beginnings of its clips are the base's
+    """
 
     checks: tuple[Check, ...] = ()
     main_cause: str = ""
@@ -65,7 +82,10 @@ class PairEvidence:
 
 
 def judge_pairs(results: AlignedResults, gates: Gates) -> PairEvidence:
-    """Raises UserError if a file of signatures is damaged."""
+    """Compare the student's samples with their partners and, in the image-to-video suite, with their input images.
+
+    Raises UserError if a file of signatures is damaged.
+    """
     student = results.student_samples
     if not student.rows or results.same_files or not results.base.result.has_prompts:
         return PairEvidence()
@@ -84,6 +104,8 @@ def judge_pairs(results: AlignedResults, gates: Gates) -> PairEvidence:
 
 @dataclass(frozen=True)
 class _Pairs:
+    """The pairs of samples of two results, with a reader for each result's signatures."""
+
     results: AlignedResults
     gates: Gates
     read_base: Read
@@ -96,6 +118,7 @@ class _Pairs:
         return list(zip(student.partners, student.rows, strict=True))
 
     def against_partners(self) -> PairEvidence:
+        """Survey a few pairs to see how closely the student follows the base, and judge all pairs if it does."""
         surveyed = list(self._usable_signatures(evenly(self.rows, SURVEYED_PAIRS)))
         if not surveyed:
             # The thumbnails in the column `look` show whether the check would have applied.
@@ -115,8 +138,11 @@ class _Pairs:
         return replace(evidence, shares_first_frames=bool(shares_first_frames))
 
     def _damaged_pairs(self) -> PairEvidence:
-        """Empty if most pairs show other scenes. A sound cache draws another scene now and then, so such pairs are
-        only named. But they count if most of the rest is damaged, which they must not excuse."""
+        """Count the damaged pairs among all pairs. The evidence is empty if most pairs show different scenes.
+
+        A good cache draws another scene now and then, so such pairs are usually only named in a note. But if most of
+        the remaining pairs are damaged, they count as damaged too, so that they cannot dilute that majority.
+        """
         all_damage = []  # of each pair
         same_scene_damage: list[list[Damage]] = []  # likewise, but empty for a pair that shows different scenes
         other_scene_files = []
@@ -159,7 +185,7 @@ class _Pairs:
 
     @cached_property
     def _stuck_cells(self) -> dict[tuple[int, ...], np.ndarray]:
-        """The `stuck_cells` of all pairs, by the shape of a frame's cells."""
+        """The cells in which most pairs differ throughout, as with a decoder's broken tile, for each shape of grid."""
         changed: dict[tuple[int, ...], list[np.ndarray]] = {}
         for base, student in self._usable_signatures(self.rows):
             if base.cells.shape == student.cells.shape:
@@ -167,7 +193,11 @@ class _Pairs:
         return {shape: stuck_cells(of_pairs) for shape, of_pairs in changed.items()}
 
     def against_inputs(self) -> PairEvidence:
-        """A clip does not count if the base's clip leaves the input image too."""
+        """Count the student's clips that do not start from their input image.
+
+        If the student's result has not stored the image, the first frame of the base's clip stands in for it. A clip is
+        excused if the base's clip is black, or does not start from the image either.
+        """
         damage_by_clip: list[list[Damage]] = []
         has_reference = False
         for base_row, student_row in self.rows:
@@ -188,7 +218,10 @@ class _Pairs:
         return PairEvidence(self._count(WRONG_START, damage_by_clip, name_cause_from=damage_by_clip))
 
     def _signatures(self, base_row: ItemRow, student_row: ItemRow) -> tuple[Signature, Signature] | None:
-        """Both signatures of a pair. None if either is missing, or if the base's sample is black."""
+        """Return the base's and the student's signature of a pair.
+
+        Returns None if either is missing, if their grids differ, or if the base's sample is black.
+        """
         base, student = self.read_base(base_row.get("sha256", "")), self.read_student(student_row.get("sha256", ""))
         if not (base and student and _have_same_grid(base, student)) or is_black(base_row):
             return None
@@ -204,8 +237,11 @@ class _Pairs:
     def _count(
         self, name: str, damage_by_sample: Sequence[Sequence[Damage]], name_cause_from: Sequence[Sequence[Damage]]
     ) -> tuple[Check, ...]:
-        """The count of the samples with any `damage`, which names the most frequent cause in its `telling` part. Heavy
-        damage makes a pair look like two scenes, which tells nothing of its cause."""
+        """Return one check that counts the samples with any damage as the fault `name`, or no check if there are none.
+
+        The check names the most frequent cause in `name_cause_from`. A caller can leave out the pairs that look like
+        different scenes there: heavy damage makes a pair look like that, which says nothing about its cause.
+        """
         if not any(damage_by_sample):
             return ()
         excess = np.array([_largest_excess(damage) for damage in damage_by_sample])
@@ -263,7 +299,7 @@ def _resemblance(base: Signature, student: Signature) -> _Resemblance:
 
 
 def _main_cause(damage_by_sample: Sequence[Sequence[Damage]]) -> str:
-    """The most telling cause of more than half of the damaged samples; empty if they share none."""
+    """Return the cause that comes first in more than half of the damaged samples, or an empty string if none does."""
     causes = Counter(damage[0].cause for damage in damage_by_sample if damage)
     for cause, times in causes.items():
         if 2 * times > causes.total():
@@ -272,8 +308,10 @@ def _main_cause(damage_by_sample: Sequence[Sequence[Damage]]) -> str:
 
 
 def with_repeats_marked(checks: Sequence[Check], main_cause: str) -> list[Check]:
-    """Mark the count of damaged pairs if an artefact says the same: it has their `main_cause`, most of their prompts,
-    and no better status."""
+    """Return all checks, with the count of damaged pairs marked as a repeat if the count of an artefact says the same.
+
+    For example, "8 clips are blurred" makes "8 clips are damaged" redundant. `main_cause` is that of the damaged pairs.
+    """
     marked = []
     for check in checks:
         if check.name == DAMAGED:
@@ -303,8 +341,11 @@ def _have_same_grid(reference: Signature, new: Signature) -> bool:
 
 
 def _without_extra_frame(clip: Signature, other: Signature) -> Signature:
-    """A clip at the length of the `other`, if it is one frame longer. Their key frames are then at most one frame
-    apart, and can be compared. The timeline loses the frame without which it is closest to the other's."""
+    """Return a clip's signature at the length of the `other`, if the clip is exactly one frame longer.
+
+    Their key frames are then at most one frame apart, and can be compared as they are. The timeline loses the frame
+    whose removal brings it closest to the other's timeline. Any other clip is returned unchanged.
+    """
     if len(clip) != len(other) + 1 or len(clip.cells) != len(other.cells):
         return clip
     timelines = (np.delete(clip.timeline, frame, axis=0) for frame in range(len(clip)))
@@ -326,15 +367,21 @@ def _failing_damage(reference: Signature, new: Signature, allow: Collection[str]
 
 
 def _mild_if_mirrored(failed: list[Damage]) -> list[Damage]:
-    """A mirrored sample is still a sound picture, so it holds up "passed", but only wrong colours can fail it."""
+    """Return a pair's damage, reduced to mild damage if the sample is mirrored.
+
+    A mirrored sample is still a good picture. So it keeps a model from passing, but only wrong colours can fail it.
+    """
     if not (failed and failed[0].fault.name == MIRRORED):
         return failed
     return [replace(failed[0], excess=1.0), *(damage for damage in failed if damage.cause == "colour")]
 
 
 def _wrong_start(reference: Signature | None, clip: Signature | None, is_input: bool = True) -> list[Damage]:
-    """Against the base's first frame, a shift is harmless, and so is all that it changes but the colours: one pipeline
-    may crop the image that another stretches."""
+    """Return how a clip's first frame is damaged against the `reference`; an empty list if they cannot be compared.
+
+    The reference is the input image if `is_input`, and otherwise the base's clip. Against the base's clip, a shifted
+    frame only counts if its colours are wrong, because one pipeline may crop the image that another stretches.
+    """
     if not (reference and clip and _have_same_grid(reference, clip)):
         return []
     failed = _failing_damage(reference.first_frame, clip.first_frame, HARMLESS_AT_THE_START)
@@ -345,4 +392,5 @@ def _wrong_start(reference: Signature | None, clip: Signature | None, is_input: 
 
 
 def _largest_excess(failed: Sequence[Damage]) -> float:
+    """Return the largest damage as a multiple of the plain limits, without TOLERANCE; 0 if there is no damage."""
     return TOLERANCE * max((damage.excess for damage in failed), default=0.0)

@@ -1,4 +1,11 @@
-"""Counts the student's clips that decay clearly more than their partners (artefacts/decay.py)."""
+"""Counts the student's clips that decay: they change colour or lose detail as they go on.
+
+Scoring has stored a curve for each kind of decay, which compares a clip with its own first frame (artefacts/decay.py).
+Good clips change too, so a clip only counts if it decays clearly more than its partner, the base model's clip for the
+same prompt. The difference is called the excess, and is measured in multiples of a limit, so an excess above 1 counts.
+
+judge.py calls `check_artefacts`, which returns the check of decay together with the checks of all other artefacts.
+"""
 
 from __future__ import annotations
 
@@ -18,17 +25,25 @@ from .checks import FAILED, PASSED, Check
 from .gate_files import Gates
 from .gates import decide_majority
 
-#: A clip that moves more shows more new things. So its limits grow with this power of the ratio of the two flows, up to
-#: a factor of MAX_ALLOWANCE, since decay has optical flow too. SLOW, a share of the short side, is added to both flows.
+#: A clip that moves more than its partner shows more new things. So its limits grow with the ratio of the two optical
+#: flows, to the power MOTION_POWER. They grow by at most the factor MAX_ALLOWANCE, since decay causes optical flow too.
+#: SLOW, a share of the short side, is added to both flows.
 MOTION_POWER, MAX_ALLOWANCE, SLOW = 0.5, 2.0, 0.004
-GROSS = 2  # times the limit: the headline names a minority of such clips, if the base has none
-MIN_LEAD = 3  # times as many of the student's clips as of the base's must decay, since cuts and fades occur in both
+#: An excess above this is gross. The headline names even a minority of such clips, if the base has none.
+GROSS = 2
+#: The student must have this many times as many decaying clips as the base, since cuts and fades occur in both.
+MIN_LEAD = 3
 
 
 @dataclass(frozen=True)
 class Decaying:
-    """The `kind` of decay that most of the student's decaying clips have, what a count `says` of them, the `excess`
-    of each clip (n,), which is 0 within the limits, and the share of a clip after which it typically sets in."""
+    """How a model's clips decay.
+
+    kind         the kind of decay that the most clips have
+    description  words that complete "5 of 20 clips ...", such as "lose their detail"
+    excess       the excess of each clip (n,); 0 for a clip within the limits
+    onset        the share of a clip after which the decay typically sets in
+    """
 
     kind: Decay
     description: str
@@ -41,7 +56,7 @@ def has_decay_curves(results: AlignedResults) -> bool:
 
 
 def decaying(student: Samples) -> Decaying | None:
-    """None if no clip decays."""
+    """Return how these clips decay against their partners, or None if no clip does."""
     allowance = _motion_allowance(student)
     curves = {}  # by kind: each clip's excess over time (n, times)
     final_excess = {}  # by kind: the mean of the later part of each curve (n,)
@@ -66,7 +81,10 @@ def decaying(student: Samples) -> Decaying | None:
 
 
 def _in_words(student: Samples, discolours: np.ndarray, fades: np.ndarray) -> str:
-    """What is true of every decaying clip, from which clips have each kind of decay, bool (n,)."""
+    """Return a description that is true of every decaying clip, such as "darken and lose their detail".
+
+    `discolours` and `fades`, bool (n,), say which clips change colour and which lose detail.
+    """
     either = f"{FADING.says} or {COLOUR.says}"
     some_only_fade = (fades & ~discolours).any()
     some_only_discolour = (discolours & ~fades).any()
@@ -83,8 +101,12 @@ def _in_words(student: Samples, discolours: np.ndarray, fades: np.ndarray) -> st
 
 
 def check_artefacts(results: AlignedResults, gates: Gates) -> tuple[Check, ...]:
-    """The counts of all artefacts. Decay takes the place of the detector of colour casts, unless only that fails: it
-    sees little, but that little is so rare in sound clips that a minority can prove it."""
+    """Return the checks of all counts of artefacts, including the check of decay.
+
+    A simpler detector of colour casts has the same name, DRIFTING, and the check of decay usually replaces its check.
+    But if only the simpler check fails, it stays: its detector sees little, but that little is so rare in good clips
+    that a minority of the clips can prove it.
+    """
     if not has_decay_curves(results):
         return tuple(count.as_check() for count in count_artefacts(results, gates))
     decay = decaying(results.student_samples)
@@ -101,7 +123,10 @@ def check_artefacts(results: AlignedResults, gates: Gates) -> tuple[Check, ...]:
 
 
 def _check_decay(decay: Decaying, results: AlignedResults, gates: Gates) -> Check | None:
-    """None unless most clips decay, or many decay grossly. Sound models have a few decaying clips too."""
+    """Return the check of the student's decay, or None if the decay is not worth reporting.
+
+    Good models have a few decaying clips too. So decay is only reported if most clips decay, or if many decay grossly.
+    """
     student = results.student_samples
     base = Samples(student.partners, student.rows)
     base_decay = decaying(base)
@@ -135,7 +160,7 @@ def _onset_in_words(decay: Decaying, student: Samples) -> str:
 
 
 def duration_of(row: ItemRow) -> tuple[float, str]:
-    """A clip's length and its unit: "second", or "frame" if it states no frame rate."""
+    """Return a clip's length and its unit, which is "second", or "frame" if the clip states no frame rate."""
     clip_format = format_of(row)
     if clip_format and clip_format.fps:
         return int(row["frames"]) / clip_format.fps, "second"
@@ -150,4 +175,5 @@ def _motion_allowance(student: Samples) -> np.ndarray:
 
 
 def _is_ruined(samples: Samples) -> np.ndarray:
+    """Return which clips are blank, pure noise or frozen, bool (n,)."""
     return blank(samples) | static(samples) | still(samples)

@@ -1,4 +1,8 @@
-"""The distance of the student's samples to the base's. It has no gate: a good student may have a style of its own."""
+"""Measures how far the student's samples are from those of the base, the model that it is compared with.
+
+The measure is a kernel distance, as in KID, between DINOv2's embeddings of paired samples. judge.py adds it to a
+comparison as information. It does not affect the verdict, because a good student may have a style of its own.
+"""
 
 from __future__ import annotations
 
@@ -17,8 +21,7 @@ MAX_PAIRS = 2000
 
 
 def distance_to_base(results: AlignedResults) -> Estimate | None:
-    """The paired kernel distance of DINOv2's embeddings, with its 95 % interval. None if a result has no such
-    embeddings, or if there are too few pairs."""
+    """Return the distance with its 95 % interval, or None without DINOv2's embeddings or with too few pairs."""
     base, student = content_embeddings(results)
     pairs = []
     for number, prompt in enumerate(sorted(base)):
@@ -31,8 +34,12 @@ def distance_to_base(results: AlignedResults) -> Estimate | None:
 
 
 def distance_over_prompts(prompts: np.ndarray, base: np.ndarray, student: np.ndarray) -> Estimate:
-    """The distance of paired embeddings (n, d), whose `prompts` (n,) are numbers. The seeds of a prompt are not
-    independent, so the jackknife leaves out whole prompts. The interval of one or two prompts only describes those."""
+    """Return the distance between paired embeddings (n, d), with a jackknife interval.
+
+    `prompts` (n,) has the number of each pair's prompt. The seeds of a prompt are not independent, so the jackknife
+    leaves out groups of whole prompts. With only one or two prompts it leaves out groups of pairs instead, and the
+    interval then only describes those prompts.
+    """
     _, prompt_indices = np.unique(prompts, return_inverse=True)
     groups = prompt_indices % GROUPS
     if groups.max() + 1 < MIN_CONTENT_PROMPTS:

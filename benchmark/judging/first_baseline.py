@@ -1,4 +1,13 @@
-"""Each accepted baseline may have lost a little, so a student is also judged against the first baseline."""
+"""Adds the comparison with the first baseline to a comparison with the current one.
+
+A baseline is a stored result that the user has accepted as the reference for later students. Each accepted baseline may
+have lost a little against the one before, and these losses add up. So judge.py also judges a student against the first
+baseline that was ever accepted. It does so with the gates from `lenient`, and merges the two comparisons with
+`with_first`.
+
+A gate limits the loss in one metric. `is_early` means that the benchmark runs in rounds, and that more prompts can
+follow.
+"""
 
 from __future__ import annotations
 
@@ -16,14 +25,17 @@ from .gates import Outcome, may_fail_later
 
 
 def lenient(gates: Gates, results: AlignedResults) -> Gates:
-    """Against the first baseline, a gate fails only if a loss is shown. Its times may be from another machine, and a
-    user's metric from earlier code."""
+    """Return the gates to apply against the first baseline.
+
+    Every gate fails only if a loss beyond its margin is shown. The gate on speed is dropped, because the first baseline
+    may have been timed on another machine. So is a gate on a user's metric whose code has changed since then.
+    """
     comparable = [gate for gate in gates.gates if not why_other_code(results, gate.metric)]
     return replace(gates, gates=tuple(replace(gate, require=NOT_WORSE) for gate in comparable), min_speedup=None)
 
 
 def with_first(comparison: Comparison, since_first: Comparison, is_early: bool) -> Comparison:
-    """A comparison with the checks of the comparison against the first baseline."""
+    """Return `comparison` with the checks and caveats from `since_first`, the comparison with the first baseline."""
     # A student with the current baseline's files needs no further round: those files have already been judged against
     # the first baseline with all prompts.
     checks = *comparison.checks, *_checks_since_first(since_first, is_early and not comparison.same_files)
@@ -49,14 +61,13 @@ def _caveats_on_changed_code(comparison: Comparison, against_first: AlignedResul
 
 
 def without_first(comparison: Comparison, reason: str) -> Comparison:
-    """A comparison whose first baseline cannot be compared."""
+    """Return `comparison` with a note and a caveat that the first baseline cannot be compared, for this `reason`."""
     notes = *comparison.notes, f"the first baseline is left out: {reason}"
     return replace(comparison, notes=notes).with_caveats(WITHOUT_FIRST_BASELINE)
 
 
 def _checks_since_first(first: Comparison, is_early: bool) -> list[Check]:
-    """Against the first baseline, only failures count, and undecided gates whose loss is significant. In an early
-    round, so does whatever may still fail."""
+    """Return the checks against the first baseline, each marked as such, and with whether it counts for the verdict."""
     checks = []
     for check in first.checks:
         decides = check.decides and _counts_for_verdict(check, first, is_early)

@@ -1,4 +1,14 @@
-"""Gates files: how much a student may lose in each metric, read from TOML. judge/gates.py decides the gates."""
+"""Reads gates files, the TOML files that say how much a student may lose against its base in each metric.
+
+A gate is the limit for one metric, and its margin is the loss that it allows. Each suite has a default file in
+benchmark/gates/, and --gates names a user's file. For example:
+
+    allow = ["flicker"]   # this artefact may pass
+    [gate.optical_flow]
+    margin = 0.2          # the student may lose 20 % of the flow
+
+This module only parses and checks such files. judge.py and gates.py apply them.
+"""
 
 from __future__ import annotations
 
@@ -18,8 +28,8 @@ from ..artefacts.faults import FAULTS, MISSING, names_of_counts
 from ..metrics.quality.to_base import PAIR_METRICS
 from ..metrics.table import CONTENT, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, UNKNOWN_METRIC, spec
 
-#: The margin of the gates on fidelity to the prompt, unless a gates file sets it. Every gates file gets these gates,
-#: because artefacts also raise motion and diversity.
+#: The margin of the gates on fidelity to the prompt, unless a gates file sets it. These gates are added to every gates
+#: file, because a student could otherwise pass with artefacts, which also raise motion and diversity.
 COMPANION_MARGIN = 0.07
 #: Pixels on the short side. In smaller frames, a viewer sees every pixel.
 SMALL_FRAMES = 128
@@ -31,10 +41,15 @@ UNNEEDED = "is no longer needed: results without fidelity are compared anyway"
 
 @dataclass(frozen=True)
 class Gate:
-    """One gate. `margin` is the loss that it allows, in the metric's unit (for optical flow as a share). An `optional`
-    gate is left out if the base lacks the metric. `small_frames_margin`, if given, replaces the margin for frames
-    with a short side below SMALL_FRAMES pixels. `relative_margin`, if given, limits the margin to this share of the
-    base's mean."""
+    """The limit on the loss in one metric.
+
+    margin               the loss that is allowed, in the metric's unit; for optical flow, a share of the base's flow
+    require              NOT_WORSE fails only if the loss is shown to exceed the margin; NON_INFERIOR fails unless the
+                         loss is shown to stay within the margin
+    optional             whether the gate is left out if the base lacks the metric
+    small_frames_margin  if given, the margin for frames whose short side has fewer than SMALL_FRAMES pixels
+    relative_margin      if given, limits the margin to this share of the base's mean
+    """
 
     metric: str
     margin: float
@@ -49,13 +64,19 @@ class Gate:
 
 @dataclass(frozen=True)
 class Gates:
-    """The content of a gates file.
+    """The content of a gates file, and two fields that judge.py sets: `share` and `is_early`.
 
-    `level` is the joint confidence of all gates, including those against the first baseline, and these gates may use
-    `share` of the false-alarm rate. The artefact counts get the same rate again. The student has to denoise
-    `min_speedup` times as fast as the base, if that is given. `is_default` marks the package's own gates.
-    `pair_limits` apply to each pair of --same-seed, by metric; a file with nothing else has no `has_suite_gates`.
-    `is_early` marks the gates of a round that more prompts can follow.
+    source           where the gates come from, for messages
+    level            the joint confidence of all gates, including those against the first accepted baseline
+    suite            the suite that the file is meant for; None for any
+    share            the share of the false-alarm rate, 1 - level, that these gates may use. The counts of artefacts
+                     get the same rate again
+    allow, forbid    the counts of faulty samples that may pass, and those that may not; see `allows`
+    min_speedup      if given, the student must denoise this many times as fast as the base
+    is_default       whether these are the gates that come with pdmd
+    pair_limits      the limits for each pair of samples under --same-seed, by metric
+    has_suite_gates  False if the file has nothing but `pair_limits`
+    is_early         whether the gates are for a round of --until-decided that more prompts can follow
     """
 
     source: str
@@ -72,8 +93,12 @@ class Gates:
     is_early: bool = False
 
     def allows(self, count: str) -> bool:
-        """Whether the count of this name may pass. A file without `allow` is older than the counts, so only missing
-        samples fail it."""
+        """Return whether the count of faulty samples with this name, such as "flicker", passes whatever it finds.
+
+        Usually a count is allowed if `allow` names it, and `forbid` overrides that. Two rules keep older files working.
+        A count that is `opt_in` only decides if `forbid` names it. A file without `allow` is older than all counts, so
+        it allows every artefact that has a detector, and only missing samples fail it.
+        """
         fault = FAULTS[count]
         if count in self.forbid:
             return False
@@ -85,12 +110,13 @@ class Gates:
 
     @property
     def allowed_causes(self) -> list[str]:
-        """The causes of damage that `allow` names, by either of their names."""
+        """The kinds of damage in a pair of samples that `allow` permits. For example, allowing the artefact "soft"
+        permits its synonym, the cause "blur"."""
         return [FAULTS[name].cause for name in self.allow or () if FAULTS[name].has_synonym and self.allows(name)]
 
 
 def read_gates(path: Path) -> Gates:
-    """Raises UserError if a gates file cannot be read or is not valid."""
+    """Read a gates file. Raises UserError if it cannot be read or is not valid."""
     try:
         return parse_gates(path.read_bytes(), str(path))
     except OSError as error:
@@ -98,7 +124,7 @@ def read_gates(path: Path) -> Gates:
 
 
 def default_gates(suite: str) -> Gates:
-    """The gates that come with the package. Raises UserError for a suite without any."""
+    """Return a suite's gates that come with the package. Raises UserError for a suite without any."""
     folder = files("pdmd.benchmark").joinpath("gates")
     names = sorted(f.name.removesuffix(".toml") for f in folder.iterdir() if f.name.endswith(".toml"))
     if suite not in names:
@@ -109,7 +135,7 @@ def default_gates(suite: str) -> Gates:
 
 @dataclass(frozen=True)
 class _GateTable:
-    """A gate in a file, under its metric's name."""
+    """The schema of a table [gate.METRIC] in a gates file."""
 
     margin: float
     require: Literal["not-worse", "non-inferior"] = NOT_WORSE
@@ -120,6 +146,8 @@ class _GateTable:
 
 @dataclass(frozen=True)
 class _GatesFile:
+    """The schema of a gates file. The last three keys are the limits for --same-seed."""
+
     gate: Mapping[str, _GateTable] = field(default_factory=dict)
     level: Annotated[float, Range(0.5, 1, without=(0.5, 1))] = stats.LEVEL
     suite: str | None = None
@@ -133,8 +161,10 @@ class _GatesFile:
 
 
 def parse_gates(text: str | bytes, where: str) -> Gates:
-    """Parse gates from TOML text, and add the default gates on fidelity to the prompt where the text has none. Raises
-    UserError if the text is invalid."""
+    """Parse the text of a gates file, which messages call `where`. Raises UserError if the text is invalid.
+
+    The default gates on fidelity to the prompt are added, unless the text has its own.
+    """
     try:
         file = read(_GatesFile, parse_toml(text), f"gates {where}")
     except ValueError as error:
@@ -193,20 +223,20 @@ def _check_count_names(file: _GatesFile, count_names: Mapping[str, str], where: 
 
 
 def for_small_frames(gates: Gates) -> Gates:
-    """The gates with their margins for small frames."""
+    """Return the gates with each margin replaced by the margin for small frames, where a gate has one."""
     adapted = [replace(gate, margin=gate.small_frames_margin or gate.margin) for gate in gates.gates]
     return replace(gates, gates=tuple(adapted))
 
 
 def check_margin(where: str, metric: str, margin: float, max_margin: float) -> None:
-    """Raises UserError unless a gate's margin lies between 0 and `max_margin`."""
+    """Raise UserError unless a gate's margin lies strictly between 0 and `max_margin`."""
     allowed = Range(0, max_margin, without=(0, max_margin))
     if margin not in allowed:
         raise UserError(f"gates {where}, gate.{metric}: margin = {margin:g} is out of range: {allowed}")
 
 
 def check_suite(gates: Gates, suite: str) -> None:
-    """Raises UserError for gates of another suite, or of pairs from the same seed."""
+    """Raise UserError if the gates are meant for another suite, or have limits that only apply to --same-seed."""
     if gates.pair_limits:
         keys = ", ".join(PAIR_METRICS[name].gate for name in gates.pair_limits)
         raise UserError(f"gates {gates.source}: only pairs from the same seed have {keys}; add --same-seed")
@@ -215,7 +245,11 @@ def check_suite(gates: Gates, suite: str) -> None:
 
 
 def needed(gates: Gates) -> list[str]:
-    """The metrics that a result must have for these gates to be judged."""
+    """Return the metrics that a result must have so that these gates can be judged.
+
+    Optional gates need nothing, and neither do the gates on fidelity to the prompt and on content. A metric that is
+    computed from both results is replaced by the metric that a single result stores for it.
+    """
     exempt = *PROMPT_FIDELITY_METRICS, *CONTENT
     names = [gate.metric for gate in gates.gates if not gate.optional and gate.metric not in exempt]
     return [MISSING_REASON_FROM.get(name, name) for name in names]

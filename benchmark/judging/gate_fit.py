@@ -1,8 +1,12 @@
-"""Whether gates fit two results: which gates apply by default, which are refused, and which cannot be judged.
+"""Checks that a set of gates fits the two results that it is to judge.
 
-A gate that somebody asked for is judged on comparable values, or the job is not green: `check_gates` refuses it, or
-`unjudged_gates` fails it. Only an optional gate is skipped, and only if the base lacks its metric, or if the student
-was measured by a pdmd that did not have the metric yet.
+A gate limits how much the student, the model being judged, may lose against the base in one metric. judge.py asks this
+module which gates apply by default, which are refused, and which cannot be judged. A user's metric is one that was
+given with --metric.
+
+A gate that somebody asked for must never be skipped silently. If it has no comparable values, either `check_gates`
+refuses it with an error, or `unjudged_gates` makes it fail. The exception is an optional gate. It is skipped if the
+base lacks its metric, or if the student was measured by a version of pdmd that did not have the metric yet.
 """
 
 from __future__ import annotations
@@ -25,7 +29,11 @@ from .gate_files import Gate, Gates, check_margin, check_suite, default_gates
 
 
 def gates_for(results: AlignedResults) -> Gates:
-    """The suite's default gates, except those on a user's metric of the same name, for which no margin was chosen."""
+    """Return the default gates of the results' suite.
+
+    A gate is dropped if a user's metric has taken the name of its built-in metric, since the margin was not chosen for
+    the user's metric.
+    """
     base, student = results.base.result, results.student.result
     gates = default_gates(base.suite)
     fitting = [gate for gate in gates.gates if not (is_custom(base, gate.metric) or is_custom(student, gate.metric))]
@@ -33,8 +41,11 @@ def gates_for(results: AlignedResults) -> Gates:
 
 
 def with_user_gates(gates: Gates, results: AlignedResults) -> Gates:
-    """Add a gate for each metric of --metric that states a margin, unless the gates name it. The student's margin
-    counts if it has one. If the student has the metric, the gate is optional, so an older baseline gets a caveat."""
+    """Return the gates plus a gate for each user's metric that states a margin and has no gate yet.
+
+    If both results state a margin, the student's counts. The new gate is optional if the student has the metric, so
+    that an older base without the metric only causes a caveat.
+    """
     base, student = results.base.result, results.student.result
     margins: dict[str, float] = {}
     for result in base, student:
@@ -50,7 +61,11 @@ def with_user_gates(gates: Gates, results: AlignedResults) -> Gates:
 
 
 def check_gates(gates: Gates, results: AlignedResults) -> None:
-    """Raise UserError for gates of another suite, or on metrics that neither result has."""
+    """Raise UserError if the gates do not fit the results.
+
+    They do not fit if they are for another suite, if neither result has the metric of a required gate, if a margin is
+    out of range, or if there is nothing to compare.
+    """
     base, student = results.base.result, results.student.result
     check_suite(gates, base.suite)
     available = {metric.name for metric in (*base.metrics, *student.metrics)}
@@ -84,12 +99,13 @@ def _failed_measurements(result: Result) -> dict[str, str]:
 
 
 def unjudged_gates(gates: Gates, results: AlignedResults) -> dict[str, str]:
-    """The gates that fail because they have no comparable values, with the reason."""
+    """Return the reason, by metric, for each gate that fails because it has no comparable values."""
     reasons = {gate.metric: _why_unjudged(gate, results) for gate in gates.gates}
     return {metric: reason for metric, reason in reasons.items() if reason}
 
 
 def _why_unjudged(gate: Gate, results: AlignedResults) -> str:
+    """Return why a gate fails for lack of comparable values, or an empty string if it can be judged or skipped."""
     metric = gate.metric
     in_base, in_student = can_compare(results.base, metric), can_compare(results.student, metric)
     if in_base and in_student:
@@ -113,8 +129,11 @@ def _why_unjudged(gate: Gate, results: AlignedResults) -> str:
 def check_planned_gates(
     base: SavedResult, gates: Gates | None, codes: Mapping[str, MetricCode], gated: Sequence[str]
 ) -> None:
-    """Raises UserError if a gate on a stored base's metric of --metric could not be judged. `codes` are those of the
-    metrics that the student will have, and `gated` names those of them that state a margin."""
+    """Raise UserError before a benchmark starts, if a gate on a user's metric of the stored base could not be judged.
+
+    That is so if the student will lack the metric, or will measure it with other code. `codes` identifies the code of
+    each user's metric that the student will have, and `gated` names those of them that state a margin.
+    """
     in_gates_file = {gate.metric for gate in gates.gates} if gates else set()
     lacking = []
     for metric, metric_spec in user_metrics_of(base.result).items():

@@ -1,10 +1,16 @@
-"""The rules that give each gate and each count its status. judge.py applies the first three.
+"""The rules that give each gate and each count of faulty samples its status: passed, undecided or failed.
 
-1. A gate has a margin and one row, or two for flow and sharpness. A row has one loss and one interval.
+The student is the model being judged, and the base is the model that it is compared with. A gate limits the student's
+loss in one metric to a margin. A count says how many samples of each model have an artefact, such as flicker. A
+non-inferior gate is a strict gate, which demands proof that the loss is within the margin. judge.py applies rules 1
+to 3 with the first functions of this file. The later functions decide the counts and the gate on speed.
+
+1. A gate has one row, or two for optical flow and sharpness. A row is one way of measuring the loss, with its
+   confidence interval.
 2. A row fails if its interval lies wholly beyond the margin, passes if it lies wholly within, and is otherwise
    undecided. A gate has the status of its worst row. A non-inferior gate fails unless it passes.
-3. The verdict (checks.py) is the worst status of all gates and counts of artefacts. An undecided secondary gate that
-   shows no loss does not count.
+3. The verdict (checks.py) is the worst status of all gates and counts of artefacts. A secondary gate only backs up the
+   suite's main question, so it does not count if it is undecided and shows no loss.
 4. A count of an artefact fails if it is proven to have risen, and by more than is allowed. An unproven rise by more
    than half of the samples is undecided, or fails if no good sample looks like that. Several artefacts are also
    counted together, so that damage of several kinds counts no less than damage of one kind. A blank, noisy or frozen
@@ -18,8 +24,9 @@ One row is enough to fail, so the rows share the rate of false alarms, 1 - level
 (Bonferroni). All rows have to pass, so each upper end has the full rate (intersection-union). Neither end falls if a
 prompt gets worse (stats.subset_interval), so more damage never improves a verdict.
 
-In a benchmark of several rounds, each round gets a share of both error rates (rounds.py). An early round's verdict ends
-the run, so there a rule that has no error rate either gets one or stays undecided:
+With --until-decided, a benchmark runs in rounds, and each round gets a share of both error rates (samples/rounds.py).
+A round is early if more prompts can follow. Its verdict ends the run, so in an early round, a rule that has no error
+rate either gets one or stays undecided:
 
 7. A non-inferior gate fails only if the loss is shown, and the gate on speed does not fail.
 8. An undecided secondary gate counts if its loss seems to be over half of its margin.
@@ -48,12 +55,14 @@ from .sensitivity import POWER, Sensitivity
 
 #: The names of the rows of a gate that has two.
 MEAN, TYPICAL, AT_EQUAL_CONTRAST = "mean", "typical prompt", "at equal contrast"
-#: The student may have an artefact in this share of the samples more than the base has. If that is more, it may have
-#: ALLOWED_GROWTH times the base's count more: what a base often shows is a part of its style.
+#: The share of the samples with an artefact may rise by ALLOWED_RISE, or by ALLOWED_GROWTH times the base's share if
+#: that is more, because what a base often shows is a part of its style. For example, a share of 0 may become 0.05, and
+#: a share of 0.4 may become 0.6.
 ALLOWED_RISE, ALLOWED_GROWTH = 0.05, 0.5
 #: A rise by more than this share of the samples is too rare by chance to need a correction for the number of artefacts.
 OBVIOUS_RISE = 0.5
-#: Artefacts that are detected against a partner get this share of the false-alarm rate, and the others get the rest.
+#: Paired artefacts, such as blur, are detected by comparing a sample with the other model's sample for its prompt. They
+#: get this share of the false-alarm rate, and the other artefacts get the rest.
 PAIRED_ALPHA_SHARE = 0.2
 #: An artefact comes and goes by chance if the base alone has it in this many prompts.
 CHANCE_PROMPTS = 3
@@ -61,8 +70,11 @@ CHANCE_PROMPTS = 3
 
 @dataclass(frozen=True)
 class Loss:
-    """The loss from the `base`'s average over `n` prompts to the `student`'s, and its interval, in the unit of the
-    margin. Too few prompts have no interval."""
+    """One row of a gate: the loss from the `base`'s average over `n` prompts to the `student`'s average.
+
+    The loss and its interval are in the unit of the margin, and positive if the student is worse. `interval` is None if
+    there are too few prompts. `name` is empty for a metric's plain row.
+    """
 
     name: str
     n: int
@@ -77,12 +89,19 @@ class Loss:
 class Outcome:
     """What a gate decided. The numbers are those of its worst row, in the unit of the margin.
 
+    require     the kind of gate: "not-worse", "non-inferior" or "min_speedup"
     bound       the end of the row's interval that can fail the gate: lower for not-worse, upper for non-inferior
     level       the one-sided confidence of that end
     rows        all rows of the gate, the worst first
-    counts      False if the gate is undecided and does not hold up the verdict
+    counts      False if the gate is undecided but does not affect the verdict
 
-    sensitivity.py explains the other numbers, which decide nothing.
+    The other numbers come from sensitivity.py, and decide nothing:
+
+    adjusted    the p-value of the gate's test
+    detectable  the smallest true loss that would probably fail a not-worse gate
+    power       the probability that a loss of twice the margin fails a not-worse gate
+    unchanged   the probability that a model without any loss passes a non-inferior gate
+    needed      about how many prompts would decide an undecided gate
     """
 
     metric: str
@@ -110,10 +129,11 @@ class Outcome:
 
 
 def losses_of(paired: PairedValues) -> dict[str, Difference]:
-    """A metric's losses, by the names of their rows.
+    """Return the ways in which a metric's loss is measured, by the name of their row. Most metrics have only the row
+    "".
 
-    The mean flow sees a loss in the fast clips, and the typical prompt sees a loss in the slow clips. Sharpness grows
-    with the square of the contrast, so its second row takes away what added contrast has given.
+    For optical flow, the mean shows a loss in the fast clips, and the typical prompt shows a loss in the slow clips.
+    Sharpness grows with the square of the contrast, so its second row takes away what added contrast has given.
     """
     if paired.is_flow and paired.base_moves:
         return {MEAN: RatioOfMeans(paired.base, paired.student, paired.is_visible), TYPICAL: paired.losses}
@@ -124,7 +144,8 @@ def losses_of(paired: PairedValues) -> dict[str, Difference]:
 
 
 def rows_of(paired: PairedValues, tails: tuple[float, float]) -> list[Loss]:
-    """A metric's rows, without a status. `tails` are the chances that the true loss lies below or above an interval."""
+    """Return a metric's rows, still without a status. `tails` are the chances that the true loss lies below and above
+    each interval."""
     rows = []
     for name, losses in losses_of(paired).items():
         first, second = losses.average(losses.first), losses.average(losses.second)
@@ -139,7 +160,7 @@ def rows_of(paired: PairedValues, tails: tuple[float, float]) -> list[Loss]:
 
 
 def with_sensitivity(outcome: Outcome, paired: PairedValues, tails: tuple[float, float]) -> Outcome:
-    """An outcome with the numbers that say what its gate could have shown, if its worst row has an interval."""
+    """Return the outcome with its bound and the numbers from sensitivity.py, if its worst row has an interval."""
     row = outcome.rows[0]
     if row.interval is None:
         return outcome
@@ -159,25 +180,33 @@ def with_sensitivity(outcome: Outcome, paired: PairedValues, tails: tuple[float,
 
 
 def may_fail_later(outcome: Outcome) -> bool:
-    """Whether a gate that an early round leaves undecided has a real chance to fail with more prompts."""
+    """Return whether a gate that an early round leaves undecided has a real chance to fail with more prompts."""
     return outcome.require == NON_INFERIOR or any(row.loss > outcome.margin / 2 for row in outcome.rows)
 
 
 def is_secondary_without_loss(outcome: Outcome, paired: PairedValues) -> bool:
-    """Whether an undecided gate is secondary, and its interval does not even show a loss. A base that was compared with
-    itself is perfect, so a loss against it shows nothing either."""
+    """Return whether a gate is undecided, is secondary, and has an interval that does not even show a loss (rule 3).
+
+    If the base's values come from comparing each sample with itself, they are perfect. A loss against them then shows
+    nothing either.
+    """
     if outcome.status != UNDECIDED or not paired.is_secondary:
         return False
     return outcome.bound is None or outcome.bound <= 0 or paired.base_against_itself
 
 
 def decide_artefacts(gates: Gates, counts: Mapping[str, PairedCounts]) -> dict[str, str]:
-    """The status of each artefact's count, before the gates' `allow` applies."""
+    """Return the status of each artefact's count, by the artefact's name, before the gates' `allow` applies."""
     return decide_with_groups(gates, counts)[0]
 
 
 def decide_with_groups(gates: Gates, counts: Mapping[str, PairedCounts]) -> tuple[dict[str, str], list[str]]:
-    """The statuses of `decide_artefacts`, and the artefacts that have the worst status only as a joint count."""
+    """Return the status of each artefact's count (rule 4), and the artefacts that owe their status to a joint count.
+
+    Each artefact is first judged alone. Then groups of artefacts are counted together. If a group comes out worse than
+    every status so far, its main artefacts get its status. The list names the main artefacts of the last such group,
+    and is empty if there was none.
+    """
     judged = [name for name in counts if not gates.allows(name)]
     total_failures, counts = _discount_hidden_artefacts(judged, counts)
     statuses = {name: _status_of_count([name], paired, counts, gates) for name, paired in counts.items()}
@@ -226,8 +255,10 @@ def _artefact_groups(names: Sequence[str]) -> list[list[str]]:
 def _groups_with_total_failures(
     names: Sequence[str], total_failures: list[str], counts: Mapping[str, PairedCounts]
 ) -> list[list[str]]:
-    """The `total_failures`, alone and with each other artefact that has risen. In a larger group, an unrelated artefact
-    of the base could cancel them."""
+    """Return the `total_failures` as one group, and that group with each single other artefact that has risen.
+
+    The groups are kept small, because in a larger group an unrelated artefact of the base could cancel them.
+    """
     if not total_failures:
         return []
     groups = [total_failures]
@@ -240,11 +271,10 @@ def _groups_with_total_failures(
 def _status_of_count(
     names: Sequence[str], paired: PairedCounts, counts: Mapping[str, PairedCounts], gates: Gates
 ) -> str:
-    """The status of the count of one artefact, or of several together.
+    """Return the status of `paired`, the count of the samples that have any of the artefacts `names` (rules 4 and 9).
 
-    It is proven if nearly all samples have it, or if a sign test over prompts shows that it has risen. The tests share
-    the false-alarm rate (Bonferroni), but only with the artefacts of their kind that come and go by chance. So a
-    further artefact of the student never makes another test stricter.
+    `counts` has the counts of all artefacts. A rise is proven if nearly all samples have the artefact, or by a sign
+    test over prompts.
     """
     detector_of = detectors()
     alpha = _false_alarm_rate(names, paired, counts, gates)
@@ -284,7 +314,10 @@ def _false_alarm_rate(
 
 
 def _p_of_allowed_rise(paired: PairedCounts) -> float:
-    """The p-value of "the count has risen by no more than is allowed". Binomial tests must reject both allowances."""
+    """Return the p-value of "the count has risen by no more than is allowed".
+
+    ALLOWED_RISE and ALLOWED_GROWTH each get a binomial test. Both tests must reject, so the larger p-value counts.
+    """
     in_base, in_student = int(paired.base.sum()), int(paired.student.sum())
     n_base, n_student = len(paired.base), len(paired.student)
     # Does the student have too few clean samples for a rise of only ALLOWED_RISE?
@@ -295,7 +328,7 @@ def _p_of_allowed_rise(paired: PairedCounts) -> float:
 
 
 def _may_rise_too_far(names: Sequence[str], paired: PairedCounts, allowance: float, alpha: float) -> bool:
-    """Whether a count that passes an early round has a real chance to fail with more prompts."""
+    """Return whether a count that would pass an early round has a real chance to fail with more prompts (rule 9)."""
     if paired.worse and set(names) <= set(TOTAL_FAILURES):
         return True
     too_frequent = paired.base.mean() + 2 * allowance
@@ -303,7 +336,10 @@ def _may_rise_too_far(names: Sequence[str], paired: PairedCounts, allowance: flo
 
 
 def _main_artefacts(names: Sequence[str], together: PairedCounts, counts: Mapping[str, PairedCounts]) -> list[str]:
-    """The artefacts to report, largest rise first. An artefact is skipped if earlier ones cover all its samples."""
+    """Return the artefacts of a group that are worth reporting, the largest rise first.
+
+    After the first, an artefact is skipped if it has not risen, or if the earlier artefacts cover all its samples.
+    """
     main: list[str] = []
     unexplained = together.student
     for name in sorted(names, key=lambda name: -counts[name].rise):
@@ -314,7 +350,8 @@ def _main_artefacts(names: Sequence[str], together: PairedCounts, counts: Mappin
 
 
 def decide_majority(is_damaged: np.ndarray, gates: Gates) -> str:
-    """The status of damage against a reference, from which of the student's samples have it, bool (n,)."""
+    """Return the status of damage against a reference (rules 5 and 10). `is_damaged`, bool (n,), says which of the
+    student's samples have the damage."""
     damaged, sound = int(is_damaged.sum()), int((~is_damaged).sum())
     if gates.is_early and sign_test(max(damaged, sound), min(damaged, sound)) > gates.share * (1 - gates.level):
         return UNDECIDED
@@ -324,17 +361,22 @@ def decide_majority(is_damaged: np.ndarray, gates: Gates) -> str:
 
 
 def exceeds_sound_rises(row: MetricSpec, factor: float) -> bool:
+    """Return whether a rise by this `factor` is more than any good model shows in the metric that `row` describes."""
     return row.max_sound_rise is not None and factor > row.max_sound_rise
 
 
 def is_inflated(row: MetricSpec, rise: float, interval: Interval | None) -> bool:
-    """Whether a metric has clearly risen, and by a larger share than in any sound model."""
+    """Return whether a metric has clearly risen, and by more than in any good model (rule 6). `rise` and its `interval`
+    are shares of the base's value."""
     return interval is not None and interval.low > 0 and exceeds_sound_rises(row, 1 + rise)
 
 
 def decide_speed(gates: Gates, speedup: Speedup | None) -> tuple[Outcome, ...]:
-    """The outcome of the gate on speed, if the gates have one. It fails if the two times cannot be compared. A
-    slow student is undecided if its time comes from a few stalls, which may be compilation."""
+    """Return the outcome of the gate on speed, or an empty tuple if the gates have no `min_speedup`.
+
+    The gate fails if the student is too slow, or if the two times cannot be compared. A slow student is only undecided
+    in an early round, or if its time comes from a few stalls, which may be compilation.
+    """
     if gates.min_speedup is None:
         return ()
     if speedup is None:

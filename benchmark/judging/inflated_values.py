@@ -1,4 +1,10 @@
-"""A rise that no sound student shows is no merit: blotches multiply the sharpness, and boiling multiplies the flow."""
+"""Finds metrics that have risen too far to be believed.
+
+Artefacts can look like gains: blotches multiply the sharpness, and boiling (texture that churns from frame to frame)
+multiplies the optical flow. Such metrics state the largest rise over the base that a good student shows
+(`MetricSpec.max_sound_rise`). judge.py passes all changes through `without_merit`, so that a larger rise is reported as
+undecided and not as an improvement.
+"""
 
 from __future__ import annotations
 
@@ -16,13 +22,17 @@ from .checks import UNDECIDED, Check
 from .comparison import Change, Judged
 from .gates import MEAN, is_inflated
 
-#: A student may restore the motion that its base had lost. So up to this factor, more flow is only suspicious if the
-#: steadiness has fallen by more than the default gate's margin, as it does in boiling clips.
+#: A student may restore the motion that its base had lost. So up to the factor MAX_RESTORED, more flow is only
+#: suspicious if the steadiness has fallen too, as it does in boiling clips. MAX_STEADINESS_LOSS is the default gate's
+#: margin for that fall.
 MAX_RESTORED, MAX_STEADINESS_LOSS = 4.0, 0.05
 
 
 def without_merit(changes: Sequence[Change], results: AlignedResults) -> tuple[tuple[Change, ...], tuple[Check, ...]]:
-    """Mark inflated changes as undecided. Returns all changes, and a count that names the inflated metrics."""
+    """Return all changes with the inflated ones marked as undecided, and one undecided check that names them.
+
+    There is no check if no metric is inflated.
+    """
     marked, phrases = [], []
     risen_prompts: list[str] = []
     for change in changes:
@@ -74,6 +84,8 @@ def _rise_in_words(change: Change) -> str:
 
 
 def _is_restored_motion(metric: str, factor: float, changes: Sequence[Change]) -> bool:
+    """Return whether a rise by this `factor` is more optical flow that looks like real motion: the rise is moderate,
+    and the steadiness was measured and has hardly fallen."""
     if metric.removesuffix(DIS) != FLOW or factor > MAX_RESTORED:
         return False
     steadiness = [change for change in changes if change.metric.removesuffix(DIS) == "steadiness"]

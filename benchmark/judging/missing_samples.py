@@ -1,4 +1,9 @@
-"""Count the base's samples that the student lacks. They are gated like an artefact, since they may be the hard ones."""
+"""Counts the samples that the base has and the student lacks.
+
+The student is the model being judged, and the base is the model that it is compared with. The missing samples may be
+the hard ones, so skipping them could flatter the student. judge.py therefore treats them like an artefact: the count
+fails unless the user's gates allow it.
+"""
 
 from __future__ import annotations
 
@@ -13,8 +18,11 @@ from .checks import FAILED, Check
 
 
 def check_missing(results: AlignedResults) -> tuple[Check, ...]:
-    """One count of the prompts without a sample and of the unreadable samples. Empty if no prompt is missing and at
-    most MAX_DAMAGED_SHARE of another tool's samples are unreadable. A prompt may have fewer seeds than in the base."""
+    """Return one failed check that counts the student's absent prompts and unreadable samples, or no check at all.
+
+    There is no check if nothing is missing. If another tool made the samples, up to MAX_DAMAGED_SHARE of them may be
+    unreadable. A prompt may always have fewer seeds than in the base.
+    """
     base, student = results.base.by_prompt, results.student.by_prompt
     absent, unreadable = [], []  # prompt ids; `unreadable` has one for each sample
     present_samples = 0

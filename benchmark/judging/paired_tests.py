@@ -1,4 +1,14 @@
-"""A metric or an artefact in two results, prompt by prompt, and the scales on which a loss is measured."""
+"""The statistics of a paired comparison: how much the student has lost against the base, with a confidence interval.
+
+The student is the model being judged, and the base is the model that it is compared with. The file has three parts:
+
+- The scales, `Difference` and its subclasses, turn two arrays of values into a loss and its interval. A scale works
+  with drops, such as differences of logarithms, and `stated` converts a drop into the loss that users see.
+- `PairedValues` holds one metric's values in both results, prompt by prompt, and chooses the scale for them.
+- `PairedCounts` holds which samples of both results have an artefact.
+
+align/paired_values.py and artefact_counts.py build the last two, and gates.py decides on them.
+"""
 
 from __future__ import annotations
 
@@ -15,8 +25,8 @@ from ..metrics.optical_flow import MAX_SLOW_DRIFT
 from ..metrics.table import DIS, FLOW, gate_spec, spec
 from ..stats import Cells, Interval, PValue
 
-#: Pixels a frame. A clip with less flow stands still. Of the built-in world's 440 rendered clips, the still ones are
-#: below it by a factor of 1000, and the moving ones are all above it.
+#: In pixels a frame. A clip with less optical flow stands still. Of the built-in world's 440 rendered clips, the
+#: still ones are below it by a factor of 1000, and the moving ones are all above it.
 FLOW_FLOOR = 0.01
 #: Flow below this share of another flow looks like no motion beside it.
 VISIBLE_SHARE = 0.1
@@ -26,8 +36,12 @@ MAX_GAIN = 1e6  # as a factor: keeps the intervals of very uneven prompts finite
 
 
 class Difference:
-    """The scale of most metrics: how far the mean drops from `first` to `second`, float64 (n,), one value per prompt.
-    Only the prompts in `counted`, bool (n,), count; by default all do."""
+    """The scale of most metrics: how far the mean drops from `first` to `second`.
+
+    Both are float64 (n,), with one value per prompt. `first` is the base if higher values are better, and otherwise the
+    student, so that a positive drop is always a loss. Only the prompts that `counted` marks, bool (n,), count; by
+    default all do.
+    """
 
     name = "difference"
 
@@ -46,43 +60,45 @@ class Difference:
 
     @property
     def weights(self) -> np.ndarray:
-        """The drop of several prompts is the sum of their drops over the sum of these weights (n,)."""
+        """The weight of each prompt (n,). The drop of several prompts is the sum of their drops, divided by the sum of
+        their weights."""
         return np.ones(len(self.first))
 
     @property
     def loss(self) -> float:
-        """The drop of all prompts together, as users state it."""
+        """The drop of all counted prompts together, in the unit of margins and reports."""
         if not self.n:
             return 0.0
         return self.stated(self.drops[self.counted].sum() / self.weights[self.counted].sum())
 
     def average(self, values: np.ndarray) -> float:
-        """The average of one side from which `loss` follows."""
+        """Return the average of `first` or `second`, of the kind that `loss` compares."""
         return float(values[self.counted].mean()) if self.n else 0.0
 
     def interval(self, tails: tuple[float, float]) -> Interval:
-        """The interval of `loss`, which misses the truth on either side with the probabilities `tails`."""
+        """Return the interval of `loss`. `tails` are the chances that the true loss lies below and above it."""
         of_drops = stats.subset_interval(self.drops * self.counted, self.weights * self.counted, tails)
         return Interval(self.stated(of_drops.low), self.stated(of_drops.high), of_drops.level, of_drops.method)
 
     def p_value(self) -> PValue:
-        """p-value of "no difference"."""
+        """Return the p-value of "no difference"."""
         return stats.sign_flip(self.drops[self.counted])
 
     @staticmethod
     def stated(drop: float) -> float:
-        """A drop in the unit of margins and reports."""
+        """Return a drop in the unit of margins and reports."""
         return float(drop)
 
 
 class Ratio(Difference):
-    """The scale of optical flow and sharpness: differences of logarithms, so that every prompt has the same weight.
-    Users state a drop as the share that is lost."""
+    """The scale of optical flow and sharpness. Drops are differences of logarithms, so that every prompt has the same
+    weight. The stated loss is the share that is lost: from 10 to 8 is a loss of 0.2."""
 
     name = "ratio"
 
     @property
     def floor(self) -> float:
+        """Smaller values are raised to this value, because zero has no logarithm."""
         return FLOW_FLOOR
 
     @cached_property
@@ -90,7 +106,7 @@ class Ratio(Difference):
         return np.log(np.maximum(self.first, self.floor)) - np.log(np.maximum(self.second, self.floor))
 
     def average(self, values: np.ndarray) -> float:
-        """The geometric mean."""
+        """Return the geometric mean."""
         return math.exp(super().average(np.log(np.maximum(values, self.floor))))
 
     @staticmethod
@@ -99,7 +115,7 @@ class Ratio(Difference):
 
 
 class SmallRatio(Ratio):
-    """The scale "ratio" for a metric with values below FLOW_FLOOR."""
+    """The scale "ratio" for a metric with values below FLOW_FLOOR, which needs a lower floor."""
 
     @property
     def floor(self) -> float:
@@ -107,8 +123,8 @@ class SmallRatio(Ratio):
 
 
 class RisingRatio(Ratio):
-    """The scale "ratio" if lower values are better, so that `second` is the base. Users state a loss as the share of
-    the base's value by which the student's is higher."""
+    """The scale "ratio" if lower values are better, so that `second` is the base. The stated loss is the share by which
+    the student's value is higher: from 10 to 12 is a loss of 0.2."""
 
     @property
     def floor(self) -> float:
@@ -120,13 +136,14 @@ class RisingRatio(Ratio):
 
 
 def _floor_below(values: np.ndarray) -> float:
-    """What zero counts as: FLOW_FLOOR, or a tenth of the smallest value if some are below that."""
+    """Return the value that zero counts as: FLOW_FLOOR, or a tenth of the smallest positive value if any is as small as
+    FLOW_FLOOR."""
     small = values[(values > 0) & (values <= FLOW_FLOOR)]
     return float(small.min()) / 10 if len(small) else FLOW_FLOOR
 
 
 class RatioOfMeans(Difference):
-    """The share of the mean that is lost. Large values dominate it."""
+    """The scale whose loss is the share of the arithmetic mean that is lost. Prompts with large values dominate it."""
 
     name = "ratio"
 
@@ -150,11 +167,14 @@ class MeanShare(Difference):
 
 
 class Share(MeanShare):
-    """The scale of shares if each value is yes (1) or no (0). A few equal answers do not show that there is no loss, so
-    it has an interval of its own."""
+    """The scale of shares if each value is yes (1) or no (0).
+
+    A few equal answers do not show that there is no loss, so this scale uses Newcombe's interval instead.
+    """
 
     @cached_property
     def cells(self) -> Cells:
+        """The two-by-two table of the prompts' answers."""
         first, second = self.first > 0.5, self.second > 0.5
         return Cells(
             both=int((first & second).sum()),
@@ -174,8 +194,11 @@ SCALES = {"difference": Difference, "ratio": Ratio, "share": Share}
 
 
 def scale_of(metric: str, first: np.ndarray, second: np.ndarray, name: str = "") -> type[Difference]:
-    """The scale of this `name`, by default the metric's own. `Share` needs a yes or no for each prompt, so means over
-    several seeds get `MeanShare`."""
+    """Return the class of the scale on which these values of a metric are compared.
+
+    `name` is a key of SCALES, and by default the scale that the metric declares. `Share` needs a yes or no for each
+    prompt, so means over several seeds get `MeanShare`. Ratios of very small values get `SmallRatio`.
+    """
     scale = SCALES[name or spec(metric).scale]
     values = np.concatenate([first, second])
     if scale is Share and not np.isin(values, (0.0, 1.0)).all():
@@ -191,14 +214,14 @@ class PairedValues:
 
     direction            which values are better: "higher" or "lower"
     same                 whether both results measured the same files
-    problem              why the other prompts have no pair of values
-    left_out             the damaged samples, which do not count as a problem
+    problem              why the metric cannot be judged, such as prompts without a pair of values; None if it can
+    left_out             notes on damaged samples that were left out, but do not count as a problem
     base_against_itself  whether the base's values come from comparing each of its samples with itself
     nearly_still         the prompts whose clips at most drift slowly, on both sides (artefacts/slow_drift.py)
     moving_visibly       the prompts whose motion is visible on either side, even if their flow is low
     scale_name           the scale that the results record for the metric
     contrast_gain        for sharpness: the student's contrast over the base's (n,), if both results have it
-    user_spec            the row that the results record for a metric of --metric
+    user_spec            the description that the results record for a user's metric (--metric)
     """
 
     metric: str
@@ -219,6 +242,7 @@ class PairedValues:
 
     @property
     def is_secondary(self) -> bool:
+        """Whether the metric only backs up the suite's main question."""
         return (self.user_spec or gate_spec(self.metric)).secondary
 
     @property
@@ -238,7 +262,7 @@ class PairedValues:
 
     @cached_property
     def losses(self) -> Difference:
-        """The drops that make the student worse. Slow drift is neither a loss nor a gain."""
+        """The values on their scale, in the order that makes a drop a loss of the student."""
         base = self.base
         student = np.where(self._is_among(self.nearly_still), base, self.student)  # slow drift is no loss and no gain
         if self.is_flow:
@@ -270,7 +294,11 @@ class PairedValues:
 
     @cached_property
     def _least_visible_flow(self) -> np.ndarray:
-        """In pixels a frame, for each prompt (n,)."""
+        """The flow above which each prompt counts as moving (n,), in pixels a frame.
+
+        It is VISIBLE_SHARE of the base's mean flow, within fixed limits. For a prompt that is known to move visibly, it
+        is only FLOW_FLOOR.
+        """
         mean = self.base.mean() if len(self.base) else 0.0
         beside_others = np.clip(VISIBLE_SHARE * mean, FLOW_FLOOR, MAX_SLOW_DRIFT)
         return np.where(self._is_among(self.moving_visibly), FLOW_FLOOR, beside_others)
@@ -282,8 +310,13 @@ class PairedValues:
 
 @dataclass(frozen=True)
 class PairedCounts:
-    """Which samples of the `base` and of the `student` have an artefact, bool (n,), and the numbers of their prompts.
-    `in_twos` says that two prompts with the artefact are only one piece of evidence."""
+    """Which samples of the two results have an artefact.
+
+    base, student                  whether each sample has the artefact, bool (n,)
+    base_prompts, student_prompts  the number of each sample's prompt (n,), counted from 0
+    in_twos                        whether the artefact comes in twos, as duplicates do, so that two prompts with it are
+                                   only one piece of evidence
+    """
 
     base: np.ndarray
     student: np.ndarray
@@ -293,8 +326,11 @@ class PairedCounts:
 
     @staticmethod
     def together(counts: Sequence[PairedCounts]) -> PairedCounts:
-        """Several artefacts as one. A sample has it if it has any of them, except those that both sides show equally
-        often for its prompt: these belong to the prompt, and would hide the others."""
+        """Return the joint count of several artefacts, in which a sample counts if it has any of them.
+
+        An artefact is ignored for a prompt in which both sides show it equally often. There it belongs to the prompt,
+        and would hide the other artefacts.
+        """
         base_prompts, student_prompts = counts[0].base_prompts, counts[0].student_prompts
         in_base, in_student = [], []
         for paired in counts:
@@ -305,14 +341,17 @@ class PairedCounts:
         return PairedCounts(np.any(in_base, axis=0), np.any(in_student, axis=0), base_prompts, student_prompts, in_twos)
 
     def without_falls_in(self, ruined: PairedCounts) -> PairedCounts:
-        """The counts without the prompts in which the artefact has fallen while `ruined` has risen."""
+        """Return the counts with this artefact cleared in the prompts where it has fallen while `ruined` has risen.
+
+        `ruined` counts a total failure, such as blank samples, which merely hides this artefact.
+        """
         is_hidden = (self._rises < 0) & (ruined._rises > 0)
         base, student = self.base & ~is_hidden[self.base_prompts], self.student & ~is_hidden[self.student_prompts]
         return replace(self, base=base, student=student)
 
     @property
     def rise(self) -> float:
-        """As a share of the samples."""
+        """The share of the student's samples that have the artefact, minus the base's share."""
         return float(self.student.mean() - self.base.mean())
 
     @property
@@ -322,17 +361,21 @@ class PairedCounts:
 
     @property
     def better(self) -> int:
+        """How many prompts have the artefact in a smaller share of the student's samples than of the base's."""
         return self._evidence(self._rises < 0)
 
     @property
     def p(self) -> float:
+        """The one-sided p-value of a sign test over prompts, which is small if the artefact has risen."""
         return stats.sign_test(self.worse, self.better)
 
     @cached_property
     def _rises(self) -> np.ndarray:
+        """The `rise` within each prompt (prompts,)."""
         base_shares = np.bincount(self.base_prompts, self.base) / np.bincount(self.base_prompts)
         student_shares = np.bincount(self.student_prompts, self.student) / np.bincount(self.student_prompts)
         return student_shares - base_shares
 
     def _evidence(self, prompts: np.ndarray) -> int:
+        """Return how many independent pieces of evidence the marked `prompts` are."""
         return math.ceil(prompts.sum() / 2) if self.in_twos else int(prompts.sum())

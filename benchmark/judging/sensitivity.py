@@ -1,4 +1,9 @@
-"""What a gate could have shown, and how many prompts it needs. These figures are advice, and decide nothing."""
+"""Estimates what a gate could have shown with its prompts, and how many prompts it would need to be decided.
+
+A gate allows the student a loss of at most `margin` in a metric. A "not-worse" gate fails if the confidence interval of
+the loss lies wholly beyond the margin, and any gate passes if the interval lies wholly within. gates.py stores these
+estimates in the gate's outcome. They are advice for the user, and decide nothing.
+"""
 
 from __future__ import annotations
 
@@ -11,13 +16,20 @@ from ..stats import ROUNDING, Interval
 from .paired_tests import MAX_GAIN, Ratio, RisingRatio
 
 POWER = 0.8  # the probability of detection at which a loss counts as detectable
-#: The power that advice plans for. It is higher, because the estimate is rough and every row has to be decided.
+#: The power that advice plans for. It is higher, because the estimate is rough and every loss has to be decided.
 ADVISED_POWER = 0.95
 
 
 @dataclass(frozen=True)
 class Sensitivity:
-    """The normal approximation to a row's interval, in which ratios are logarithms."""
+    """The normal approximation to the confidence interval of one loss. Ratios are approximated as logarithms.
+
+    tails      the chances that the true loss lies below and above the interval
+    scale      the name of the metric's scale (paired_tests.py); on the scale "ratio", a loss is a share of the base
+    direction  which values of the metric are better
+
+    Below, `ndtr` is the standard normal distribution function, and `ndtri` is its inverse.
+    """
 
     loss: float
     interval: Interval
@@ -28,7 +40,10 @@ class Sensitivity:
 
     @property
     def p_of_staying_within(self) -> float:
-        """The p-value of "the loss is within the margin", adjusted for the number of rows."""
+        """The p-value of "the loss is within the margin", adjusted for multiple tests.
+
+        All losses that can fail a comparison share the lower tail, so the ratio of the tails is Bonferroni's factor.
+        """
         p = ndtr(-self._excess / self._error_below)
         return min(1.0, float(p) * self.tails[1] / self.tails[0])
 
@@ -56,8 +71,11 @@ class Sensitivity:
         return float(ndtr(self._on_normal_scale(self.margin) / self._error_above + ndtri(self.tails[1])))
 
     def prompts_needed(self, prompts: int) -> int:
-        """About how many prompts decide the row with ADVISED_POWER: at least twice the present `prompts`. A
-        loss that is closer to the margin than half the margin counts as half a margin away."""
+        """Return about how many prompts would decide the gate with the probability ADVISED_POWER.
+
+        The answer is at least twice the present number of `prompts`. A loss that is very close to the margin would need
+        endless prompts, so it counts as half a margin away.
+        """
         if self._excess > 0:  # the gate is heading for a failure, which the lower end decides
             error, tail = self._error_below, self.tails[0]
         else:
@@ -68,6 +86,7 @@ class Sensitivity:
 
     @property
     def _excess(self) -> float:
+        """How far the loss lies beyond the margin; negative if it lies within."""
         return self._on_normal_scale(self.loss) - self._on_normal_scale(self.margin)
 
     @property
@@ -79,6 +98,8 @@ class Sensitivity:
         return self._standard_error(self.interval.high, self.tails[1])
 
     def _standard_error(self, end: float, tail: float) -> float:
+        """Return the standard error that would put an end of the interval at `end`. The interval may be asymmetric, so
+        each end has its own."""
         distance = abs(self._on_normal_scale(end) - self._on_normal_scale(self.loss))
         return max(ROUNDING, distance / -float(ndtri(tail)))
 

@@ -1,5 +1,13 @@
-"""What a sound student may change in its base's scene: the tone, and where things are. Each function undoes one such
-change in the student's signature, so that damaged_pairs.py can judge what remains."""
+"""Undoes the harmless changes that a good ("sound") student may make to the scene of the base, its reference model.
+
+A student may change the tone (brightness, contrast and amount of colour), and it may put things in other places.
+damaged_pairs.py undoes both with `with_tone_of` and `with_things_in_place`, and then judges the differences that
+remain.
+
+The functions work on signatures, not on pixels. A sample's signature holds its key frames (the first, the middle and
+the last) as coarse grids of cells. Each cell has a luma, two chroma values and two logarithmic amounts of detail. A
+cell's "look" is the first four of these numbers.
+"""
 
 from __future__ import annotations
 
@@ -18,13 +26,17 @@ NEUTRAL = 128  # the chroma of grey
 SAME_LOOK = 20.0
 MAX_MOVED = 1 / 3  # of a frame's cells; if more of them differ, the two samples share no background
 MAX_GROWTH = 2  # a thing that has moved may cover this many times as many cells as in the base
-MIN_TURNED_UP = 0.2  # of the changed cells show a thing that has moved; the others show its edges and what it uncovers
-MIN_IN_ONE_PLACE = 0.9  # of all changed cells, if a model's changes count as lying in one place
+#: If a thing has moved, at least this share of the changed cells show it. The others show its edges and what it
+#: uncovers.
+MIN_TURNED_UP = 0.2
+MIN_IN_ONE_PLACE = 0.9  # a model's changes lie in one place if that place has this share of all changed cells
 
 
 def with_tone_of(base: Signature, student: Signature) -> Signature:
-    """The student's signature with the base's brightness, contrast and amount of colour. All frames get the same
-    correction, and hues stay as they are."""
+    """Return the student's signature with the base's brightness, contrast and amount of colour.
+
+    All frames get the same correction, and hues stay as they are.
+    """
     base_cells, cells = np.asarray(base.cells, np.float32), student.cells.astype(np.float32)
     contrast_gain = _gain(base_cells[..., LUMA].std(), cells[..., LUMA].std())
     colour_gain = _gain(abs(base_cells[..., CHROMA] - NEUTRAL).mean(), abs(cells[..., CHROMA] - NEUTRAL).mean())
@@ -37,18 +49,22 @@ def with_tone_of(base: Signature, student: Signature) -> Signature:
 
 
 def _gain(in_base: np.floating, in_student: np.floating) -> float:
+    """Return the factor from the base's amount to the student's, limited to MAX_GAIN in either direction."""
     return float(np.clip((in_student + 1) / (in_base + 1), 1 / MAX_GAIN, MAX_GAIN))
 
 
 def changed_cells(base: Signature, student: Signature) -> np.ndarray:
-    """Which cells of two signatures of one shape look different, bool (key frames, rows, columns)."""
+    """Return which cells look different in two signatures of the same shape, bool (key frames, rows, columns)."""
     return np.linalg.norm(_looks(student) - _looks(base), axis=-1) > SAME_LOOK
 
 
 def stuck_cells(changed: Sequence[np.ndarray]) -> np.ndarray:
-    """The place in which most pairs differ throughout, as with a decoder's broken tile, bool (rows, columns).
-    `changed` has the `changed_cells` of each pair. There is no such place if the pairs also differ elsewhere, since
-    sound students redraw the middle of most pictures."""
+    """Return the place where most pairs differ in every key frame, bool (rows, columns).
+
+    Such a place is a defect, such as a decoder's broken tile, and not a thing that has moved. `changed` has the
+    `changed_cells` of each pair. No cell is marked if the pairs also differ elsewhere, since good students redraw the
+    middle of most pictures.
+    """
     share_of_pairs = np.mean([cells.all(axis=0) for cells in changed], axis=0)
     place = cv2.dilate((share_of_pairs > 0.5).astype(np.uint8), np.ones((3, 3), np.uint8)).astype(bool)
     changes = np.sum([cells.mean(axis=0) for cells in changed], axis=0)
@@ -58,8 +74,11 @@ def stuck_cells(changed: Sequence[np.ndarray]) -> np.ndarray:
 
 
 def with_things_in_place(base: Signature, student: Signature, is_stuck: np.ndarray) -> Signature:
-    """The student's signature with the base's cells wherever it only shows what the base shows elsewhere, and not much
-    more of it. The cells that `is_stuck` marks, bool (rows, columns), stay as they are."""
+    """Return the student's signature with the base's cells put back wherever something has merely moved.
+
+    A changed cell counts as moved if the base has its look somewhere, and the student does not have many more cells of
+    that look. The cells that `is_stuck` marks, bool (rows, columns), stay as they are.
+    """
     base_looks, student_looks = _looks(base), _looks(student)
     changes = changed_cells(base, student)
     if changes.mean(axis=(1, 2)).max() > MAX_MOVED:
@@ -79,16 +98,19 @@ def with_things_in_place(base: Signature, student: Signature, is_stuck: np.ndarr
 
 
 def _has_moved_thing(old_looks: np.ndarray, new_looks: np.ndarray) -> bool:
-    """Whether some of the looks (n, 4) that the changed cells have lost turn up in other changed cells. A hole in the
-    colour of the background takes something away, and brings none of it back."""
+    """Return whether enough of the changed cells now have a look that one of the changed cells had in the base.
+
+    The arguments are the looks of those cells in the base and in the student, both (n, 4). This tells a moved thing
+    from a hole in the colour of the background, which removes a look and puts it nowhere else.
+    """
     return len(new_looks) > 0 and bool((_count_similar(new_looks, old_looks) > 0).mean() >= MIN_TURNED_UP)
 
 
 def _looks(signature: Signature) -> np.ndarray:
-    """The tone and the detail of each cell, float32 (key frames, rows, columns, 4)."""
+    """Return the luma, the two chroma values and the detail of each cell, float32 (key frames, rows, columns, 4)."""
     return signature.cells[..., : DETAIL + 1].astype(np.float32)
 
 
 def _count_similar(looks: np.ndarray, frame: np.ndarray) -> np.ndarray:
-    """For each of these `looks` (n, 4), how many cells of a `frame` (rows, columns, 4) look the same."""
+    """Return, for each of the `looks` (n, 4), how many cells of a `frame` (..., 4) look the same."""
     return (cdist(looks, frame.reshape(-1, frame.shape[-1])) <= SAME_LOOK).sum(axis=1)

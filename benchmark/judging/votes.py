@@ -1,4 +1,10 @@
-"""People's votes: read from the files that the page of blind.py saves, and counted."""
+"""Reads and counts people's votes on whether the student's samples or the base's are better.
+
+A voting page (render/comparison_report/blind_page.py) shows anonymous pairs of samples (blind_pairs.py), and saves each
+person's answers as a JSON file, a ballot. `pdmd compare --votes` reads these files with `read_ballots`. `count_votes`
+then works out the student's share of the votes, with a confidence interval. Votes are only reported, and do not affect
+the verdict.
+"""
 
 from __future__ import annotations
 
@@ -18,13 +24,13 @@ from ..stats import LEVEL, Interval, _wilson_arms
 from .align.aligned_results import AlignedResults
 from .blind_pairs import QUESTION, blind_pairs
 
-SCORE_OF_LEFT = {"left": 1.0, "same": 0.5, "right": 0.0}  # by answer
+SCORE_OF_LEFT = {"left": 1.0, "same": 0.5, "right": 0.0}  # what each answer gives to the left sample
 MAX_VOTERS = 1000  # if more people would have to vote, hardly anybody sees a difference
 
 
 @dataclass(frozen=True)
 class Vote:
-    """The names of both clips, and which one was preferred."""
+    """The anonymous names of the two samples on the screen, and which of them was preferred."""
 
     left: str
     right: str
@@ -43,7 +49,7 @@ class Ballot:
 
 @dataclass(frozen=True)
 class Ballots:
-    """One ballot for each session, by its file. `left_out` says why other files do not count, one line each."""
+    """One ballot for each person's session, by its file. `left_out` has a line for each file that does not count."""
 
     by_file: Mapping[Path, Ballot]
     left_out: tuple[str, ...]
@@ -51,11 +57,13 @@ class Ballots:
 
 @dataclass(frozen=True)
 class Preference:
-    """How people answered a question.
+    """How people answered one question.
 
-    `share` is the student's part of the votes; a vote for no difference (`ties`) gives half to each side. `interval` is
-    None if a single person voted, or all on one prompt. `more` votes on the same prompts would probably decide: 0 if it
-    is decided, None if even those of MAX_VOTERS people would not.
+    share     the student's share of the votes; a vote for "no difference" gives half to each side
+    interval  the confidence interval of the share; None if a single person voted, or if all votes are on one prompt
+    ties      how many of the `votes` are for "no difference"
+    more      how many more votes on the same prompts would probably decide: 0 if the question is decided, and None if
+              even MAX_VOTERS people would not decide it, or if there is no interval
     """
 
     question: str
@@ -94,8 +102,11 @@ class Preference:
 
 
 def read_ballots(paths: Sequence[Path]) -> Ballots:
-    """The votes in files, and in the JSON files of folders. Raises UserError if a path does not exist, or none has
-    votes."""
+    """Read the ballots in these files, and in the JSON files of these folders.
+
+    If a person saved several files, the one with the most votes counts. Raises UserError if a path does not exist, or
+    if no file is a ballot.
+    """
     by_session: dict[str, tuple[Path, Ballot]] = {}
     left_out = []
     for path in _ballot_files(paths):
@@ -128,8 +139,10 @@ def _ballot_files(paths: Sequence[Path]) -> list[Path]:
 
 
 def count_votes(ballots: Ballots, results: AlignedResults) -> tuple[tuple[Preference, ...], tuple[str, ...]]:
-    """How people answered each question, and a line for each file that is left out. Raises UserError if no vote is on
-    these results."""
+    """Return how people answered each question, and lines about the files and votes that were left out.
+
+    Raises UserError if no vote is on the samples of these results.
+    """
     # A pair is known by the anonymous names of its two samples, whichever was on the left.
     pair_by_names = {frozenset(pair.files): pair for pair in blind_pairs(results)}
     left_out = list(ballots.left_out)
@@ -155,7 +168,10 @@ def count_votes(ballots: Ballots, results: AlignedResults) -> tuple[tuple[Prefer
 
 
 def preference(question: str, prompts: Sequence[str], people: Sequence[str], shares: Sequence[float]) -> Preference:
-    """The student's share of the votes. Each vote has its prompt, its person and what it gives to the student.
+    """Return the student's share of the votes on one question, with its interval.
+
+    The three sequences have an entry for each vote: its prompt, its voter, and what it gives to the student (0, 0.5 or
+    1).
 
     Votes on one prompt are correlated, and so are the votes of one person. The variance allows for both: Cameron,
     Gelbach and Miller 2011, J. Business & Economic Statistics 29:238. It gives the effective number of independent
@@ -202,7 +218,10 @@ def _further_votes_needed(
 
 
 def _variance(scores: np.ndarray, groups: Iterable[object]) -> float:
-    """The variance of a mean whose values depend on each other within groups; there are two or more."""
+    """Return the variance of the mean of `scores` (n,), if the scores within a group depend on each other.
+
+    `groups` names the group of each score, and must have at least two different groups.
+    """
     number_of_group: dict[object, int] = {}
     group_numbers = []
     for group in groups:
@@ -212,7 +231,7 @@ def _variance(scores: np.ndarray, groups: Iterable[object]) -> float:
 
 
 def _effective_votes(share: float, variance: float | np.ndarray, n: float | np.ndarray) -> np.ndarray:
-    """The number of independent votes, at most n, whose share has this variance."""
+    """Return the number of independent votes, at most `n`, whose share would have this variance."""
     variance_of_one_vote = share * (1 - share)
     if not variance_of_one_vote:
         return np.floor(n)

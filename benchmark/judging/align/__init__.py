@@ -1,11 +1,13 @@
-"""Line up the values of two results, prompt by prompt.
+"""Lines up two saved results, so that the gates can compare them prompt by prompt.
 
-values.py           `align`: everything that the gates will look at
+The student is the model that is being judged, and the base is the model that it is compared with. Start with values.py.
+
+values.py           `align`, the entry point, which collects everything that the gates will look at
 comparable.py       gives paired samples the same id, and checks that both results measured the same thing
-pair_checks.py      whether two sides have any usable pair; folders are checked before they are scored
-estimators.py       which estimator of flow, and which weights, have measured a result
-libraries.py        the libraries whose versions differ between the results
-aligned_results.py  two results with matched ids, and which of their samples can be compared
-paired_values.py    one metric's values in both results
-equal_noise.py      optical flow, measured again where one clip is noisier than its partner
+pair_checks.py      checks that two sides have any usable pair of samples; folders are checked before they are scored
+estimators.py       says which estimator of optical flow, and which weights, have measured a result
+libraries.py        names the libraries whose versions differ between the results
+aligned_results.py  holds two results with matched ids, and says which of their samples can be compared
+paired_values.py    pairs each metric's values in the two results
+equal_noise.py      measures optical flow again where a clip is noisier than the clip that it is paired with
 """

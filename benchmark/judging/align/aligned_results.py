@@ -1,4 +1,13 @@
-"""Two results with matched sample ids: which of their samples can be compared, and whether the files are identical."""
+"""Two saved results whose samples have been paired, and the questions that the rules of a comparison ask about them.
+
+comparable.py builds an `AlignedResults` from the student, which is the model being judged, and the base that it is
+compared with. The class says which samples can be compared, which must be left out, and whether both sides hold the
+same files. It works on the rows of items.csv, which has one row for each sample, and opens no sample.
+
+A sample's `Key` is the id of its prompt and its seed. Its partner is the other result's sample for the same prompt,
+with the same seed if there is one. Wherever a tuple has two sides, the base comes first. An unreadable sample has "0"
+in the column `frames`, and the column `look` holds a tiny thumbnail.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +33,7 @@ from ..gate_files import SMALL_FRAMES
 from .pair_checks import format_pairs, formats_of
 
 T = TypeVar("T")
-#: Thumbnails of a pair that correlate less than this show different scenes.
+#: Two samples show different scenes if their thumbnails correlate less than this.
 OTHER_SCENE = 0.5
 
 
@@ -39,16 +48,18 @@ class AlignedResults:
 
     @cached_property
     def other_noise(self) -> frozenset[str]:
-        """The prompts whose seeds differ on purpose. For all other prompts, only seeds that both results have count."""
+        """The prompts that the two models sampled with different seeds on purpose, so that all their samples count. For
+        any other prompt, only the seeds that both results have count."""
         return frozenset(without_common_seed(self.base.samples, self.student.samples))
 
     @cached_property
     def rows(self) -> tuple[dict[Key, ItemRow], dict[Key, ItemRow]]:
-        """The rows of the base and of the student, by sample."""
+        """The rows of items.csv of the base and of the student, by the key of each sample."""
         return _by_sample(self.base), _by_sample(self.student)
 
     def in_both(self, base: Mapping[Key, T], student: Mapping[Key, T]) -> tuple[dict[Key, T], dict[Key, T]]:
-        """Both mappings, restricted to the samples that both have. Prompts in `other_noise` keep all their samples."""
+        """Return both mappings without the samples that only one of them has. The prompts in `other_noise` keep all
+        their samples."""
         shared = base.keys() & student.keys()
 
         def comparable(side: Mapping[Key, T]) -> dict[Key, T]:
@@ -58,7 +69,8 @@ class AlignedResults:
 
     @property
     def unpaired_seeds(self) -> list[str]:
-        """For each side, a phrase that counts its samples whose prompt is in the other result but whose seed is not."""
+        """Phrases such as "3 samples of the base", for the samples that are left out because the other result has their
+        prompt but not their seed."""
         shared_prompts = self.base.by_prompt.keys() & self.student.by_prompt.keys()
         phrases = []
         for side, rows, compared in zip(("base", "student"), self.rows, self.in_both(*self.rows), strict=True):
@@ -76,17 +88,19 @@ class AlignedResults:
 
     @cached_property
     def readable(self) -> tuple[Mapping[str, list[ItemRow]], Mapping[str, list[ItemRow]]]:
-        """The samples of the base and of the student, by prompt id, that both have and that can be read in both."""
+        """The rows of the base and of the student, by prompt id, for the samples that can be read on both sides."""
         base, student = self.in_both(_readable(self.rows[0]), _readable(self.rows[1]))
         return grouped(base.values(), itemgetter("id")), grouped(student.values(), itemgetter("id"))
 
     @property
     def has_seeds(self) -> bool:
+        """Whether any prompt has more than one readable sample of the student to compare."""
         return any(len(rows) > 1 for rows in self.readable[1].values())
 
     @cached_property
     def black_pairs(self) -> frozenset[Key]:
-        """The pairs with a black image on either side, as long as their prompt has enough other pairs."""
+        """The keys of the pairs that are skipped because either image is black. A prompt's pairs are not skipped if
+        fewer than MIN_REMAINING would remain."""
         black = {key_of(row) for row in (*self.base.black_images, *self.student.black_images)}
         for side in self.readable:
             for rows in side.values():
@@ -97,8 +111,11 @@ class AlignedResults:
 
     @cached_property
     def ruined_in_base(self) -> Mapping[Key, str]:
-        """The base's files that are noise or blank, unlike their partners. They are no reference, so the built-in
-        metrics skip their pairs. Empty if most of the base is like that. Black images are in `black_pairs`."""
+        """The names of the base's files that are noise or blank while their partners are not, by key.
+
+        Such a file cannot serve as a reference, so the built-in metrics skip its pair. The mapping is empty if most of
+        the base is like that. Black images are not listed here, but in `black_pairs`.
+        """
         base = self.base_samples
         if not base.has("look"):
             return {}
@@ -113,18 +130,22 @@ class AlignedResults:
 
     @cached_property
     def averaged_with_black(self) -> frozenset[str]:
-        """The prompts whose stored values include black images: in a result up to version 0.6.0, or because the base
-        has too few other images. If only the student has too few, that is a real loss, so the prompt is not listed."""
+        """The prompts whose stored values include black images.
+
+        That happens if the base has too few other images for the prompt, and in results up to version 0.6.0, which did
+        not skip black images. If only the student has too few other images, that is a real loss, so the prompt is not
+        listed.
+        """
         prompts = {row["id"] for row in self.base.items if is_black_image(row)}
         prompts -= {row["id"] for row in self.base.black_images}
         for saved in self.base, self.student:
-            if JUDGING not in saved.result.provenance:
+            if JUDGING not in saved.result.provenance:  # a result up to version 0.6.0
                 prompts.update(row["id"] for row in saved.black_images)
         return frozenset(prompts)
 
     @cached_property
     def other_format(self) -> Mapping[str, str]:
-        """The prompts whose samples differ in size or frame rate, and how."""
+        """For each prompt whose first samples differ in size or frame rate, a sentence that states both formats."""
         base, student = self.readable
         differing = {}
         for prompt in base:
@@ -137,13 +158,14 @@ class AlignedResults:
 
     @property
     def format_advice(self) -> str:
-        """How to bring all pairs to one size and frame rate."""
+        """Advice to the user on how to bring all pairs to one size and frame rate."""
         formats = formats_of(self.base), formats_of(self.student)
         return how_to_match(format_pairs(self.pairs, formats), (self.base.home, self.student.home))
 
     @cached_property
     def other_length(self) -> list[tuple[ItemRow, ItemRow]]:
-        """The pairs of clips that differ in length. Tools that convert clips often lose one frame."""
+        """The base's row and the student's row of each pair of clips that differ in length. A difference of one frame
+        does not count, because tools that convert clips often lose one."""
         base, student = self.rows
         differing = []
         for key, base_row in base.items():
@@ -156,7 +178,8 @@ class AlignedResults:
 
     @cached_property
     def samples(self) -> tuple[Samples, Samples]:
-        """The samples of the base and of the student that can be compared: readable in both, and of the same format."""
+        """The samples of the base and of the student that can be compared, each with its partner. They are readable on
+        both sides, and have the same size and frame rate."""
         base, student = self.readable
         ids = [key for key in base if key in student and key not in self.other_format]
         return _with_partners(ids, base, student), _with_partners(ids, student, base)
@@ -171,8 +194,8 @@ class AlignedResults:
 
     @property
     def pairing_advice(self) -> str:
-        """The options to type if the files were paired by their names alone, and most pairs look unrelated; else
-        empty."""
+        """Advice on which options to type if the files were paired by their names alone and most pairs look unrelated.
+        It is empty otherwise."""
         if not (all(sample.only_named for sample in self.student.samples) and self.show_other_scenes):
             return ""
         or_sets = ", or compare the images with --as sets" if self.what == "images" else ""
@@ -203,12 +226,13 @@ class AlignedResults:
 
     @cached_property
     def what(self) -> str:
-        """The word for the samples."""
+        """The word for the samples in messages: "images" or "clips"."""
         rows = *self.base.items, *self.student.items
         return "images" if all(row["frames"] in ("0", "1") for row in rows) else "clips"
 
     @property
     def has_small_frames(self) -> bool:
+        """Whether all of the base's samples have a short side of fewer than SMALL_FRAMES pixels."""
         base = self.base_samples
         if not base.rows:
             return False
@@ -224,8 +248,10 @@ class AlignedResults:
 
     @cached_property
     def same_files(self) -> bool:
-        """Whether both results were measured on the same files. The checksums decide; if an older result has none, all
-        values that both results have must be equal."""
+        """Whether both results were measured on the same files.
+
+        Usually the checksums decide. If an older result has none, all values that both results have must be equal.
+        """
         base, student = self.rows
         if not base or base.keys() != student.keys():
             return False
@@ -241,14 +267,21 @@ class AlignedResults:
 
     @property
     def is_unchanged(self) -> bool:
-        """Whether a model has the same files as its own baseline. A teacher is often accepted as the baseline too, and
-        a student should never equal that one."""
+        """Whether the base is an accepted baseline of this very model, and has the same files.
+
+        The same files are not enough: a teacher is often accepted as the baseline too, and a student should never equal
+        its teacher.
+        """
         return self.same_files and self.base.result.is_baseline and _is_same_model(self.base, self.student)
 
 
 def _is_same_model(base: SavedResult, student: SavedResult) -> bool:
-    """Whether two results with the same files are meant to be of one model. pdmd's students may be trained again under
-    any name. Of another tool's samples only the folder is known. Other models keep their name, weights and LoRAs."""
+    """Return whether two results with the same files are meant to come from one model.
+
+    Any two of pdmd's students count as one model, because a student may be trained again under any name. For another
+    tool's samples only the folder is known, so the folders must agree. Any other model must have the same name, weights
+    and LoRAs.
+    """
     base_model, student_model = _model_record(base), _model_record(student)
     if base_model.get("kind") == student_model.get("kind") == "student":
         return True
@@ -275,8 +308,11 @@ def _readable(rows: Mapping[Key, ItemRow]) -> dict[Key, ItemRow]:
 def _with_partners(
     ids: Sequence[str], this_side: Mapping[str, list[ItemRow]], other_side: Mapping[str, list[ItemRow]]
 ) -> Samples:
-    """The samples of these prompts, each with its partner: the other side's sample with the same seed, or else its
-    first sample of the prompt."""
+    """Return one side's samples of the prompts `ids`, each with its partner. Both sides map prompt ids to rows.
+
+    The partner is the other side's sample with the same seed. If there is none, it is the other side's first sample of
+    the prompt.
+    """
     rows, partners = [], []
     for prompt in ids:
         candidates = other_side[prompt]

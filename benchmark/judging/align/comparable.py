@@ -1,4 +1,13 @@
-"""Which samples of two results belong together, and whether the results measured the same thing."""
+"""Pairs the samples of two saved results, and refuses results that did not measure the same thing.
+
+The student is the model being judged, and the base is the model that it is compared with. A comparison only means
+something if both had the same prompts, seeds and sample format, and were measured by the same estimators.
+`check_comparable` checks this for two finished results, and `check_planned` checks the settings before a benchmark
+generates anything.
+
+Each group of properties has a function that yields `Agreement`s. The first agreement whose two values differ becomes an
+error, which names both values and says what to do.
+"""
 
 from __future__ import annotations
 
@@ -32,8 +41,9 @@ from .estimators import RAFT, flow_of, weights_of
 from .libraries import VERSION_KEYS, estimator_versions
 from .pair_checks import check_formats, check_pairs, format_pairs, formats_of
 
-#: The settings that two results must share, and their keys in generation.json. If a result does not record a setting,
-#: items.csv decides. The batch size may differ: it only changes the last digits of samples.
+#: The settings that two results must share: the name in messages -> the section and the key in generation.json. If a
+#: result does not record a setting, items.csv decides. The batch size may differ: it only changes the last digits of
+#: samples.
 SETTINGS = {
     "suite version": ("suite", "version"),
     "prompt file's sha256": ("prompts", "sha256"),
@@ -51,7 +61,8 @@ INCIDENTAL = ("device", "weights", "trunk_weights", "earlier_sha256")
 
 
 class Agreement(NamedTuple):
-    """A property that has to agree, with its two values. Its `topic` chooses the advice if they differ."""
+    """A property that must be equal in both results. `what` names it in the error, and `topic` chooses the advice that
+    the error gives."""
 
     what: str
     in_base: Any
@@ -63,7 +74,10 @@ Agreements = Iterator[Agreement]
 
 
 def with_same_ids(base: SavedResult, student: SavedResult) -> AlignedResults:
-    """Pair the samples of two results, so that paired samples have the same id and comparable seeds."""
+    """Pair the samples of two results, so that paired samples have the same id and comparable seeds.
+
+    Results whose files were paired by name before keep those pairs, with the notes on how the names were read.
+    """
     table = paired_before(base.samples, student.samples)
     if table:
         stored_notes = student.result.generation.get("model", {}).get("paired", [])
@@ -77,12 +91,11 @@ def with_same_ids(base: SavedResult, student: SavedResult) -> AlignedResults:
 def check_comparable(
     base: SavedResult, student: SavedResult, same_noise: bool = True, by_prompt: bool = True
 ) -> AlignedResults:
-    """Pair the samples of two results. Raises UserError, naming both values, if the results do not measure the same
-    thing.
+    """Return two results with their samples paired. Raises UserError if the results do not measure the same thing.
 
     The models, their steps and their guidance may differ, since they are what is compared. Without `same_noise`, the
     seeds may differ too. With `by_prompt`, mixed sizes or frame rates are allowed, because the samples will be compared
-    pair by pair. Without it, both results' means must be over samples of the same format.
+    pair by pair. Without `by_prompt`, both results' means must be over samples of the same format.
     """
     check_has_samples(base)
     check_has_samples(student)
@@ -111,8 +124,10 @@ def check_comparable(
 
 
 def check_planned(base: SavedResult, generation: Mapping[str, Any], folder: Path) -> None:
-    """Raises UserError if the samples that this content of generation.json describes could not be compared with a
-    stored base. Their result would go into `folder`."""
+    """Raise UserError if the samples of a planned benchmark could not be compared with a stored base.
+
+    `generation` is what the benchmark will write to generation.json, and `folder` is where its result will go.
+    """
     check_has_samples(base)
     if base.result.stopped_early:
         raise UserError(_stopped_early_message(base))
@@ -225,8 +240,10 @@ def _advice_to_remeasure_flow(student: SavedResult, base: SavedResult, flow: str
 
 
 def _settings(base: SavedResult, student: SavedResult, same_noise: bool) -> Agreements:
-    """The settings with which the samples were generated. The seeds are left out without `same_noise`, and the
-    frame rate for images."""
+    """Yield the suite, and each of the SETTINGS that both results record.
+
+    The seeds are left out without `same_noise`, and the frame rate is left out for images.
+    """
     yield Agreement("suite", base.result.suite, student.result.suite)
     has_images = _has_only_images(base) or _has_only_images(student)
     for what, (section, key) in SETTINGS.items():
@@ -251,19 +268,19 @@ def _settings(base: SavedResult, student: SavedResult, same_noise: bool) -> Agre
 
 
 def _is_same_rate(base_fps: object, student_fps: object) -> bool:
-    """Tools that convert clips round their frame rate."""
+    """Return whether two frame rates agree, allowing for tools that round the rate when they convert a clip."""
     if nearly(base_fps, student_fps):
         return True
     return is_rounded_rate(frame_format(0, 0, str(base_fps)).fps, frame_format(0, 0, str(student_fps)).fps)
 
 
 def _has_only_images(saved: SavedResult) -> bool:
-    """An unreadable sample has 0 frames."""
+    """Return whether all readable samples have a single frame. An unreadable sample has 0 frames."""
     return {row["frames"] for row in saved.items} - {"0"} == {"1"}
 
 
 def _metrics(base: SavedResult, student: SavedResult) -> Agreements:
-    """The unit, direction and estimator of each metric that both results have."""
+    """Yield the unit, the direction and the estimator of each metric that both results have."""
     for metric in base.result.metrics:
         other = student.result.metric(metric.name)
         if other is None:
@@ -276,6 +293,7 @@ def _metrics(base: SavedResult, student: SavedResult) -> Agreements:
 
 
 def _topic_of(name: str) -> Literal["", "flow", "judge", "weights"]:
+    """Return the topic of the advice if an estimator differs. `name` is a metric, or an entry of the provenance."""
     if name == "flow" or spec(name).of_flow:
         return "flow" if name.removesuffix(DIS) in ("flow", FLOW) else ""
     if name == "prompt_match":  # a vision-language model judges this metric
@@ -284,7 +302,7 @@ def _topic_of(name: str) -> Literal["", "flow", "judge", "weights"]:
 
 
 def _estimators(base: SavedResult, student: SavedResult) -> Agreements:
-    """The provenance of the networks and algorithms that measured the samples."""
+    """Yield what the provenance records about each network or algorithm that measured both results, its name first."""
     for name, in_base in base.result.provenance.items():
         in_student = student.result.provenance.get(name)
         if not (isinstance(in_base, Mapping) and isinstance(in_student, Mapping) and "name" in in_base):
@@ -297,7 +315,10 @@ def _estimators(base: SavedResult, student: SavedResult) -> Agreements:
 
 
 def _prompt_texts(base: SavedResult, student: SavedResult) -> Agreements:
-    """Prompts that differ in more than punctuation. The files of one side may be known by their names alone."""
+    """Yield the prompts whose texts differ in more than punctuation.
+
+    An empty text is skipped, because the files of one side may be known by their names alone.
+    """
     base_texts, student_texts = base.first("prompt"), student.first("prompt")
     for key in sorted(base_texts.keys() & student_texts.keys()):
         before, after = compact(words(base_texts[key])), compact(words(student_texts[key]))
@@ -306,7 +327,11 @@ def _prompt_texts(base: SavedResult, student: SavedResult) -> Agreements:
 
 
 def _sample_formats(base: SavedResult, student: SavedResult, by_prompt: bool) -> Agreements:
-    """The sizes and frame rates behind the means, unless the samples will be compared one by one."""
+    """Yield the sizes and frame rates of the samples behind the two results' means, if they differ.
+
+    With `by_prompt`, nothing is yielded for results of mixed formats, or for two results from other tools. Their
+    formats are checked pair by pair instead.
+    """
     is_mixed = not all(map(base.averaged, base.items)) or not all(map(student.averaged, student.items))
     by_other_tools = base.may_lack_prompts and student.may_lack_prompts
     if by_prompt and (is_mixed or by_other_tools):
@@ -321,12 +346,13 @@ def _in_words(formats: set[FrameFormat]) -> str:
 
 
 def _averaged_formats(saved: SavedResult) -> set[FrameFormat]:
+    """Return the formats of the readable samples that are part of a result's means."""
     formats = [format_of(row) for row in saved.items if saved.averaged(row)]
     return {sample_format for sample_format in formats if sample_format}
 
 
 def _without_versions(metric: Metric, result: Result) -> str:
-    """A metric's estimator, without the versions of libraries that its name may have."""
+    """Return the name of a metric's estimator, without the versions of libraries that the name may contain."""
     text = metric.estimator
     for version in estimator_versions(result).values():
         text = text.replace(version, "")

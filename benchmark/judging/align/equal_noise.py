@@ -1,7 +1,11 @@
-"""Compare the optical flow of two clips at equal noise levels, because noise is measured as flow too.
+"""Compares the optical flow of two clips at equal noise levels, because estimators measure noise as motion too.
 
-If one clip of a pair is noisier, noise is added to the other clip and its flow is measured again. Compression alters
-weak noise, so for weak noise only the part of a difference that noise cannot explain counts.
+Otherwise a grainy student would seem to move more than the base, the model that it is compared with. values.py calls
+`under_equal_noise` with each prompt's flow in both results. A clip's partner is the other model's clip for the same
+prompt. If a clip is noisier than its partner, noise is added to the partner, and the partner's flow is measured again
+with DIS, OpenCV's estimator.
+
+Compression alters weak noise. So with weak noise, only the part of a difference that noise cannot explain counts.
 """
 
 from __future__ import annotations
@@ -33,9 +37,11 @@ from ...scoring.workers import TaskProgress, in_parallel
 from ..paired_tests import PairedValues
 from .aligned_results import AlignedResults
 
-#: Noise is in grey levels (SD). A larger difference than this changes the flow; clean films differ by up to 0.8.
+#: Noise is a standard deviation (SD) in grey levels. If two clips differ by more than this, the noise changes the flow.
+#: Clean films differ by up to 0.8.
 NOISE_TOLERANCE = 1
-#: The most noise in DIS's downscaled frames. At 8 to 10, DIS misses up to four fifths of the motion.
+#: The most noise that may remain in the frames once DIS has downscaled them. At 8 to 10, DIS misses up to four fifths
+#: of the motion.
 MAX_NOISE = 5
 #: Compression leaves noise above this level nearly unchanged.
 STRONG_NOISE = 4
@@ -46,8 +52,13 @@ BASE, STUDENT = 0, 1  # the two sides, as indices into tuples
 
 @dataclass(frozen=True)
 class PairedClip:
-    """A clip and its partner, as rows of items.csv. Their sides are 0 for the base and 1 for the student.
-    `extra_noise` would make the partner as noisy as the clip, in grey levels (SD); it is 0 if none is needed."""
+    """A clip and its partner.
+
+    side, partner_side  which model made each: BASE or STUDENT
+    row, partner        their rows of items.csv
+    is_pure_noise       whether the clip shows nothing but noise, unlike its partner
+    extra_noise         the noise that makes the partner as noisy as the clip, in grey levels (SD); 0 if none is needed
+    """
 
     side: int
     partner_side: int
@@ -80,9 +91,12 @@ class NoisyFrames:
 
 
 def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[PairedValues, list[str]]:
-    """The optical flow of two results at equal noise levels, and a note if any flow was measured again. That is
-    impossible if a clip is gone, RAFT measured the flow, or noise hides the motion. The prompt is then left out, unless
-    the noisier clip has less flow even so. A clip of pure noise counts as still."""
+    """Return the paired optical flow as it would be at equal noise levels, and a list of at most one note about it.
+
+    A clip of pure noise counts as still. For any other noisy clip, the partner is measured again. That is impossible if
+    the partner's file is gone, if RAFT measured the flow, or if the noise hides the motion. The prompt is then left
+    out, unless the noisier clip has less flow despite its noise.
+    """
     clips = list(_paired_clips(paired, results))
     pure_noise = [clip for clip in clips if clip.is_pure_noise]
     still = {(clip.side, key_of(clip.row)) for clip in pure_noise}
@@ -148,7 +162,7 @@ def _note(noisier: list[PairedClip], left_out: set[str]) -> str:
 
 
 def _paired_clips(paired: PairedValues, results: AlignedResults) -> Iterator[PairedClip]:
-    """The clips of both sides whose flow is compared."""
+    """Yield every clip whose flow is compared: first the student's clips, then the base's."""
     prompts, metric = set(paired.ids), paired.metric
     for side, partner_side in (STUDENT, BASE), (BASE, STUDENT):
         samples = results.samples[side]
@@ -165,10 +179,10 @@ def _paired_clips(paired: PairedValues, results: AlignedResults) -> Iterator[Pai
 
 
 def _flow_of_partner(results: AlignedResults, clip: PairedClip, progress: TaskProgress) -> float | None:
-    """The flow of a clip's partner with the extra noise; None if it cannot be measured."""
+    """Return the flow of a clip's partner with the extra noise added, or None if it cannot be measured."""
     progress.advance(0)
     estimator = VERSIONS.get(results.base.result.provenance.get("flow", {}).get("name", ""))
-    if not estimator:
+    if not estimator:  # only DIS can be run here
         return None
     try:
         saved = results.base if clip.partner_side == BASE else results.student
@@ -179,14 +193,15 @@ def _flow_of_partner(results: AlignedResults, clip: PairedClip, progress: TaskPr
 
 
 def _mostly_blank(row: ItemRow, metric: str) -> bool:
-    """Whether most of a clip's flow is RAFT's guess on blank frames. Noise cannot explain that, so the pair stays
-    in."""
+    """Return whether most of a clip's flow is RAFT's guess on blank frames. Noise cannot explain that flow, so the pair
+    is compared without adding any."""
     corrected = without_blank_frames(row, metric)
     return corrected is not None and corrected < float(row[metric]) / 2
 
 
 def _flow(path: Path, size: Size, noise: float, estimator: FlowEstimator) -> float:
-    """The mean flow of a clip with added `noise`. Raises OSError or UserError if it cannot be measured."""
+    """Return the mean flow of a clip with added `noise`, from the cache of scores if possible. Raises OSError or
+    UserError if the flow cannot be measured."""
     scores = cache.ScoreCache({"flow": estimator.provenance(), "noise": noise})
     cache_file = scores.named([digest(path), size], {path: state(path)})
     if row := cache.read(cache_file):

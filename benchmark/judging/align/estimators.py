@@ -1,4 +1,9 @@
-"""Which estimator of flow, and which weights, have measured a result."""
+"""Reads from a stored result which estimator of optical flow, and which networks' weights, have measured it.
+
+Values from different estimators or weights cannot be compared. So the commands use these functions to measure a new
+model, the student, in the same way as the stored base that it will be compared with. Optical flow comes either from the
+network RAFT or from a version of OpenCV's DIS. A `record` is one network's entry in a result's provenance.
+"""
 
 from __future__ import annotations
 
@@ -13,11 +18,14 @@ from ...results.saved import SavedResult
 from ..gate_files import Gates
 from .paired_values import can_compare
 
-RAFT = "RAFT"  # stands beside the names of DIS's versions
+RAFT = "RAFT"  # what `flow_of` returns for RAFT, in place of the name of a version of DIS
 
 
 def flow_of(saved: SavedResult) -> str | None:
-    """RAFT, or the version of DIS that measured a result; None if it has no flow that this version can measure."""
+    """Return the estimator of a result's optical flow: RAFT, or the name of a version of DIS.
+
+    Returns None if the result has no flow, or if this version of pdmd does not have its estimator.
+    """
     name = saved.result.provenance.get("flow", {}).get("name")
     if name == "raft_large":
         return RAFT
@@ -25,9 +33,12 @@ def flow_of(saved: SavedResult) -> str | None:
 
 
 def weights_of(record: Mapping[str, Any]) -> str | None:
-    """What identifies the weights in a network's provenance: their sha256, or their training if several published
-    files are known to hold it."""
-    if record.get("training") == "C_T_V1":
+    """Return a text that identifies a network's weights, or None if the record has none.
+
+    This is usually the file's sha256. Some weights are published in several files, and are identified by their training
+    instead, so that all those files count as the same.
+    """
+    if record.get("training") == "C_T_V1":  # torchvision's name for one of RAFT's checkpoints
         return "C_T_V1"
     if _is_published_vgg(record):
         return "ImageNet (VGG-16)"
@@ -46,7 +57,7 @@ def alternative_in(record: Mapping[str, Any]) -> WeightsSource | None:
 
 
 def networks_behind(saved: SavedResult) -> dict[str, Mapping[str, Any]]:
-    """The provenance of each network that measured a result, by its name in SOURCES."""
+    """Return the record of each network that measured a result, by the network's name in SOURCES."""
     records = {}
     for name, record in saved.result.provenance.items():
         network = spec(FLOW if name == "flow" else name).network
@@ -56,8 +67,11 @@ def networks_behind(saved: SavedResult) -> dict[str, Mapping[str, Any]]:
 
 
 def networks_to_match(base: SavedResult, gates: Gates | None) -> set[str]:
-    """The base's networks that a student needs too: RAFT, and those without which a gate would fail. The default gates
-    judge every network's metrics."""
+    """Return the names of the base's networks that must measure the student too.
+
+    These are RAFT, and the networks without which one of the `gates` (the limits on the loss in each metric) would
+    fail. None stands for the default gates, which judge the metrics of every network.
+    """
     metrics = [gate.metric for gate in gates.gates] if gates else METRICS
     gated = {spec(metric).network for metric in metrics if can_compare(base, metric)}
     return networks_behind(base).keys() & {"raft", *gated}

@@ -1,4 +1,8 @@
-"""The libraries whose versions differ between two results and can change values. Such results stay comparable."""
+"""Finds the libraries whose versions differ between two results, and which can change a metric's values.
+
+Such results can still be compared. values.py only adds a note to the comparison. The versions come from each result's
+provenance, which records the installed packages and has an entry for each estimator, such as that of optical flow.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +13,8 @@ from pdmd.libraries.installed import OPENCV, SAMPLING
 from ...metrics.table import spec
 from ...results.schema import Result
 
-#: The keys of an estimator's provenance that hold a library's version. "package" is named like the estimator.
+#: The keys of an estimator's provenance that hold a library's version. Each key is the library's name, except for
+#: "package", whose library has the name of the estimator.
 VERSION_KEYS = ("opencv", "timm", "rapidocr", "package")
 #: The packages that read samples, and those that run the metrics' networks.
 READING = ("av", "pillow", OPENCV)
@@ -43,7 +48,7 @@ def _library_versions(result: Result) -> dict[str, str]:
 
 
 def other_libraries(base: Result, student: Result) -> Iterator[str]:
-    """One note that names each library whose version differs, if any does."""
+    """Yield one note that names all libraries whose versions differ, or nothing if they all agree."""
     in_base, in_student = _library_versions(base), _library_versions(student)
     names = [name for name in sorted(in_base.keys() & in_student.keys()) if in_base[name] != in_student[name]]
     if names:

@@ -1,4 +1,13 @@
-"""Whether two sides can be compared at all. Folders are checked before they are measured, which may take hours."""
+"""Checks that two folders or results have samples that can be compared in pairs.
+
+compare/pair/folders.py runs these checks before it measures a folder, because measuring may take hours. comparable.py
+runs some of them on finished results. The errors have classes of their own, so that `pdmd compare` can tell when the
+two sides might still be compared as unpaired sets.
+
+The two sides are the base and the student, always in this order, also in `paths`, `folders` and `formats`. A
+`JointTable` says which of their samples belong together. Its `pairs` hold one `Unit` from each side, which is a prompt
+with its samples. A format is a sample's size and frame rate.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +24,7 @@ from ...samples.matching.pairing import UNCOUNTABLE, JointTable, Unit, without_c
 
 #: The share of the files that must have a partner, if two folders could also be compared as sets.
 MIN_PAIRED_FILES = 0.2
-#: About this many pairs show whether two folders differ in format, and whether counted files belong together.
+#: About this many pairs show whether two folders differ in format, and whether numbered files belong together.
 CHECKED_PAIRS = 50
 
 
@@ -28,16 +37,20 @@ class OtherFormatError(UserError):
 
 
 class OnlyCountersError(NoPairsError):
-    """The names are counters, and the images that share a number differ in size."""
+    """The files are merely numbered, and the images that share a number differ in size."""
 
 
 def formats_of(saved: SavedResult) -> Formats:
+    """Return a function that looks up a sample's format by its file's name, and gives None for an unreadable file."""
     format_by_file = {row["file"]: format_of(row) for row in saved.items}
     return format_by_file.get
 
 
 def format_pairs(pairs: JointTable, formats: Sequence[Formats], step: int = 1) -> FormatPairs:
-    """The formats of each prompt's first samples, if both can be read."""
+    """Return the formats of the base's and the student's first sample, for every `step`-th paired prompt.
+
+    `formats` has each side's function that looks up a format. A pair with an unreadable file is left out.
+    """
     readable = []
     for base, student in pairs.pairs[::step]:
         base_format = formats[0](base.samples[0].file)
@@ -48,12 +61,14 @@ def format_pairs(pairs: JointTable, formats: Sequence[Formats], step: int = 1) -
 
 
 def some_format_pairs(pairs: JointTable, formats: Sequence[Formats]) -> FormatPairs:
-    """About CHECKED_PAIRS of the `format_pairs`, since a file that is not measured yet has to be decoded."""
+    """Return up to CHECKED_PAIRS evenly spaced `format_pairs`. This saves time, since a file that is not measured yet
+    has to be decoded to find its format."""
     return format_pairs(pairs, formats, step=1 + len(pairs.pairs) // CHECKED_PAIRS)
 
 
 def check_enough_pairs(pairs: JointTable) -> None:
-    """Raises NoPairsError if there are so few pairs that their names probably agree by accident, as two grid.png do."""
+    """Raise NoPairsError if there are so few pairs that their names probably agree by accident, as when both folders
+    have a grid.png. Sides without any pair are left to `check_any_pair`."""
     paired = sum(len(base.samples) for base, _ in pairs.pairs)
     fewer_files = min(map(len, pairs.sides))
     if 0 < paired < MIN_PAIRED_FILES * fewer_files:
@@ -63,8 +78,10 @@ def check_enough_pairs(pairs: JointTable) -> None:
 
 
 def check_more_than_counters(pairs: JointTable, folders: Sequence[Path], formats: Sequence[Formats]) -> None:
-    """Raises OnlyCountersError if the files are merely counted and hardly any pair has one size, as with a data set's
-    photographs and a model's samples."""
+    """Raise OnlyCountersError if the files are merely numbered and hardly any pair has the same format.
+
+    For example, 0001.png may be a data set's photograph on one side, and an unrelated sample of a model on the other.
+    """
     for side in pairs.sides:
         names_without_digits = {re.sub(r"\d+", "", Path(sample.file).stem) for sample in side}
         if len(names_without_digits) > 1:
@@ -78,7 +95,7 @@ def check_more_than_counters(pairs: JointTable, folders: Sequence[Path], formats
 
 
 def check_any_pair(pairs: JointTable, paths: Sequence[Path]) -> None:
-    """Raises NoPairsError if two sides have no pair."""
+    """Raise NoPairsError if the two sides have no pair at all."""
     if not pairs.pairs:
         why = f"; {UNCOUNTABLE}" if pairs.is_uncountable else ""
         base_ids, student_ids = map(_first_ids, pairs.alone)
@@ -89,7 +106,8 @@ def check_any_pair(pairs: JointTable, paths: Sequence[Path]) -> None:
 
 
 def check_pairs(pairs: JointTable, paths: Sequence[Path], same_noise: bool = True) -> None:
-    """Raises UserError if two sides have no pair, or, with `same_noise`, if the seeds of a prompt differ."""
+    """Raise UserError if the two sides have no pair. With `same_noise`, also raise it if most prompts have no seed in
+    common."""
     check_any_pair(pairs, paths)
     other_noise = without_common_seed(*pairs.sides) if same_noise else []
     if other_noise:
@@ -102,7 +120,10 @@ def check_pairs(pairs: JointTable, paths: Sequence[Path], same_noise: bool = Tru
 
 
 def check_formats(pairs: FormatPairs, folders: Sequence[Path]) -> str:
-    """A warning if some pairs differ in size or frame rate; else empty. Raises OtherFormatError if all pairs do."""
+    """Return a warning if some pairs differ in size or frame rate, and an empty string if none does.
+
+    Raises OtherFormatError if all pairs differ.
+    """
     differing = [(base, student) for base, student in pairs if not base.fits(student)]
     if not differing:
         return ""

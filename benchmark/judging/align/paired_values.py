@@ -1,10 +1,16 @@
-"""The metrics of two results, prompt by prompt.
+"""Pairs each metric's values in two results, prompt by prompt, so that a gate can judge the loss.
 
-Some metrics need both results, because they compare the embeddings of the samples:
+The student is the model being judged, and the base is the model that it is compared with. values.py calls `pair_all`,
+which returns one `PairedValues` for each metric. The usual case is `pair_values`, which takes the values from the
+results' CSV files. A `Key` is the id of a prompt and a seed, and the seed is empty for a value of the whole prompt.
+
+Some metrics are only computed here, because they compare the stored embeddings of both results' samples:
 
 dinov3_likeness               the similarity of a model's images to the base's images of the same prompt
 content                       whether samples are most similar to the base's samples of their own prompt
 prompts_alike, seeds_alike    whether different prompts and seeds still give different samples
+
+The first uses DINOv3. The other three, which are called CONTENT, use DINOv2.
 """
 
 from __future__ import annotations
@@ -58,14 +64,14 @@ from ..paired_tests import PairedValues
 from .aligned_results import AlignedResults
 
 ROUNDING = 1e-4  # tolerance for a mean that is computed twice
-#: The values of a prompt whose seeds all give the same image.
+#: The value of each metric of diversity for a prompt whose seeds all give the same image.
 NO_DIVERSITY = {"lpips": 0.0, SIMILARITY: 1.0, "seeds_alike": 1.0}
-CONTRAST = "grey_spread"  # the column of items.csv
+CONTRAST = "grey_spread"  # the column of items.csv with a sample's contrast
 MIN_CONTENT_PROMPTS = 3  # the metrics on content compare prompts with each other
 
 
 def can_compare(saved: SavedResult, metric: str) -> bool:
-    """Whether a result can be compared by a metric."""
+    """Return whether a result has what a comparison by this metric needs: its values, or the embeddings for it."""
     if metric in CONTENT:  # the toy worlds have `fidelity`, which measures this better
         return has_dinov2(saved) and saved.result.metric("fidelity") is None
     if metric == LIKENESS:
@@ -74,12 +80,13 @@ def can_compare(saved: SavedResult, metric: str) -> bool:
 
 
 def has_dinov2(saved: SavedResult) -> bool:
-    """Whether a result has DINOv2's embeddings of its samples."""
+    """Return whether a result has DINOv2's embeddings of its samples."""
     return _embeddings_file(saved, CONTENT[0]).is_file()
 
 
 def lost_embeddings(saved: SavedResult, metric: str) -> str:
-    """The name of the file that a metric needs, if the result was saved with that file and now lacks it; else empty."""
+    """Return the name of the file of embeddings that a metric needs, if the result was saved with that file and has
+    lost it since. Otherwise return an empty string."""
     if metric in CONTENT:
         was_saved = CONTENT[0] in saved.result.provenance and saved.result.metric("fidelity") is None
     else:
@@ -89,8 +96,11 @@ def lost_embeddings(saved: SavedResult, metric: str) -> str:
 
 
 def pair_all(results: AlignedResults) -> list[PairedValues]:
-    """The paired values of every metric by which the results can be compared, with fidelity first and `dinov3_likeness`
-    last. Raises UserError if the embeddings are damaged or come from another run than their result."""
+    """Return the paired values of every metric by which the results can be compared.
+
+    Fidelity to the prompt comes first, and `dinov3_likeness` last. Raises UserError if the embeddings are damaged or
+    come from another run than their result.
+    """
     base, student = results.base, results.student
     shared = [m.name for m in base.result.metrics if student.result.metric(m.name) and spec(m.name).by_prompt]
     shared.sort(key=lambda name: name not in PROMPT_FIDELITY_METRICS)
@@ -110,16 +120,12 @@ def pair_all(results: AlignedResults) -> list[PairedValues]:
 
 
 def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = frozenset()) -> PairedValues:
-    """The paired values of a metric that both results have, in the order of the base's prompts.
+    """Return each prompt's mean of a stored metric in the base and in the student, in the order of the base's prompts.
 
-    A pair counts if its two samples have the same size and frame rate. A mismatch is a `problem` only if pdmd generated
-    the samples. Samples that the student lacks are counted in missing_samples.py and are not a loss of this metric.
-    Other samples without a value are a `problem`, unless they are at most MAX_DAMAGED_SHARE of another tool's samples
-    or their prompt has fewer seeds than on the other side. A user's metric may skip any of the base's samples, and that
-    share of the student's others.
+    A prompt counts if it has a value on both sides, and if its samples have the same size and frame rate. Anything else
+    is either only noted in `left_out`, or is a `problem`, which fails the metric's gate.
 
-    Pairs in which the base is ruined are left out. So is a value of a whole prompt that includes such a pair, unless
-    the caller has `recomputed` that prompt, or most prompts would be lost.
+    `recomputed` names the prompts whose values the caller will compute again from single samples.
     """
     base, student = without_blank(results.base, metric), without_blank(results.student, metric)
     base_values, student_values = results.in_both(base.samples, student.samples)
@@ -233,14 +239,18 @@ def _keys_with_ruined_base(results: AlignedResults, ids: Sequence[str], recomput
 
 
 def why_incomparable(results: AlignedResults, metric: str) -> str:
-    """Why the values that both results have of a custom metric must not be judged, with the remedy; else empty."""
+    """Return why a user's metric must not be judged although both results have it, with the remedy. Returns an empty
+    string if the metric can be judged."""
     if lacked_prompts([results.base, results.student], metric):
         return f"it reads the prompt, which is not known; {NAME_THE_PROMPTS}"
     return why_other_code(results, metric)
 
 
 def why_other_code(results: AlignedResults, metric: str, unreached: bool = False) -> str:
-    """Why the values of a custom metric are not paired, with the remedy; empty if both come from the same code."""
+    """Return how the code of a user's metric differs between the results, with the remedy, or an empty string.
+
+    With `unreached`, changes to code and weights that the metric never reaches count too.
+    """
     code = code_in(results.student, metric)
     difference = other_code(results.base, metric, code, unreached)
     if not difference:
@@ -253,9 +263,12 @@ def _means_without(skipped: Set[Key], values: Mapping[Key, float]) -> dict[str, 
 
 
 def _lost_samples(results: AlignedResults, saved: SavedResult, key: Key) -> int:
-    """How many samples a missing value stands for: the unreadable ones if there are any, otherwise all. Returns 0 for
-    the student's unreadable samples, which are counted separately, and for a prompt with fewer seeds than on the other
-    side."""
+    """Return how many samples count as lost because `saved`, one of the two results, has no value for this key.
+
+    Usually these are all samples behind the value. If some of them are unreadable, only the unreadable ones count, and
+    only in the base, since missing_samples.py counts the student's. Nothing counts as lost if the prompt has fewer
+    seeds than on the other side.
+    """
     prompt, seed = key
     other = results.student if saved is results.base else results.base
     prompt_rows = saved.by_prompt.get(prompt, ())
@@ -269,8 +282,11 @@ def _lost_samples(results: AlignedResults, saved: SavedResult, key: Key) -> int:
 
 
 def pair_over_shared_samples(results: AlignedResults, metric: str) -> PairedValues:
-    """`sharpness` or `pictures_alike`, computed again on the samples that both results have. Sharpness differs much
-    between seeds, and the nearest picture is closer in a folder with more images."""
+    """Return the paired values of `sharpness` or `pictures_alike`, computed again on the samples that both sides have.
+
+    The stored values would mislead if one side had more samples: sharpness differs much between seeds, and the nearest
+    picture is closer in a folder with more images.
+    """
     base_means, student_means = statistic_by_prompt(results, metric)
     stored = pair_values(results, metric, recomputed=base_means.keys() & student_means.keys())
     base = [base_means.get(prompt, value) for prompt, value in zip(stored.ids, stored.base, strict=True)]
@@ -280,6 +296,7 @@ def pair_over_shared_samples(results: AlignedResults, metric: str) -> PairedValu
 
 
 def contrast_gain(results: AlignedResults, ids: Sequence[str]) -> np.ndarray | None:
+    """Return the student's contrast divided by the base's for each prompt (n,), or None if a result has no contrast."""
     base, student = statistic_by_prompt(results, CONTRAST)
     if not (base and student):
         return None
@@ -287,8 +304,10 @@ def contrast_gain(results: AlignedResults, ids: Sequence[str]) -> np.ndarray | N
 
 
 def statistic_by_prompt(results: AlignedResults, column: str) -> tuple[dict[str, float], dict[str, float]]:
-    """Each prompt's mean of a column of items.csv, in the base and the student, over the samples that both have.
-    `pictures_alike` is computed anew from their thumbnails."""
+    """Return each prompt's mean of a column of items.csv, first for the base and then for the student.
+
+    Only the samples that both results have count. `pictures_alike` is not read, but computed from their thumbnails.
+    """
     means = []
     for samples in results.samples:
         is_counted = np.array([key_of(row) not in results.skipped_pairs for row in samples.rows], bool)
@@ -305,7 +324,10 @@ def statistic_by_prompt(results: AlignedResults, column: str) -> tuple[dict[str,
 
 
 def _without_diversity_of_noise(paired: PairedValues, results: AlignedResults) -> PairedValues:
-    """Pure noise differs from every other seed, so a prompt with such a sample counts as having no diversity."""
+    """Return the values of a metric of diversity, with no diversity for each prompt that has a sample of pure noise.
+
+    Pure noise differs from every other seed, and would look like great diversity. Other metrics stay as they are.
+    """
     if paired.metric not in NO_DIVERSITY:
         return paired
 
@@ -323,7 +345,10 @@ def _without_diversity_of_noise(paired: PairedValues, results: AlignedResults) -
 
 
 def pair_entropy(results: AlignedResults, metric: str) -> PairedValues:
-    """An entropy over seeds. It grows with their number, so results with other numbers of seeds have no pair."""
+    """Return the paired values of an entropy over seeds.
+
+    An entropy grows with the number of seeds, so no prompt is paired if the two results differ in that number.
+    """
     paired = pair_values(results, metric)
     if not results.has_other_seed_count:
         return paired
@@ -332,8 +357,11 @@ def pair_entropy(results: AlignedResults, metric: str) -> PairedValues:
 
 
 def content_embeddings(results: AlignedResults) -> tuple[Embeddings, Embeddings]:
-    """DINOv2's embeddings of the base and of the student, for the samples that both have and that are not skipped.
-    Both have the same prompts, and none if either result has no embeddings."""
+    """Return DINOv2's embeddings of the base and of the student, each by prompt and then by seed.
+
+    They cover the samples that both results have and that are not skipped. Both sides have the same prompts, and both
+    are empty if either result has no embeddings.
+    """
     if not (has_dinov2(results.base) and has_dinov2(results.student)):
         return {}, {}
     base = _shared_embeddings(results.base, results.readable[0], results.skipped_pairs)
@@ -344,8 +372,10 @@ def content_embeddings(results: AlignedResults) -> tuple[Embeddings, Embeddings]
 
 
 def pair_content(results: AlignedResults) -> list[PairedValues]:
-    """The metrics of CONTENT for which there are enough prompts or seeds. Missing samples are skipped here, since the
-    other metrics report them."""
+    """Return the paired values of those metrics of CONTENT for which there are enough prompts or seeds.
+
+    Missing samples are skipped without a note, since the other metrics report them.
+    """
     base, student = content_embeddings(results)
     shared = list(base)
     with_several_seeds = [prompt for prompt in shared if min(len(base[prompt]), len(student[prompt])) > 1]
@@ -367,7 +397,8 @@ def pair_content(results: AlignedResults) -> list[PairedValues]:
 
 
 def _shared_embeddings(saved: SavedResult, readable: Mapping[str, Sequence[ItemRow]], skipped: Set[Key]) -> Embeddings:
-    """A result's embeddings, restricted to the samples that both results have and can read, without the `skipped`."""
+    """Return a result's DINOv2 embeddings of the samples in `readable`, which both results have, except the
+    `skipped`."""
     paired = {key_of(row) for row in chain.from_iterable(readable.values())}
     unpaired = {key_of(row) for row in saved.items} - paired
     unpaired.update(skipped)
@@ -380,8 +411,11 @@ def _shared_embeddings(saved: SavedResult, readable: Mapping[str, Sequence[ItemR
 
 
 def pair_likeness(results: AlignedResults) -> PairedValues:
-    """`dinov3_likeness`: the base's similarity to itself, paired with the student's similarity to the base. Raises
-    UserError if a result's embeddings come from another run."""
+    """Return the paired values of `dinov3_likeness`.
+
+    The student's value is its similarity to the base. The base's value is the similarity among its own seeds, which it
+    has stored as `dinov3_similarity`. Raises UserError if a result's embeddings come from another run.
+    """
     similarity = pair_values(results, SIMILARITY)
     base, student = _embeddings(results.base, LIKENESS), _embeddings(results.student, LIKENESS)
     _check_same_run(results.base, base, similarity.ids, similarity.base)
@@ -401,7 +435,10 @@ def _check_same_run(saved: SavedResult, vectors: Embeddings, ids: Sequence[str],
 
 
 def _embeddings(saved: SavedResult, metric: str) -> Embeddings:
-    """The embeddings for a metric, by the ids and seeds that the result's rows have."""
+    """Load a result's embeddings for a metric.
+
+    Pairing may have given the samples other ids and seeds than the file has, so the embeddings get the new ones too.
+    """
     new_ids = {stored_id: new_id for (stored_id, _), (new_id, _) in saved.renamed.items()}
     vectors: Embeddings = {}
     for stored_id, by_seed in embeddings.load(_embeddings_file(saved, metric)).items():

@@ -1,7 +1,12 @@
-"""The values of two results side by side, with notes on how their samples were paired.
+"""The first step of a comparison: reads two results, and lines up the values of each metric prompt by prompt.
 
-Each accepted baseline may have lost a little, and these losses add up. So a student is also aligned with the first
-baseline, which is kept in a subfolder of the current baseline.
+The student is the model being judged, and the base is the model that it is compared with. `align` returns an `Aligned`,
+from which judge.py decides the verdict. The private functions write the notes that tell the user how the samples were
+paired, and which were left out.
+
+The base is often a baseline, which is a stored result that the user has accepted. Each accepted baseline may have lost
+a little, and these losses add up. So a student is also aligned with the first baseline that was ever accepted, which is
+kept in a subfolder of the current baseline.
 """
 
 from __future__ import annotations
@@ -29,9 +34,16 @@ from .paired_values import pair_all
 
 @dataclass(frozen=True)
 class Aligned:
-    """Two `results` and the `values` of each metric that both have. `noise_notes` say where flow was measured again.
-    `notes` name the samples that were left out or look wrong, and `background` says how the rest was compared. If a
-    first baseline is kept, `first` is its alignment with the student, or the reason why the two cannot be compared."""
+    """Two results that are ready to be judged.
+
+    results      the base and the student, with their samples paired
+    values       the paired values of each metric that both results have
+    noise_notes  the note on optical flow that was measured again at equal noise, if there is any
+    notes        lines that name the samples that were left out or look wrong
+    background   lines that say how the other samples were compared
+    first        the student's alignment with the first baseline, or the reason why the two cannot be compared;
+                 None if no first baseline is kept
+    """
 
     results: AlignedResults
     values: Sequence[PairedValues]
@@ -42,16 +54,17 @@ class Aligned:
 
 
 def align(baseline: Path, new: Path, same_noise: bool = True) -> Aligned:
-    """Line up two results, each a result.json or its folder. `same_noise` demands equal seeds.
+    """Read and line up the results of the base (`baseline`) and the student (`new`).
 
-    Raises UserError if a result is incomplete, or if the two cannot be compared.
+    Each path is a result.json or its folder. With `same_noise`, both must have been sampled with the same seeds. Raises
+    UserError if a result is incomplete, or if the two cannot be compared.
     """
     base, student = read_saved(baseline), read_saved(new)
     return with_first_baseline(align_saved(base, student, same_noise), student, same_noise)
 
 
 def with_first_baseline(aligned: Aligned, student: SavedResult, same_noise: bool) -> Aligned:
-    """Also line up the student with the first baseline, if the base keeps one."""
+    """Return `aligned` with its field `first` filled in, if the base keeps a first baseline."""
     first = first_of(aligned.results.base.path)
     if first is None:
         return aligned
@@ -62,14 +75,16 @@ def with_first_baseline(aligned: Aligned, student: SavedResult, same_noise: bool
 
 
 def first_of(baseline: Path) -> Path | None:
-    """The folder of the first baseline, if it is not the current baseline."""
+    """Return the folder in which a baseline keeps the first baseline, or None if it keeps none."""
     first = locate(baseline).parent / FIRST_BASELINE
     return first if locate(first).is_file() else None
 
 
 def align_saved(base: SavedResult, student: SavedResult, same_noise: bool, by_prompt: bool = True) -> Aligned:
-    """Line up two loaded results. Without `by_prompt`, their means must also be over samples of the same size and frame
-    rate. Raises UserError if the results cannot be compared."""
+    """Line up two results that are already loaded. Raises UserError if they cannot be compared.
+
+    Without `by_prompt`, their means must also be over samples of the same size and frame rate.
+    """
     results = check_comparable(base, student, same_noise, by_prompt)
     all_values, noise_notes = [], list[str]()
     for values in pair_all(results):
