@@ -33,13 +33,19 @@ class Causes:
 def causes_record(missing: Sequence[Missing], left_out: Mapping[str, str], flow_chosen_by: str) -> dict[str, Any]:
     """The entry for the provenance of a result that lacks these metrics, and leaves out these files."""
 
-    def metrics(cause: type[Missing]) -> tuple[str, ...]:
+    def metrics_with(cause: type[Missing]) -> tuple[str, ...]:
         return tuple(entry.metric for entry in missing if isinstance(entry, cause))
 
-    not_samples = tuple(file for file, reason in left_out.items() if isinstance(reason, NotASample))
-    by_cause = metrics(NoWeights), metrics(FailedNetwork), metrics(UnusableFiles)
-    causes = Causes(*by_cause, not_samples, bool(flow_chosen_by), flow_chosen_by)
-    return {CAUSES: {key: list(value) if isinstance(value, tuple) else value for key, value in asdict(causes).items()}}
+    causes = Causes(
+        no_weights=metrics_with(NoWeights),
+        failed_network=metrics_with(FailedNetwork),
+        unusable_files=metrics_with(UnusableFiles),
+        not_samples=tuple(file for file, reason in left_out.items() if isinstance(reason, NotASample)),
+        chose_flow=bool(flow_chosen_by),
+        flow_chosen_by=flow_chosen_by,
+    )
+    as_json = {key: list(value) if isinstance(value, tuple) else value for key, value in asdict(causes).items()}
+    return {CAUSES: as_json}
 
 
 def causes_of(result: Result) -> Causes:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import html
+import math
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
@@ -48,10 +49,10 @@ def counted_in_prompts(result: Any) -> Any:
     prompt_count = prompts.get("n") if isinstance(prompts, Mapping) else None
     if not isinstance(prompt_count, int) or not 0 < prompt_count < result.expected:
         return result
-    seeds = -(-result.expected // prompt_count)
+    seeds_per_prompt = math.ceil(result.expected / prompt_count)
     metrics = []
     for metric in result.metrics:
-        n = -(-metric.n // seeds) if spec(metric.name).by_prompt else metric.n
+        n = math.ceil(metric.n / seeds_per_prompt) if spec(metric.name).by_prompt else metric.n
         metrics.append(replace(metric, n=n, missing=max(0, prompt_count - n)))
     return replace(result, expected=prompt_count, metrics=tuple(metrics))
 

@@ -18,12 +18,14 @@ WORLD, DINOV3, DINOV2 = "embeddings.npz", "dinov3.npz", "dinov2.npz"
 
 def save(embeddings: Embeddings, path: Path) -> None:
     """Write the embeddings. If there are none, an older file is deleted."""
-    rows = [(key, seed, vector) for key, samples in embeddings.items() for seed, vector in samples.items()]
+    rows = []
+    for prompt_id, by_seed in embeddings.items():
+        rows += [(prompt_id, seed, vector) for seed, vector in by_seed.items()]
     if not rows:
         path.unlink(missing_ok=True)
         return
     ids, seeds, vectors = zip(*rows, strict=True)
-    if np.array(seeds).dtype.kind not in "iu":  # seeds on both sides of 2^63 would be rounded
+    if np.array(seeds).dtype.kind not in "iu":  # no integer type holds seeds on both sides of 2^63, and floats round
         seeds = tuple(map(str, seeds))
     write_atomically(path, lambda temporary: np.savez(temporary, id=ids, seed=seeds, embedding=np.stack(vectors)))
 
@@ -39,11 +41,13 @@ def load(path: Path) -> Embeddings:
             ids, seeds, vectors = (file[name] for name in ("id", "seed", "embedding"))
             if ids.ndim != 1 or vectors.ndim != 2 or not np.isfinite(vectors).all():
                 raise ValueError("its arrays are not embeddings")
-            rounded = seeds.dtype.kind == "f"  # older versions rounded seeds; a sample's position replaces its seed
+            # Older versions rounded large seeds to floats. A sample's position in its prompt then replaces its seed.
+            has_rounded_seeds = seeds.dtype.kind == "f"
             embeddings: Embeddings = {}
-            for key, seed, vector in zip(ids.tolist(), seeds.tolist(), vectors, strict=True):
-                samples = embeddings.setdefault(key, {})
-                samples[len(samples) if rounded else int(seed)] = vector
+            for prompt_id, seed, vector in zip(ids.tolist(), seeds.tolist(), vectors, strict=True):
+                by_seed = embeddings.setdefault(prompt_id, {})
+                key = len(by_seed) if has_rounded_seeds else int(seed)
+                by_seed[key] = vector
             return embeddings
     except Exception as error:  # whatever a damaged archive makes its reader raise
         raise UserError(f"cannot read the embeddings {path} ({first_line(error)}); run the benchmark again") from error

@@ -28,26 +28,32 @@ class Judging:
     max_margin: float
 
 
-def _of_row(row: MetricSpec) -> Judging:
-    return Judging(row.scale, str(row.version), float(min(row.max_margin, LARGEST_MARGIN)))
+def _judging_from_spec(metric_spec: MetricSpec) -> Judging:
+    return Judging(metric_spec.scale, str(metric_spec.version), float(min(metric_spec.max_margin, LARGEST_MARGIN)))
 
 
 def judging_record(metrics: Iterable[Metric], added: Mapping[str, MetricSpec] | None = None) -> dict[str, Any]:
     """The entry for the provenance of a result with these metrics. `added` has the rows that the table lacks."""
-    rows = {metric.name: (added or {}).get(metric.name) or spec(metric.name) for metric in metrics}
-    return {JUDGING: {name: asdict(_of_row(row)) for name, row in rows.items()}}
+    added = added or {}
+    records = {}
+    for metric in metrics:
+        metric_spec = added.get(metric.name) or spec(metric.name)
+        records[metric.name] = asdict(_judging_from_spec(metric_spec))
+    return {JUDGING: records}
 
 
 def recorded_judging(result: Result, metric: str) -> Judging | None:
     """None if the result has no record for this metric. Raises UserError if the record is damaged."""
     records = result.provenance.get(JUDGING, {})
-    record = records.get(metric) if isinstance(records, Mapping) else records
-    return None if record is None else read(Judging, record, f"the result of {result.model}, {JUDGING}.{metric}")
+    record = records.get(metric) if isinstance(records, Mapping) else records  # `read` refuses a damaged entry
+    if record is None:
+        return None
+    return read(Judging, record, f"the result of {result.model}, {JUDGING}.{metric}")
 
 
 def judging_of(metric: str, base: Result, student: Result) -> Judging:
     """The student's record, or else the base's. Without either, this program's definition of the metric applies."""
-    return recorded_judging(student, metric) or recorded_judging(base, metric) or _of_row(spec(metric))
+    return recorded_judging(student, metric) or recorded_judging(base, metric) or _judging_from_spec(spec(metric))
 
 
 def is_custom(result: Result, metric: str) -> bool:
@@ -55,6 +61,6 @@ def is_custom(result: Result, metric: str) -> bool:
     stated = result.metric(metric)
     if stated is None:
         return False
-    if metric == SHARPNESS:
+    if metric == SHARPNESS:  # users' programs had a metric of this name before pdmd did, so the unit tells them apart
         return stated.unit != BUILT_IN[SHARPNESS].unit
     return metric.removesuffix(DIS) not in BUILT_IN

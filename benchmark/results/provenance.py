@@ -40,15 +40,17 @@ def without_folders(value: Any) -> Any:
     """A record without the folders of this machine, since people commit results: a file below the working folder is
     called by its path from there, any other by its name."""
     if isinstance(value, Mapping):
-        return {key: without_folders(x) for key, x in value.items()}
+        return {key: without_folders(item) for key, item in value.items()}
     if isinstance(value, list | tuple):
-        return [without_folders(x) for x in value]
+        return [without_folders(item) for item in value]
     if not isinstance(value, str):
         return value
-    return _name(value) if Path(value).is_absolute() else ABSOLUTE.sub(lambda match: _name(match[0]), value)
+    if Path(value).is_absolute():
+        return _short_path(value)
+    return ABSOLUTE.sub(lambda match: _short_path(match[0]), value)
 
 
-def _name(path: str) -> str:
+def _short_path(path: str) -> str:
     try:
         return Path(path).relative_to(Path.cwd()).as_posix()
     except ValueError:
@@ -112,7 +114,9 @@ def git_commit() -> dict[str, Any] | None:
 def commit_text() -> str:
     """The commit for a report: its SHA, "with changes" if there are any; "none yet" for an installed package."""
     git = git_commit()
-    return git["commit"] + " with changes" * git["changed"] if git else "none yet"
+    if not git:
+        return "none yet"
+    return f"{git['commit']} with changes" if git["changed"] else git["commit"]
 
 
 def _git(folder: Path, *arguments: str) -> str | None:

@@ -80,50 +80,59 @@ class SavedResult:
     @cached_property
     def samples(self) -> list[Sample]:
         """The table of samples, in the order of `items`."""
-        return [Sample(r["id"], r["prompt"], seed_of(r), r["file"], why=r.get("why", MANIFEST)) for r in self.items]
+        return [
+            Sample(row["id"], row["prompt"], seed_of(row), row["file"], why=row.get("why", MANIFEST))
+            for row in self.items
+        ]
 
     def with_samples(self, samples: Sequence[Sample]) -> SavedResult:
         """This result with the ids and seeds of another table of samples, which is in the order of `items`."""
         if samples == self.samples:
             return self
-        keys = {}
+        new_keys: dict[Key, Key] = {}
         for row, before, sample in zip(self.items, self.samples, samples, strict=True):
-            keys[key_of(row)] = sample.id, row["seed"] if sample.seed == before.seed else str(sample.seed)
-        ids = {old: new for (old, _), (new, _) in keys.items()}
-        known = ids | {"-".join(key): "-".join(new) for key, new in keys.items()}
-        return replace(
-            self,
-            items=[
-                {**row, "id": keys[key_of(row)][0], "seed": keys[key_of(row)][1], "why": sample.why}
-                for row, sample in zip(self.items, samples, strict=True)
-            ],
-            prompts=self._prompts_of(samples),
-            result=replace(self.result, problems={known.get(k, k): v for k, v in self.result.problems.items()}),
-            renamed={key: keys[now] for key, now in self.renamed.items()} or keys,
-            stored=self.stored or self,
-        )
+            seed = row["seed"] if sample.seed == before.seed else str(sample.seed)  # an unchanged seed keeps its text
+            new_keys[key_of(row)] = (sample.id, seed)
 
-    def _prompts_of(self, samples: Sequence[Sample]) -> list[Mapping[str, str]]:
-        """The rows of prompts.csv for another table of samples. A stored row holds only for the files that it was
-        measured on. If the table groups these files differently, a prompt gets the means of its samples' own values."""
-        items_by_id: dict[str, list[Mapping[str, str]]] = {}
+        items = []
+        for row, sample in zip(self.items, samples, strict=True):
+            prompt_id, seed = new_keys[key_of(row)]
+            items.append({**row, "id": prompt_id, "seed": seed, "why": sample.why})
+        prompts = self._regrouped_prompts(samples)
+        result = _with_renamed_problems(self.result, new_keys)
+        renamed = new_keys
+        if self.renamed:  # this is a copy already, and the mapping has to start from the keys on disk
+            renamed = {on_disk: new_keys[key] for on_disk, key in self.renamed.items()}
+        return replace(self, items=items, prompts=prompts, result=result, renamed=renamed, stored=self.stored or self)
+
+    def _regrouped_prompts(self, samples: Sequence[Sample]) -> list[Mapping[str, str]]:
+        """Return the rows of prompts.csv under the ids of `samples`.
+
+        A prompt that still has the same files keeps its row. But a stored row holds only for the files that it was
+        measured on, so a prompt with other files gets the means of its samples' values instead.
+        """
+        items_by_new_id: dict[str, list[Mapping[str, str]]] = {}
         for item, sample in zip(self.items, samples, strict=True):
-            items_by_id.setdefault(sample.id, []).append(item)
-        stored_rows, rows = grouped(self.prompts, itemgetter("id")), list[Mapping[str, str]]()
-        for id, items in items_by_id.items():
-            rows_of_first = stored_rows.get(items[0]["id"], [])
-            if items == self.by_prompt[items[0]["id"]]:
-                rows += [{**row, "id": id} for row in rows_of_first]
-            elif rows_of_first:
-                rows.append({"id": id} | _sample_means(items, rows_of_first[0]))
-        return rows + [row for row in self.prompts if row["id"] not in self.by_prompt]
+            items_by_new_id.setdefault(sample.id, []).append(item)
+        rows_by_old_id = grouped(self.prompts, itemgetter("id"))
+
+        rows: list[Mapping[str, str]] = []
+        for new_id, items in items_by_new_id.items():
+            old_id = items[0]["id"]
+            old_rows = rows_by_old_id.get(old_id, [])
+            if items == self.by_prompt[old_id]:
+                rows += [{**row, "id": new_id} for row in old_rows]
+            elif old_rows:
+                rows.append({"id": new_id} | _sample_means(items, old_rows[0]))
+        without_samples = [row for row in self.prompts if row["id"] not in self.by_prompt]
+        return rows + without_samples
 
     def with_prompts(self, ids: Collection[str]) -> SavedResult:
         """The rows of some prompts. The means in `result` stay those of the whole."""
         items = [row for row in self.items if row["id"] in ids]
         prompts = [row for row in self.prompts if row["id"] in ids]
-        expected = replace(self.result, expected=len(ids))
-        return replace(self, result=expected, items=items, prompts=prompts, stored=self.stored or self)
+        result = replace(self.result, expected=len(ids))
+        return replace(self, result=result, items=items, prompts=prompts, stored=self.stored or self)
 
     def rows(self, metric: str) -> Sequence[Mapping[str, str]]:
         """The rows that have a metric: one per prompt if prompts.csv has it, else one per sample."""
@@ -145,22 +154,33 @@ class SavedResult:
     @cached_property
     def not_samples(self) -> Mapping[str, str]:
         """The grids and copies that were left out, by file name, with the reason."""
-        reasons = {
-            file: self.result.problems.get(file, {}).get("left out", "") for file in causes_of(self.result).not_samples
-        }
-        return {file: NotASample(reason) for file, reason in reasons.items()}
+        reasons = {}
+        for file in causes_of(self.result).not_samples:
+            reason = self.result.problems.get(file, {}).get("left out", "")
+            reasons[file] = NotASample(reason)
+        return reasons
 
     @cached_property
     def black_images(self) -> Sequence[Mapping[str, str]]:
         """The rows of the black images that their prompts' metrics should skip."""
+        if not self.prompts:
+            return []
         black: list[Mapping[str, str]] = []
-        for rows in self.by_prompt.values() if self.prompts else ():
+        for rows in self.by_prompt.values():
             black += compress(rows, skipped_as_black(rows))
         return black
 
     def first(self, key: str) -> dict[str, str]:
         """A column of items.csv by prompt id, from the first sample of each prompt."""
         return {prompt: rows[0][key] for prompt, rows in self.by_prompt.items()}
+
+
+def _with_renamed_problems(result: Result, new_keys: Mapping[Key, Key]) -> Result:
+    """Return the result with its problems under their new names. A prompt's name is "ID", and a sample's "ID-SEED"."""
+    prompt_names = {old_id: new_id for (old_id, _), (new_id, _) in new_keys.items()}
+    sample_names = {"-".join(old): "-".join(new) for old, new in new_keys.items()}
+    new_names = prompt_names | sample_names
+    return replace(result, problems={new_names.get(name, name): reasons for name, reasons in result.problems.items()})
 
 
 def _sample_means(items: Sequence[Mapping[str, str]], prompt_row: Mapping[str, str]) -> dict[str, str]:
@@ -191,23 +211,32 @@ def locate(path: Path) -> Path:
     """The path of a result.json, from that path or its folder. A benchmark of unconditional models stands for the
     result of its one model; raises UserError if it has several."""
     file = path if path.suffix == ".json" else path / "result.json"
-    overview = file.with_name(SETS_FILE)
-    if file != overview and (file == path or file.exists()):
+    sets_file = file.with_name(SETS_FILE)
+    if file != sets_file and (file == path or file.exists()):
         return file
-    names = _results_of(overview)
-    if names is None:
+
+    folders = _result_folders_in(sets_file)
+    if folders is None:
         return file
-    if len(names) > 1:
-        raise UserError(f"{path} has the results of several models; name one, such as {overview.with_name(names[0])}")
-    return overview.parent / names[0] / "result.json" if names else overview
+    if not folders:  # an earlier version wrote it
+        return sets_file
+    if len(folders) > 1:
+        example = sets_file.with_name(folders[0])
+        raise UserError(f"{path} has the results of several models; name one, such as {example}")
+    return sets_file.parent / folders[0] / "result.json"
 
 
-def _results_of(overview: Path) -> list[str] | None:
-    """The folders with the results of the models in a sets.json. Empty for the file of an earlier version, which stands
-    for a result itself, and None if there is no such overview."""
+def _result_folders_in(sets_file: Path) -> list[str] | None:
+    """Return the names of the result folders that a sets.json lists.
+
+    The list is empty for the file of an earlier version, which stands for a result itself. Return None if the file is
+    missing, cannot be read, or is not from a benchmark.
+    """
     try:
-        content = parse_json(overview.read_bytes())
-        return [Path(name).name for name in content.get("results", [])] if "teacher" in content else None
+        content = parse_json(sets_file.read_bytes())
+        if "teacher" not in content:
+            return None
+        return [Path(name).name for name in content.get("results", [])]
     except (OSError, ValueError, TypeError, AttributeError):
         return None
 
@@ -215,12 +244,14 @@ def _results_of(overview: Path) -> list[str] | None:
 def is_result(path: Path) -> bool:
     """Whether a path is a result or its folder. Another tool's result.json among clips is not."""
     file = locate(path)
-    if file == path or not file.is_file() or file.with_name("items.csv").exists():
-        return file.is_file()
+    if not file.is_file():
+        return False
+    if file == path or file.with_name("items.csv").exists():
+        return True
     try:
         return "schema_version" in parse_json(file.read_bytes())
     except (OSError, ValueError, TypeError):
-        return True  # reading it says what is wrong
+        return True  # so that reading it as a result tells the user what is wrong
 
 
 def has_own_items(folder: Path) -> bool:
@@ -234,12 +265,17 @@ def has_own_items(folder: Path) -> bool:
 
 def saved_in(folder: Path) -> list[Path]:
     """The result.json of a result, or those in a folder at any depth."""
-    if not _results_of(folder / SETS_FILE) and is_result(folder):
+    if not _result_folders_in(folder / SETS_FILE) and is_result(folder):
         return [locate(folder)]
-    files = [file for file in folder.rglob("result.json") if file.parent.name != FIRST_BASELINE]
-    files = [file for file in files if not (folder in file.parents[2:] and is_set_aside(file.parents[1]))]
-    earlier_sets = [file for file in folder.rglob(SETS_FILE) if _results_of(file) == []]
-    return sorted([file for file in files if is_result(file.parent)] + earlier_sets)
+    candidates = []
+    for file in folder.rglob("result.json"):
+        if file.parent.name == FIRST_BASELINE:
+            continue
+        if folder in file.parents[2:] and is_set_aside(file.parents[1]):  # folder/.../SET_ASIDE/MODEL/result.json
+            continue
+        candidates.append(file)
+    older_sets_files = [file for file in folder.rglob(SETS_FILE) if _result_folders_in(file) == []]
+    return sorted([file for file in candidates if is_result(file.parent)] + older_sets_files)
 
 
 def read_saved(path: Path) -> SavedResult:
@@ -258,9 +294,10 @@ def check_has_samples(saved: SavedResult) -> None:
     """Raises UserError for the sets.json of an earlier version, which has too little for a statistical test."""
     if saved.path.name == SETS_FILE:
         command = _bench_command(saved.result)
+        suggestion = f": {command}" if command else ""
         raise UserError(
             f"{saved.path} is from an earlier version, and has only the metrics of whole sets; to compare it, repeat "
-            f"its benchmark in the folder where it ran, which finds the images in the cache{command and ': '}{command}"
+            f"its benchmark in the folder where it ran, which finds the images in the cache{suggestion}"
         )
 
 
@@ -276,14 +313,11 @@ def _bench_command(loaded: Result) -> str:
 def with_rows(file: Path, loaded: Result) -> SavedResult:
     """A result that is, or will be, saved in `file`, with the CSV files beside it. Raises UserError if the result is
     incomplete, or if a CSV file is missing or damaged."""
-    parts = [loaded.generation.get(part, {}) for part in ("suite", "prompts", "first_frames", "media", "model")]
-    parts += [loaded.provenance.get(part) or {} for part in ("git", "packages")]
-    if not all(isinstance(part, Mapping) for part in parts) or not isinstance(parts[4].get("paired", []), list):
-        raise UserError(f"{file} is not a complete result; run the benchmark again")
+    _check_complete(file, loaded)
     if file.name == SETS_FILE:
         return SavedResult(file, loaded, (), ())
     needed = [file.with_name(name) for name in COMPANION_FILES if name != signatures.FILE]
-    refuse_pointers(filter(Path.is_file, needed))
+    refuse_pointers(filter(Path.is_file, needed))  # Git LFS leaves pointers in place of files that it has not fetched
     unescaped = compat.has_unescaped_cells(loaded.provenance)
     items = read_csv(file.with_name("items.csv"), ITEM_COLUMNS, unescaped)
     prompts_file = file.with_name("prompts.csv")
@@ -291,16 +325,32 @@ def with_rows(file: Path, loaded: Result) -> SavedResult:
     saved = SavedResult(file, loaded, items, prompts)
     if not items or "why" in items[0]:
         return saved
+
+    # An older items.csv lacks the column `why`, which says how each file was matched to its prompt.
     model = loaded.generation.get("model", {})
     compat.add_why_column(items, model)
-    return saved.with_samples(own_table(saved.samples)) if compat.matched_by_name(model) and not prompts else saved
+    if compat.matched_by_name(model) and not prompts:  # its ids are file names, so read prompts and seeds from them
+        return saved.with_samples(own_table(saved.samples))
+    return saved
+
+
+def _check_complete(file: Path, loaded: Result) -> None:
+    """Check the types of the parts of result.json that the schema leaves open. Raises UserError if one is wrong."""
+    model = loaded.generation.get("model", {})
+    parts = [model]
+    parts += [loaded.generation.get(part, {}) for part in ("suite", "prompts", "first_frames", "media")]
+    parts += [loaded.provenance.get(part) or {} for part in ("git", "packages")]
+    if not all(isinstance(part, Mapping) for part in parts) or not isinstance(model.get("paired", []), list):
+        raise UserError(f"{file} is not a complete result; run the benchmark again")
 
 
 def labelled(saved: Sequence[SavedResult]) -> dict[str, SavedResult]:
     """Results by the name of their model, with the folder if two have the same name."""
-    times = Counter(entry.name for entry in saved)
-    labels = [s.name if times[s.name] == 1 else f"{s.name} ({s.path.parent})" for s in saved]
-    by_label = dict(zip(labels, saved, strict=True))
+    name_counts = Counter(entry.name for entry in saved)
+    by_label = {}
+    for entry in saved:
+        label = entry.name if name_counts[entry.name] == 1 else f"{entry.name} ({entry.path.parent})"
+        by_label[label] = entry
     if len(by_label) < len(saved):
         raise UserError("a result is named twice; name each once")
     return by_label

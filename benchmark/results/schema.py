@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
@@ -127,9 +127,11 @@ class Result:
     @property
     def sampling(self) -> SamplingRecord:
         """Empty for other programs' files. Version 0.4.0 recorded no noise, but left it to each pipeline it called."""
-        identity = self.generation.get("model", {})
-        stored = {key: identity.get(key) for key in ("sampler", "steps", "shift", "guidance")}
-        return SamplingRecord(**stored, noise=self.generation.get("noise", AS_PIPELINE if "call" in identity else None))
+        model = self.generation.get("model", {})
+        settings = {key: model.get(key) for key in ("sampler", "steps", "shift", "guidance")}
+        # Version 0.4.0 recorded no kind of noise. If it called a pipeline, it left the noise to that pipeline.
+        default_noise = AS_PIPELINE if "call" in model else None
+        return SamplingRecord(**settings, noise=self.generation.get("noise", default_noise))
 
     @property
     def speed(self) -> Speed | None:
@@ -138,7 +140,14 @@ class Result:
 
     def metric(self, name: str) -> Metric | None:
         """A metric by name; None if the result lacks it."""
-        return next((m for m in self.metrics if m.name == name), None)
+        return next((metric for metric in self.metrics if metric.name == name), None)
+
+    def first_metric(self, names: Iterable[str]) -> Metric | None:
+        """Return the first of these metrics that the result has, or None if it has none of them."""
+        for name in names:
+            if metric := self.metric(name):
+                return metric
+        return None
 
 
 def is_teacher(result: Result) -> bool:
@@ -154,12 +163,14 @@ def is_undistilled(result: Result) -> bool:
 def save(result: Result, path: Path) -> None:
     """Write result.json whole or not at all. Raises ValueError for a number that is not finite."""
     content = asdict(result)
-    history = {key: value for key, value in content["provenance"].items() if key == "accepted"}  # has users' own words
-    content["provenance"] = without_folders(content["provenance"]) | history
+    provenance = without_folders(content["provenance"])
+    if result.is_baseline:  # the history of a baseline has users' own words, which stay as they are
+        provenance["accepted"] = content["provenance"]["accepted"]
+    content["provenance"] = provenance
     content["missing"] = without_folders(content["missing"])
     model = content["generation"].get("model", {})
     content["generation"] = without_folders(content["generation"])
-    if model.get("kind") == "media":  # its page shows the files from where they are
+    if model.get("kind") == "media":  # reports show another tool's files from where they are, so keep the way there
         content["generation"]["model"]["path"] = relative_path(Path(model["path"]).resolve(), path.parent.resolve())
     write_text(path, json.dumps(content, indent=2, allow_nan=False) + "\n")
     path.with_name(STALE).unlink(missing_ok=True)
@@ -171,9 +182,13 @@ def media_folder(measured: Result, file: Path) -> Path | None:
     if model.get("kind") != "media":
         return None
     path = str(model.get("path", ""))
-    starts = file.parent.resolve(), Path()  # older results have the path from the working folder
-    candidates = [start / name for start in starts for name in (path, name_on_disk(path))]
-    return next((candidate for candidate in candidates if candidate.exists()), candidates[0])
+    candidates = []
+    for start in (file.parent.resolve(), Path()):  # in older results, the path starts in the working folder
+        candidates += [start / path, start / name_on_disk(path)]
+    for candidate in candidates:
+        if candidate.exists():
+            return candidate
+    return candidates[0]
 
 
 def load(path: Path) -> Result:
@@ -201,14 +216,14 @@ def from_json(row: Any, path: Path) -> Result:
     return _results_in(row, path)[0]
 
 
-def _results_in(row: Any, path: Path) -> list[Result]:
-    version = row.get("schema_version") if isinstance(row, dict) else None
+def _results_in(parsed: Any, path: Path) -> list[Result]:
+    version = parsed.get("schema_version") if isinstance(parsed, dict) else None
     if not isinstance(version, int):
         raise UserError(f"{path} is not a benchmark result: it has no schema_version")
     if version > SCHEMA_VERSION:
         raise UserError(f"{path} has schema {version}, this pdmd reads up to {SCHEMA_VERSION}; upgrade pdmd")
     try:
-        contents = from_sets_file(row, path) if "sets" in row else [row]
+        contents = from_sets_file(parsed, path) if "sets" in parsed else [parsed]
         return [counted_in_prompts(read(Result, content, str(path))) for content in contents]
     except UserError as error:
         raise UserError(f"{error}; run the benchmark again") from error

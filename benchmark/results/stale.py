@@ -31,7 +31,8 @@ def working_on(model: str | Path, has_options: bool = False) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        if not (has_options and any(isinstance(cause, OptionError) for cause in causes(error))):
+        refused_an_option = has_options and any(isinstance(cause, OptionError) for cause in causes(error))
+        if not refused_an_option:
             setattr(error, FAILED_MODEL, str(model))
         raise
 
@@ -41,15 +42,19 @@ def marking_stale(folders: Sequence[tuple[Path, str]], json: Path | None, is_joi
     """If a model fails in this block, mark its old result. `folders` are those that the benchmark may write, each with
     its suite. The earlier `json` file and, if the benchmark `is_joint`, the report of all models are then deleted,
     because they show the old verdicts."""
-    states: dict[tuple[Path, str], object] = {}
+    states_before: dict[tuple[Path, str], object] = {}  # the size and times of each result.json, by file and suite
     for folder, suite in folders:
-        states |= {(file, suite): state(file) for file in _results_in(folder)}
+        for file in _results_in(folder):
+            states_before[file, suite] = state(file)
     try:
         yield
     except Exception as error:
         model = getattr(error, FAILED_MODEL, None)
-        for (file, suite), before in states.items():
-            if model and file.is_file() and state(file) == before and _is_outdated(file, suite, model):
+        if not model:
+            raise
+        for (file, suite), state_before in states_before.items():
+            is_untouched = file.is_file() and state(file) == state_before
+            if is_untouched and _is_outdated(file, suite, model):
                 _mark(file, error, json, is_joint)
         raise
 
@@ -101,9 +106,15 @@ def _is_of_model(result: Result, model: str) -> bool:
     file, _, function = model.rpartition(":")
     if file.endswith(".py"):
         return _same_place(recorded_path, file) and result.model == f"{Path(file).stem}-{function}"
-    is_elsewhere = len(recorded_path.parts) > 1 and Path(model).name != model and not os.path.exists(model)
-    if result.model == Path(model).name and not is_elsewhere:
+
+    # The same name is usually enough. But a folder that does not exist may be mistyped, so its name counts only if the
+    # result does not say where its model was.
+    result_has_location = len(recorded_path.parts) > 1
+    may_be_mistyped = result_has_location and Path(model).name != model and not os.path.exists(model)
+    if result.model == Path(model).name and not may_be_mistyped:
         return True
+
+    # Otherwise `model` has to be the folder that was measured, or a folder of its training run.
     places = [recorded_path]
     if recorded_path.name == STUDENT:
         places.append(recorded_path.parent)
@@ -131,7 +142,8 @@ def _remove_joint_report(file: Path) -> None:
     """Delete the report of several models that links to this result, as Markdown and as a page."""
     report, page = file.parents[1] / "report.md", file.parents[1] / "report.html"
     link = f"]({quote(os.fsencode(file.parent.name))}/report.md)"
-    if owned(page).kind and owned(report).kind and link in report.read_text("utf-8", "replace"):
+    written_by_pdmd = owned(page).kind and owned(report).kind
+    if written_by_pdmd and link in report.read_text("utf-8", "replace"):
         remove_output(report)
         remove_output(page)
         warn(f"deleted the earlier {page} and report.md; their results are kept, and pdmd report shows them again")

@@ -69,20 +69,29 @@ class MetricCode:
         `unreached`, the code and the weights that the metric does not reach count too."""
         if self.stated_version and other.stated_version:
             return "" if self.stated_version == other.stated_version else f"other code (version {self.stated_version})"
-        if {self.stated_version, other.stated_version} - {"", "1"}:
+        stated_version = self.stated_version or other.stated_version
+        if stated_version not in ("", "1"):
             unreached = True  # one side may have raised the default version, which only the whole checksum includes
-        if self.checksum and other.checksum:
-            reaches_same = (self.reached or self.checksum) == (other.reached or other.checksum)
-            if self.checksum != other.checksum and (unreached or not reaches_same):
-                return "other code"
-        elif self.version != other.version:  # a new comment cannot be told from a new scale, which may hide a loss
-            return "other code (pdmd 0.11.0 counts any edit)"
+
+        if code_difference := self._code_difference(other, unreached):
+            return code_difference
         if self.had_middle_frames != other.had_middle_frames:
             return "other frames (pdmd 0.11.0 passed only the middle frame of a clip)"
         changed = self._changed_weights(other)
         if not unreached:
             changed -= {*self.unreached_weights, *other.unreached_weights}
         return f"other weights in {min(changed)}" if changed else ""
+
+    def _code_difference(self, other: MetricCode, unreached: bool) -> str:
+        """Return the part of `difference` that concerns the code itself, or "" if the code is the same."""
+        if self.checksum and other.checksum:
+            if self.checksum == other.checksum:
+                return ""
+            reaches_same_code = (self.reached or self.checksum) == (other.reached or other.checksum)
+            return "" if reaches_same_code and not unreached else "other code"
+        # A result of 0.11.0 has only the checksum of the bytes. That cannot tell a new comment from a new scale, which
+        # may hide a loss.
+        return "" if self.version == other.version else "other code (pdmd 0.11.0 counts any edit)"
 
     def is_edit_of(self, other: MetricCode) -> bool:
         """Return whether the two state the same version, although the checksums of their code or weights differ."""
@@ -98,17 +107,21 @@ class MetricCode:
 def code_in(saved: SavedResult, metric: str) -> MetricCode | None:
     """None for pdmd's own metrics, and if the result does not record this metric's version."""
     result = saved.result
-    judging, records = recorded_judging(result, metric), result.provenance.get(USER_CODE, {})
+    judging = recorded_judging(result, metric)
     if judging is None or not is_custom(result, metric):
         return None
-    record = records.get(metric) if isinstance(records, Mapping) else records
+    records = result.provenance.get(USER_CODE, {})
+    record = records.get(metric) if isinstance(records, Mapping) else records  # `read` refuses a damaged entry
     if record is not None:
         return read(MetricCode, record, f"the result of {result.model}, {USER_CODE}.{metric}")
-    if metric not in user_metrics_of(result):  # a program has added it to the table
+    if metric not in user_metrics_of(result):  # not from --metric: a program has added it to metrics/table.py
         return MetricCode(judging.version, stated_version=judging.version)
-    is_of_sample = any(metric in row for row in saved.items[:1])
+
+    # The result is from 0.11.0. Where that version scored clips as images, a metric got only their middle frames.
+    scored_as_images = bool(saved.prompts)
+    has_value_per_sample = bool(saved.items) and metric in saved.items[0]
     has_clips = any(row["frames"] not in ("0", "1") for row in saved.items)
-    return MetricCode(judging.version, had_middle_frames=bool(saved.prompts) and is_of_sample and has_clips)
+    return MetricCode(judging.version, had_middle_frames=scored_as_images and has_value_per_sample and has_clips)
 
 
 def other_code(saved: SavedResult, metric: str, code: MetricCode | None, unreached: bool = False) -> str:
@@ -126,24 +139,32 @@ def is_edited(base: SavedResult, student: SavedResult, metric: str) -> bool:
 def measure_again(base: SavedResult, code: MetricCode | None = None) -> str:
     """How a base gets the student's metrics, and how later edits of this `code` can keep the base valid."""
     advice = "repeat the base's pdmd bench with today's --metric, which reuses its samples"
-    advice += ", and --accept that result" if base.result.is_baseline else ""
-    return f"{advice}; {STATE_A_VERSION}" if code and not code.stated_version else advice
+    if base.result.is_baseline:
+        advice += ", and --accept that result"
+    if code and not code.stated_version:
+        advice += f"; {STATE_A_VERSION}"
+    return advice
 
 
 def lacked_prompts(sides: Sequence[SavedResult], metric: str) -> bool:
     """Whether a metric has read an empty prompt. Prompts from the files' names count only if no side went without them,
     as results of 0.11.0 did, and if they are not all the same, as in "Wan output_1"."""
     column = metric.removesuffix(DIS) + LACKED_PROMPT
-    has_used_names = names_say_nothing = False
+    some_side_used_names = False
+    some_side_lacks_distinct_prompts = False
     for saved in sides:
-        unprompted = [row for row in saved.items if not row.get("prompt") or row.get(column)]
-        if any(row.get(column) == "1" for row in unprompted):
+        without_stated_prompt = [row for row in saved.items if not row.get("prompt") or row.get(column)]
+        if any(row.get(column) == "1" for row in without_stated_prompt):
             return True
-        named = [row for row in unprompted if row.get(column) == "0"]
-        has_used_names |= bool(named)
-        if saved.result.metric(metric) and len({row["id"] for row in unprompted}) > 1:
-            names_say_nothing |= len({prompt_in(PurePath(row["file"]).stem) for row in named}) < 2
-    return has_used_names and names_say_nothing
+        prompted_by_name = [row for row in without_stated_prompt if row.get(column) == "0"]
+        if prompted_by_name:
+            some_side_used_names = True
+        prompt_ids = {row["id"] for row in without_stated_prompt}
+        if saved.result.metric(metric) and len(prompt_ids) > 1:
+            prompts_from_names = {prompt_in(PurePath(row["file"]).stem) for row in prompted_by_name}
+            if len(prompts_from_names) < 2:
+                some_side_lacks_distinct_prompts = True
+    return some_side_used_names and some_side_lacks_distinct_prompts
 
 
 def record_of(row: MetricSpec) -> dict[str, Any]:
@@ -152,16 +173,17 @@ def record_of(row: MetricSpec) -> dict[str, Any]:
 
 def user_metrics_of(result: Result) -> dict[str, MetricSpec]:
     """The rows of a result's own metrics, without their formulas. Raises UserError if a record is damaged."""
-    where, records = f"the result of {result.model}, {USER_METRICS}", result.provenance.get(USER_METRICS, {})
+    where = f"the result of {result.model}, {USER_METRICS}"
+    records = result.provenance.get(USER_METRICS, {})
     if not isinstance(records, Mapping):
         raise UserError(f"{where} is damaged; run the benchmark again")
-    rows = {}
+    specs = {}
     for name, fields in records.items():
         record = read(UserMetricRecord, fields, f"{where}.{name}")
         metric = result.metric(name)
-        row = MetricSpec(metric.unit, metric.direction) if metric else spec(name)
-        rows[name] = replace(row, **asdict(record))
-    return rows
+        bare_spec = MetricSpec(metric.unit, metric.direction) if metric else spec(name)
+        specs[name] = replace(bare_spec, **asdict(record))
+    return specs
 
 
 def spec_in(result: Result, name: str) -> MetricSpec:

@@ -14,7 +14,6 @@ from pdmd.io.strict import ANY
 
 from ..metrics import dynamic_degree, optical_flow
 from ..metrics.common.arithmetic import mean
-from ..samples.manifest import grouped
 from .saved import LEADING_COLUMNS, Key, SavedResult, key_of, read_saved, seed_of
 
 if TYPE_CHECKING:
@@ -48,43 +47,52 @@ class Values:
 
 def values(saved: SavedResult, metric: str) -> Values:
     """A metric's values. Raises UserError if the CSV file and result.json are from different runs."""
-    samples: dict[Key, float] = {}
+    rows = saved.rows(metric)
+    samples, missing, problems = _read_column(saved, rows, metric)
+    prompts_without_rows = saved.result.expected - len({row["id"] for row in rows})
+    if prompts_without_rows > 0 and not saved.may_lack_prompts:
+        problems[""] = f"{prompts_without_rows} of {saved.result.expected} are missing"
+    outside_mean = {key_of(row) for row in rows if not saved.averaged(row)}
+
+    # Check the rows against the mean in result.json. If `saved` is a copy with other ids or fewer prompts, that mean
+    # belongs to the stored original, so check the original instead.
+    if saved.stored:
+        values(saved.stored, metric)
+    elif not (problems or missing):
+        _check_mean(saved, metric, {key: value for key, value in samples.items() if key not in outside_mean})
+
+    samples = {(prompt, seed): value for (prompt, seed), value in samples.items() if prompt not in problems}
+    incomplete = {prompt for prompt, _ in missing}
+    means = {prompt: value for prompt, value in prompt_means(samples).items() if prompt not in incomplete}
+    not_averaged = {prompt for prompt, _ in outside_mean}
+    averaged = {prompt: value for prompt, value in means.items() if prompt not in not_averaged}
+    return Values(samples, missing, problems, means, averaged)
+
+
+def _read_column(
+    saved: SavedResult, rows: Sequence[Mapping[str, str]], metric: str
+) -> tuple[dict[Key, float], dict[Key, str], dict[str, str]]:
+    """Parse a metric's cells. Return the numbers, the reasons for empty cells, and the other problems by prompt id."""
+    numbers: dict[Key, float] = {}
     missing: dict[Key, str] = {}
     problems: dict[str, str] = {}
-    not_averaged: set[str] = set()
-    in_mean: dict[Key, float] = {}
-    rows = saved.rows(metric)
     row_counts = Counter(map(key_of, rows))
     for row in rows:
-        prompt, seed = key = key_of(row)
-        name, text = f"{prompt}-{seed}" if "seed" in row else prompt, row.get(metric, "")
-        reason = saved.result.problems.get(name, {}).get(metric)
+        key = key_of(row)
+        prompt, seed = key
+        name = f"{prompt}-{seed}" if "seed" in row else prompt
+        text = row.get(metric, "")
         value = _number(text)
         if row_counts[key] > 1:
             problems[prompt] = f"{name} comes {row_counts[key]} times"
         elif not text:
+            reason = saved.result.problems.get(name, {}).get(metric)
             missing[key] = f"{name} is missing" + (f" ({reason})" if reason else "")
         elif not math.isfinite(value):
             problems[prompt] = f"{name} is {text!r}, not a number"
         else:
-            samples[key] = value
-            if saved.averaged(row):
-                in_mean[key] = value
-            else:
-                not_averaged.add(prompt)
-    lacking = saved.result.expected - len({row["id"] for row in rows})
-    if lacking > 0 and not saved.may_lack_prompts:
-        problems[""] = f"{lacking} of {saved.result.expected} are missing"
-    if saved.stored:
-        values(saved.stored, metric)  # the stated mean is that of all prompts, with their stored ids
-    elif not (problems or missing):
-        _check_mean(saved, metric, in_mean)
-    samples = {key: value for key, value in samples.items() if key[0] not in problems}
-    incomplete = {prompt for prompt, _ in missing}
-    means = {prompt: mean for prompt, mean in prompt_means(samples).items() if prompt not in incomplete}
-    return Values(
-        samples, missing, problems, means, {key: mean for key, mean in means.items() if key not in not_averaged}
-    )
+            numbers[key] = value
+    return numbers, missing, problems
 
 
 def without_blank(saved: SavedResult, metric: str) -> Values:
@@ -106,15 +114,20 @@ def without_blank_frames(row: Mapping[str, str], metric: str) -> float | None:
     only has a thumbnail of each clip, which is all zeros if the clip shows nothing."""
     if metric not in WITHOUT_BLANK:
         return None
-    by_thumbnail = "0" if set(row.get("look", "")) == {"0"} else ""
-    value, stated = _number(row.get(WITHOUT_BLANK[metric], by_thumbnail)), _number(row.get(metric, ""))
-    return value if 0 <= value < stated * (1 - CELL_ROUNDING) else None
+    # A result without the corrected column still has a thumbnail of each clip, in the column `look`. The thumbnail is
+    # all zeros if the clip shows nothing, and such a clip has no motion.
+    shows_nothing = set(row.get("look", "")) == {"0"}
+    corrected = _number(row.get(WITHOUT_BLANK[metric], "0" if shows_nothing else ""))
+    stated = _number(row.get(metric, ""))
+    return corrected if 0 <= corrected < stated * (1 - CELL_ROUNDING) else None
 
 
 def prompt_means(samples: Mapping[Key, float]) -> dict[str, float]:
     """The mean of each prompt's samples."""
-    groups = grouped(samples.items(), lambda sample: sample[0][0])
-    return {prompt: math.fsum(value for _, value in group) / len(group) for prompt, group in groups.items()}
+    by_prompt: dict[str, list[float]] = {}
+    for (prompt, _), value in samples.items():
+        by_prompt.setdefault(prompt, []).append(value)
+    return {prompt: math.fsum(numbers) / len(numbers) for prompt, numbers in by_prompt.items()}
 
 
 def _number(text: str) -> float:
@@ -154,20 +167,22 @@ def sample_frame(files: Sequence[Path], folder: Path) -> pd.DataFrame:
     except ImportError as error:
         raise UserError("pdmd.results needs pandas, which is not installed; run: pip install pandas") from error
 
-    frames, seeds = [], list[int]()
+    frames = []
+    seeds: list[int] = []  # parsed apart from the other columns, because pandas may round large integers
     for file in files:
         saved = read_saved(file)
         items = _with_prompt_metrics(saved)
-        rows = pd.DataFrame(items)
+        frame = pd.DataFrame(items)
         seeds += map(seed_of, items)
-        for name in rows.columns.difference(TEXT_COLUMNS):
-            numbers = pd.to_numeric(rows[name], errors="coerce")
-            if (numbers.notna() | (rows[name] == "")).all():  # else it has words, such as colours
-                rows[name] = numbers
-        rows = rows[[*LEADING_COLUMNS, *(name for name in rows if name not in LEADING_COLUMNS)]]
+        for name in frame.columns.difference(TEXT_COLUMNS):
+            numbers = pd.to_numeric(frame[name], errors="coerce")
+            if (numbers.notna() | (frame[name] == "")).all():  # otherwise the column has words, such as colours
+                frame[name] = numbers
+        other_columns = [name for name in frame if name not in LEADING_COLUMNS]
+        frame = frame[[*LEADING_COLUMNS, *other_columns]]
         if len(files) > 1:
-            rows.insert(0, "result", file.parent.relative_to(folder).as_posix())
-        frames.append(rows)
+            frame.insert(0, "result", file.parent.relative_to(folder).as_posix())
+        frames.append(frame)
     return pd.concat(frames, ignore_index=True).assign(seed=seeds)
 
 
