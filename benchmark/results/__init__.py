@@ -1,14 +1,17 @@
-"""Results on disk.
+"""The stored form of a benchmark's results: how they are written to disk and read back.
 
-schema.py               result.json
-saved.py         a result with its CSV files
-values.py        a metric's values by prompt, and all values as a data frame
-embeddings.py    the files of embeddings
-signatures.py    the file of signatures, by which a sample is held against its partner
-provenance.py    versions, machine, commit and command
-causes.py        why a metric is missing or a file was left out, as data
-judging.py       the scale and version of each metric
-stored_user_metrics.py  the words and the margin of each metric of --metric
-stale.py         marks a result that a failed benchmark should have replaced
-compat.py        brings results of earlier versions into today's form
+A result is one model's measurements on one suite. It is a folder with result.json (the means), items.csv (a row for
+each sample) and a few further files. Start at schema.py, and then read saved.py.
+
+schema.py               the content of result.json, and how it is written and read
+saved.py                a result together with its CSV files, and how to find results in a folder
+values.py               a metric's values by sample and by prompt, and all values as a data frame
+embeddings.py           the files with the samples' embeddings
+signatures.py           the file with a small summary of each sample, which outlasts the sample's own file
+provenance.py           where a result comes from: versions, machine, commit and command
+causes.py               why a metric is missing or a file was left out, as data
+judging.py              the scale, version and largest margin of each metric
+stored_user_metrics.py  what a result records about the user's metrics (--metric)
+stale.py                marks an old result that a failed benchmark should have replaced
+compat.py               brings the results of earlier versions into today's form
 """

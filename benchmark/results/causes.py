@@ -1,4 +1,9 @@
-"""Why a result lacks a metric or leaves out a file, as data. Its sentences on that are only for people."""
+"""Records why a result lacks a metric or leaves out a file, in a form that code can test.
+
+result.json also explains these things in sentences, but the sentences are for people and may be reworded. So a result
+stores the causes as data in its provenance, the part of result.json that says how the samples were measured.
+`causes_record` makes that entry, and `causes_of` reads it back.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +23,16 @@ CAUSES = "causes"
 
 @dataclass(frozen=True)
 class Causes:
-    """The missing metrics by their cause, and the files that are grids or copies. `chose_flow` is true if the
-    estimator of optical flow was chosen, and `flow_chosen_by` is then "option", "base" or "gates". Results up to 0.12.0
-    lack the latter."""
+    """Why a result lacks some metrics and leaves out some files.
+
+    no_weights      the metrics whose network's weights have not been downloaded
+    failed_network  the metrics whose optional network has failed
+    unusable_files  the metrics for which no sample could be scored
+    not_samples     the files that were left out because they are grids of samples, or copies
+    chose_flow      whether something chose the estimator of optical flow, instead of leaving it to the default
+    flow_chosen_by  what chose it: "option" (--flow), "base" (the stored result to compare with) or "gates" (the limits
+                    that a comparison applies). Results up to version 0.12.0 lack this field
+    """
 
     no_weights: tuple[str, ...]
     failed_network: tuple[str, ...]
@@ -31,7 +43,11 @@ class Causes:
 
 
 def causes_record(missing: Sequence[Missing], left_out: Mapping[str, str], flow_chosen_by: str) -> dict[str, Any]:
-    """The entry for the provenance of a result that lacks these metrics, and leaves out these files."""
+    """Return the entry {CAUSES: ...} for a result's provenance.
+
+    `missing` lists the metrics that the result lacks, and `left_out` has the reason for each file that was left out.
+    `flow_chosen_by` is empty if nothing chose the estimator of optical flow.
+    """
 
     def metrics_with(cause: type[Missing]) -> tuple[str, ...]:
         return tuple(entry.metric for entry in missing if isinstance(entry, cause))
@@ -49,12 +65,13 @@ def causes_record(missing: Sequence[Missing], left_out: Mapping[str, str], flow_
 
 
 def causes_of(result: Result) -> Causes:
-    """Raises UserError if the record is damaged."""
+    """Return the causes that a result has recorded. An older result has no record, so its causes are inferred from its
+    sentences. Raises UserError if the record is damaged."""
     record = result.provenance[CAUSES] if CAUSES in result.provenance else compat.causes_from_sentences(result)
     return read(Causes, record, f"the result of {result.model}, {CAUSES}")
 
 
 def reasons_of(result: Result, metrics: Iterable[str]) -> dict[str, str]:
-    """The sentence on each of these missing metrics, by its name."""
+    """Return the sentence that explains why each of these metrics is missing, by the metric's name."""
     wanted = set(metrics)
     return {entry.metric: entry.reason for entry in result.missing if entry.metric in wanted}

@@ -1,4 +1,11 @@
-"""Brings the results that earlier versions of pdmd saved into today's form."""
+"""Brings the results that earlier versions of pdmd saved into today's form.
+
+Users keep results for a long time, so every earlier format must still open. Each function here handles one change of
+format, and the readers (mostly schema.py and saved.py) call it while they load a result.
+
+A parameter `result` is a `schema.Result`. Its type is given as Any because schema.py imports this module. A parameter
+`model` is the result's record of the model, `result.generation["model"]`.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +24,8 @@ from ..metrics.table import spec
 from ..stats import LEVEL
 from ..suites import NO_PROMPTS, UNCONDITIONAL
 
-#: The sentences by which versions up to 0.9.0 knew a cause. They never change, whatever today's sentences say.
+#: Versions up to 0.9.0 recorded why a metric or file is missing only in these words. They must never change, whatever
+#: today's sentences say.
 NO_WEIGHTS = re.compile("no .* weights in the caches")
 FAILED_NETWORK = "none: remove that cause, and repeat the command"
 UNUSABLE_FILES = "none: correct the files that Problems lists"
@@ -25,7 +33,7 @@ NOT_A_SAMPLE = "is not a sample"
 
 
 def causes_from_sentences(result: Any) -> dict[str, Any]:
-    """The record of causes.py for a `Result` that has none."""
+    """Return the fields of `causes.Causes` for a result that does not store them, by recognising its sentences."""
     left_out = {file: problems.get("left out", "") for file, problems in result.problems.items()}
     return {
         "no_weights": [entry.metric for entry in result.missing if NO_WEIGHTS.fullmatch(entry.reason)],
@@ -37,14 +45,17 @@ def causes_from_sentences(result: Any) -> dict[str, Any]:
 
 
 def is_page_of_sets(page: str, base: str, student: str) -> bool:
-    """Whether a page of version 0.9.0 or before, which names its sides only in its title, compares these two sets."""
+    """Return whether the HTML `page` compares the two sets of images with the names `base` and `student`. Pages of
+    version 0.9.0 and before name the two sets only in their title."""
     return f"<title>{student} against {base}, as sets" in html.unescape(page)
 
 
 def counted_in_prompts(result: Any) -> Any:
-    """A `Result` whose counts are prompts. Older results count clips: `expected` is prompts times seeds there.
+    """Return the result with all its counts in prompts. Older results count clips, and newer ones are unchanged.
 
-    If clips are missing, the counts assume that as few prompts as possible have a value."""
+    For example, an older result of 10 prompts with 2 seeds each has `expected` 20, which becomes 10. If clips are
+    missing, the counts assume that as few prompts as possible have a value: a metric's n of 17 becomes 9.
+    """
     prompts = result.generation.get("prompts")
     prompt_count = prompts.get("n") if isinstance(prompts, Mapping) else None
     if not isinstance(prompt_count, int) or not 0 < prompt_count < result.expected:
@@ -58,8 +69,12 @@ def counted_in_prompts(result: Any) -> Any:
 
 
 def with_corrected_digests(result: Any, other: Any) -> Any:
-    """A `Result` with the true sha256 of each network whose recorded one is the `other` result's "earlier_sha256".
-    Versions up to 0.10.0 took the names of files in the hub's shared store for their checksums."""
+    """Return the result with the true checksums of its networks, as far as the `other` result of a comparison has them.
+
+    Versions up to 0.10.0 took the name of a file in the Hugging Face hub's shared store for its sha256. A newer result
+    records that wrong value as "earlier_sha256". If it matches, both results used the same weights, so the wrong
+    checksum is replaced, both in the provenance and in the names of the metrics' estimators.
+    """
     for name, record in result.provenance.items():
         corrected = other.provenance.get(name)
         if not (isinstance(record, Mapping) and isinstance(corrected, Mapping)):
@@ -73,17 +88,21 @@ def with_corrected_digests(result: Any, other: Any) -> Any:
 
 
 def has_unescaped_cells(provenance: Mapping[str, Any]) -> bool:
-    """Whether a result is from version 0.1, which put no apostrophe before CSV cells that look like formulas."""
+    """Return whether a result is from version 0.1, which put no apostrophe before CSV cells that look like formulas."""
     return str((provenance.get("packages") or {}).get("pdmd")).startswith("0.1.")
 
 
 def matched_by_name(model: Mapping[str, Any]) -> bool:
-    """Whether the samples of an older result have no prompts, so that their ids are their file names."""
+    """Return whether the samples of an older result have no prompts, so that their ids are their file names."""
     return model.get("domain") == NO_PROMPTS and not str(model.get("matched")).startswith("by manifest")
 
 
 def add_why_column(items: Iterable[dict[str, str]], model: Mapping[str, Any]) -> None:
-    """Add the column `why`, how a file was matched to its prompt, to the rows of an older items.csv."""
+    """Add the column `why` to the rows of an older items.csv, in place.
+
+    The column says how a file was matched to its prompt: by its name alone, by a prompt in its name, or by a manifest.
+    Older results state that only once for all files, in `model["matched"]`.
+    """
     from ..samples.manifest import MANIFEST, NAME, NO_SEED  # slow to import, and result.json alone does not need it
     from ..samples.matching.named_prompts import stated_seed
 
@@ -98,8 +117,11 @@ def add_why_column(items: Iterable[dict[str, str]], model: Mapping[str, Any]) ->
 
 
 def from_sets_file(content: Mapping[str, Any], path: Path) -> list[dict[str, Any]]:
-    """The content of a result.json for each model in the sets.json of a version that wrote no results of unconditional
-    models. Raises UserError if the file is incomplete, or is a comparison of two folders."""
+    """Convert the `content` of an older sets.json into the content of a result.json for each of its models.
+
+    Earlier versions wrote no result.json for unconditional models, only one sets.json for the whole benchmark. Raises
+    UserError if the file is incomplete, or if it holds a comparison of two folders instead.
+    """
     if "teacher" not in content:
         raise UserError(f"{path} is a comparison of two sets, and not a model's result")
     try:
@@ -110,6 +132,10 @@ def from_sets_file(content: Mapping[str, Any], path: Path) -> list[dict[str, Any
 
 
 def _set_result(content: Mapping[str, Any], name: str, identity: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the content of a result.json for the model `name` of a sets.json. `identity` is its record of the model.
+
+    Samples without prompts are split into GROUPS groups, which a result counts in place of prompts.
+    """
     estimates = dict(content["sets"][name])
     estimator = f"DINOv2, {estimates.pop('n')} images against the {content['reference']['name']}"
     if "paired_kernel_distance" in estimates:
@@ -129,6 +155,7 @@ def _set_result(content: Mapping[str, Any], name: str, identity: Mapping[str, An
 
 
 def _set_metric(name: str, estimate: Mapping[str, float], estimator: str) -> dict[str, Any]:
+    """Return the fields of a `schema.Metric` for one estimate of a sets.json, which has a value and an interval."""
     return {
         "name": name,
         "value": estimate["value"],

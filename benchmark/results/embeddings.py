@@ -1,4 +1,8 @@
-"""The embeddings of a result's samples, in a file beside it: another model's samples can then be compared with them."""
+"""Writes and reads the embeddings of a result's samples, which lie in .npz files beside result.json.
+
+With these files, another model's samples can be compared with the result's samples later. A file holds three arrays
+with a row for each sample: `id` (n,) of the prompt, `seed` (n,) and `embedding` (n, d).
+"""
 
 from __future__ import annotations
 
@@ -12,12 +16,12 @@ from pdmd.io.files import write_atomically
 
 #: Vectors (d,) by prompt id, then seed.
 Embeddings = dict[str, dict[int, np.ndarray]]
-#: The file for each encoder.
+#: The file for each encoder. WORLD is for the encoder of a built-in test world, such as `sprites`.
 WORLD, DINOV3, DINOV2 = "embeddings.npz", "dinov3.npz", "dinov2.npz"
 
 
 def save(embeddings: Embeddings, path: Path) -> None:
-    """Write the embeddings. If there are none, an older file is deleted."""
+    """Write the embeddings to `path`. If there are none, delete the file that an earlier run may have left."""
     rows = []
     for prompt_id, by_seed in embeddings.items():
         rows += [(prompt_id, seed, vector) for seed, vector in by_seed.items()]
@@ -31,7 +35,7 @@ def save(embeddings: Embeddings, path: Path) -> None:
 
 
 def load(path: Path) -> Embeddings:
-    """The embeddings in a file, empty if there is none. Raises UserError if it is damaged."""
+    """Return the embeddings in a file, or an empty dict if there is no file. Raises UserError if it is damaged."""
     if not path.is_file():
         return {}
     try:

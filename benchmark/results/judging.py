@@ -1,5 +1,9 @@
-"""How each metric of a result is judged. The result records it, because the program that defined a metric may not be
-the one that compares it."""
+"""Records in a result how each of its metrics is to be judged, and reads that record back.
+
+A comparison judges a student's result against the result of a base, the model that the student is compared with. For
+that it needs a few fields of each metric's definition, its MetricSpec. The program that defined a metric may not be the
+one that compares it, so a result stores these fields in the provenance of its result.json.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,12 @@ LARGEST_MARGIN = 1e11
 
 @dataclass(frozen=True)
 class Judging:
-    """The fields of a MetricSpec that a verdict depends on, apart from the direction, which `Metric` has."""
+    """The fields of a MetricSpec that a verdict depends on, apart from the direction, which `Metric` has.
+
+    scale       how two results are compared: by their difference, by their ratio, or as shares of prompts
+    version     the version of the metric's formula
+    max_margin  the upper limit of a gate's margin, which is the loss that a comparison allows in this metric
+    """
 
     scale: Literal["difference", "ratio", "share"]
     version: str
@@ -33,7 +42,10 @@ def _judging_from_spec(metric_spec: MetricSpec) -> Judging:
 
 
 def judging_record(metrics: Iterable[Metric], added: Mapping[str, MetricSpec] | None = None) -> dict[str, Any]:
-    """The entry for the provenance of a result with these metrics. `added` has the rows that the table lacks."""
+    """Return the entry {JUDGING: ...} for the provenance of a result with these metrics.
+
+    `added` has the definitions of the metrics that metrics/table.py lacks, such as the user's, by name.
+    """
     added = added or {}
     records = {}
     for metric in metrics:
@@ -43,7 +55,7 @@ def judging_record(metrics: Iterable[Metric], added: Mapping[str, MetricSpec] | 
 
 
 def recorded_judging(result: Result, metric: str) -> Judging | None:
-    """None if the result has no record for this metric. Raises UserError if the record is damaged."""
+    """Return a result's record for this metric, or None if it has none. Raises UserError if the record is damaged."""
     records = result.provenance.get(JUDGING, {})
     record = records.get(metric) if isinstance(records, Mapping) else records  # `read` refuses a damaged entry
     if record is None:
@@ -52,12 +64,13 @@ def recorded_judging(result: Result, metric: str) -> Judging | None:
 
 
 def judging_of(metric: str, base: Result, student: Result) -> Judging:
-    """The student's record, or else the base's. Without either, this program's definition of the metric applies."""
+    """Return how a comparison judges this metric: by the student's record, or else by the base's. If neither result has
+    a record, this program's definition of the metric applies."""
     return recorded_judging(student, metric) or recorded_judging(base, metric) or _judging_from_spec(spec(metric))
 
 
 def is_custom(result: Result, metric: str) -> bool:
-    """Whether a user's program defined a metric of this result. Programs had a `sharpness` before pdmd did."""
+    """Return whether this result has the metric, and a user's program defined it instead of pdmd."""
     stated = result.metric(metric)
     if stated is None:
         return False

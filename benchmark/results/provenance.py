@@ -1,4 +1,8 @@
-"""What a result says about its origin: versions, machine, commit, command."""
+"""Collects what a result says about its origin: the versions, the machine, the commit and the command.
+
+`record` returns these facts for result.json. People commit their results and share them, so `without_folders` and
+`without_home` remove the paths of this machine.
+"""
 
 from __future__ import annotations
 
@@ -32,13 +36,17 @@ PACKAGES = (
     "pillow",
 )
 
-#: An absolute path in a text, in quotes or without spaces.
+#: An absolute path within a text, which begins with /, ~/ or a drive letter. The first alternative matches a path in
+#: single quotes, and the second a bare path up to the next space or punctuation mark.
 ABSOLUTE = re.compile(r"(?<=')(?:~?/|[A-Za-z]:[\\/])[^']+(?=')|(?<![\w.:/'])(?:~?/|[A-Za-z]:[\\/])[^\s'\",;:]+")
 
 
 def without_folders(value: Any) -> Any:
-    """A record without the folders of this machine, since people commit results: a file below the working folder is
-    called by its path from there, any other by its name."""
+    """Return a copy of a JSON-like value in which every absolute path is shortened, also within longer texts.
+
+    A path below the working folder becomes relative to that folder, and any other path becomes its last name. In the
+    working folder /home/ann, "/home/ann/runs/wan" becomes "runs/wan", and "/data/clips" becomes "clips".
+    """
     if isinstance(value, Mapping):
         return {key: without_folders(item) for key, item in value.items()}
     if isinstance(value, list | tuple):
@@ -51,6 +59,7 @@ def without_folders(value: Any) -> Any:
 
 
 def _short_path(path: str) -> str:
+    """Return a path relative to the working folder, or only its last name if it lies elsewhere."""
     try:
         return Path(path).relative_to(Path.cwd()).as_posix()
     except ValueError:
@@ -58,20 +67,20 @@ def _short_path(path: str) -> str:
 
 
 def command(*arguments: str) -> str:
-    """The command line of this process, for a shell, with further `arguments` at its end. Results keep it."""
+    """Return the command line of this process, quoted for a shell, with further `arguments` at its end."""
     program = Path(sys.argv[0]).name
     start = ("python", "-m", "pdmd") if program == "__main__.py" else (program,)
     return without_home(shlex.join([*start, *sys.argv[1:], *arguments]))
 
 
 def without_home(command: str) -> str:
-    """A command with ~ for the user's home, which shells and pdmd understand."""
+    """Return a command with ~ in place of the user's home folder. Both shells and pdmd understand that."""
     home = os.path.expanduser("~").rstrip("/")
     return re.sub(rf"(?<![\w/]){re.escape(home)}(?=/)", "~", command) if home else command
 
 
 def record() -> dict[str, Any]:
-    """What every result says about the run that made it."""
+    """Return the facts that every result stores about the run that made it."""
     return {
         "created": datetime.now(UTC).isoformat(timespec="seconds"),
         "command": command(),
@@ -84,7 +93,7 @@ def record() -> dict[str, Any]:
 
 
 def _threads() -> int:
-    """The threads of torch; of OpenCV if nothing needed torch, which takes seconds to import."""
+    """Return the number of torch's threads. If nothing has imported torch, which takes seconds, return OpenCV's."""
     if torch := sys.modules.get("torch"):
         return int(torch.get_num_threads())
     import cv2
@@ -94,14 +103,16 @@ def _threads() -> int:
 
 @cache
 def packages() -> dict[str, str | None]:
-    """The versions of the packages that a result depends on."""
+    """Return the versions of the packages that a result depends on, with None for a package that is not installed."""
     versions: dict[str, str | None] = {"pdmd": __version__}  # a clone may be newer than its installation
     return versions | {name: version_of(name) for name in PACKAGES}
 
 
 def git_commit() -> dict[str, Any] | None:
-    """The commit of the checkout that this file belongs to, and whether tracked files have changed since; None for an
-    installed package. Changes in reports/ do not count: commands write there."""
+    """Return the "commit" of pdmd's own checkout, and whether tracked files have "changed" since that commit.
+
+    Return None if pdmd runs as an installed package. Changes in reports/ do not count, because commands write there.
+    """
     here = Path(__file__).resolve()
     tracked = _git(here.parent, "ls-files", "--error-unmatch", here.name)
     commit = _git(here.parent, "rev-parse", "HEAD")
@@ -112,7 +123,7 @@ def git_commit() -> dict[str, Any] | None:
 
 
 def commit_text() -> str:
-    """The commit for a report: its SHA, "with changes" if there are any; "none yet" for an installed package."""
+    """Return pdmd's commit for a report: "SHA", "SHA with changes", or "none yet" for an installed package."""
     git = git_commit()
     if not git:
         return "none yet"
@@ -120,6 +131,7 @@ def commit_text() -> str:
 
 
 def _git(folder: Path, *arguments: str) -> str | None:
+    """Run git in a folder and return its output. Return None if git is missing, fails or takes too long."""
     try:
         process = subprocess.run(
             ["git", "-C", str(folder), *arguments], capture_output=True, encoding="utf-8", errors="replace", timeout=20

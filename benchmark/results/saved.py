@@ -1,4 +1,17 @@
-"""Saved results: result.json with the CSV files beside it."""
+"""Finds results on disk, and reads a result together with the CSV files beside it.
+
+A result is one model's measurements on one suite. Comparisons and reports get it as a `SavedResult`, from `read_saved`.
+Its folder holds:
+
+    result.json   the mean of each metric, and how the samples were made (schema.py)
+    items.csv     a row for each sample: its prompt's id, its seed, its file and its values
+    prompts.csv   a row for each prompt, with values such as diversity. The motion suites write no such file
+
+A benchmark of unconditional models also writes a sets.json, which lists the folders of its models' results. Earlier
+versions wrote only that file, so an older sets.json stands for the results themselves.
+
+A baseline is a result that the user has accepted as the reference for later comparisons.
+"""
 
 from __future__ import annotations
 
@@ -35,19 +48,31 @@ LEADING_COLUMNS = ("id", "prompt", "seed", "file")  # the first columns of a dat
 SETS_FILE = "sets.json"  # the overview of a benchmark of unconditional models, above the folders of their results
 FIRST_BASELINE = "first"  # the subfolder in which a baseline keeps the first baseline that was accepted
 
-Key = tuple[str, str]  # a sample: the id of its prompt, and its seed; or a whole prompt, without a seed
+#: Identifies a row: the id of its prompt, and its seed. The seed is "" in a row of prompts.csv.
+Key = tuple[str, str]
 
 
 @dataclass(frozen=True)
 class SavedResult:
-    """A result, and the rows of its CSV files as text. `prompts` is empty if there is no prompts.csv."""
+    """A result with the rows of its CSV files, whose cells are all text.
+
+    A comparison may give the samples other ids to pair them with another result's (`with_samples`), or keep only some
+    prompts (`with_prompts`). Both methods return a changed copy, which remembers the original.
+
+    path     the result.json
+    result   the content of result.json
+    items    the rows of items.csv
+    prompts  the rows of prompts.csv; empty if there is no such file
+    renamed  in a copy with other ids, each sample's key on disk -> its key in the copy; otherwise empty
+    stored   in a copy, the result as it is on disk; otherwise None
+    """
 
     path: Path
     result: Result
     items: Sequence[Mapping[str, str]]
     prompts: Sequence[Mapping[str, str]]
-    renamed: Mapping[Key, Key] = field(default_factory=dict)  # keys on disk -> keys here; empty if equal
-    stored: SavedResult | None = None  # the result as it was stored, if this has other ids or only some prompts
+    renamed: Mapping[Key, Key] = field(default_factory=dict)
+    stored: SavedResult | None = None
 
     @property
     def name(self) -> str:
@@ -55,12 +80,13 @@ class SavedResult:
 
     @cached_property
     def home(self) -> Path:
-        """The folder of the samples: the result's own, or the one that was measured with --media."""
+        """The folder of the samples: the result's own folder, or the folder that was measured with --media."""
         folder = schema.media_folder(self.result, self.path)
         return folder if folder and folder.is_dir() else self.path.parent
 
     def file_of(self, row: Mapping[str, str]) -> Path:
-        """A sample's file. Raises UserError if it was changed since it was measured, or lies outside the folder."""
+        """Return the file of a row of items.csv. Raises UserError if the file has changed since it was measured, or
+        lies outside the folder of the samples."""
         path = path_inside(self.home, row["file"])
         if row.get("sha256") and path.exists() and digest(path) != row["sha256"]:
             raise UserError(f"{row['file']} was changed since it was measured")
@@ -68,7 +94,7 @@ class SavedResult:
 
     @property
     def inapplicable_artefacts(self) -> tuple[str, ...]:
-        """The names of the artefacts that mean nothing in the world of these samples."""
+        """The names of the artefacts that mean nothing in these samples' domain, such as a built-in test world."""
         return domain_of(str(self.result.generation.get("model", {}).get("domain"))).inapplicable_artefacts
 
     @property
@@ -79,14 +105,14 @@ class SavedResult:
 
     @cached_property
     def samples(self) -> list[Sample]:
-        """The table of samples, in the order of `items`."""
+        """The prompt, seed and file of each sample, in the order of `items`."""
         return [
             Sample(row["id"], row["prompt"], seed_of(row), row["file"], why=row.get("why", MANIFEST))
             for row in self.items
         ]
 
     def with_samples(self, samples: Sequence[Sample]) -> SavedResult:
-        """This result with the ids and seeds of another table of samples, which is in the order of `items`."""
+        """Return this result with the ids and seeds of `samples`, which has an entry for each row of `items`."""
         if samples == self.samples:
             return self
         new_keys: dict[Key, Key] = {}
@@ -128,21 +154,21 @@ class SavedResult:
         return rows + without_samples
 
     def with_prompts(self, ids: Collection[str]) -> SavedResult:
-        """The rows of some prompts. The means in `result` stay those of the whole."""
+        """Return this result with only the rows of these prompts. The means in `result` stay those of all prompts."""
         items = [row for row in self.items if row["id"] in ids]
         prompts = [row for row in self.prompts if row["id"] in ids]
         result = replace(self.result, expected=len(ids))
         return replace(self, result=result, items=items, prompts=prompts, stored=self.stored or self)
 
     def rows(self, metric: str) -> Sequence[Mapping[str, str]]:
-        """The rows that have a metric: one per prompt if prompts.csv has it, else one per sample."""
+        """Return the rows that hold a metric: those of prompts.csv if it has the column, or else those of items.csv."""
         stored_prompts = (self.stored or self).prompts
         if stored_prompts and metric in stored_prompts[0]:
             return [row for row in self.prompts if metric in row]
         return self.items
 
     def averaged(self, row: Mapping[str, str]) -> bool:
-        """Whether a row's values are part of the result's means."""
+        """Return whether a row's values are part of the result's means. Other sizes and frame rates are not."""
         names = row["id"], f"{row['id']}-{row.get('seed')}"
         return not any(NOT_AVERAGED in self.result.problems.get(name, {}) for name in names)
 
@@ -153,7 +179,7 @@ class SavedResult:
 
     @cached_property
     def not_samples(self) -> Mapping[str, str]:
-        """The grids and copies that were left out, by file name, with the reason."""
+        """The reason for each file that was left out because it is a grid of samples or a copy, by file name."""
         reasons = {}
         for file in causes_of(self.result).not_samples:
             reason = self.result.problems.get(file, {}).get("left out", "")
@@ -162,7 +188,7 @@ class SavedResult:
 
     @cached_property
     def black_images(self) -> Sequence[Mapping[str, str]]:
-        """The rows of the black images that their prompts' metrics should skip."""
+        """The rows of the black images, such as a safety checker saves, that their prompts' metrics should skip."""
         if not self.prompts:
             return []
         black: list[Mapping[str, str]] = []
@@ -171,7 +197,7 @@ class SavedResult:
         return black
 
     def first(self, key: str) -> dict[str, str]:
-        """A column of items.csv by prompt id, from the first sample of each prompt."""
+        """Return the column `key` of each prompt's first sample, by prompt id. So first("prompt") gives the texts."""
         return {prompt: rows[0][key] for prompt, rows in self.by_prompt.items()}
 
 
@@ -184,8 +210,11 @@ def _with_renamed_problems(result: Result, new_keys: Mapping[Key, Key]) -> Resul
 
 
 def _sample_means(items: Sequence[Mapping[str, str]], prompt_row: Mapping[str, str]) -> dict[str, str]:
-    """The cells of prompts.csv that follow from these rows of items.csv. A metric of several seeds has none. The cell
-    of `pictures_alike` is only a placeholder, since every comparison computes it from the thumbnails."""
+    """Return the cells of prompts.csv for a prompt with these samples: the mean of each column that both files have.
+
+    `prompt_row` is a row of prompts.csv, which supplies the columns. A metric that compares several seeds gets no cell.
+    The cell of `pictures_alike` is only a placeholder, since every comparison computes it from the thumbnails.
+    """
     cells = {name: text for name, text in prompt_row.items() if name == PICTURES_ALIKE}
     for name in (prompt_row.keys() & items[0].keys()) - {"id"}:
         try:
@@ -200,7 +229,8 @@ def key_of(row: Mapping[str, str]) -> Key:
 
 
 def seed_of(row: Mapping[str, str]) -> int:
-    """A row's seed, 0 if it is not a number. Seeds stay Python's integers: NumPy and pandas may round large ones."""
+    """Return a row's seed, or 0 if it is not a number. Seeds stay Python ints, because NumPy and pandas may round large
+    ones."""
     try:
         return int(row["seed"])
     except ValueError:
@@ -208,8 +238,10 @@ def seed_of(row: Mapping[str, str]) -> int:
 
 
 def locate(path: Path) -> Path:
-    """The path of a result.json, from that path or its folder. A benchmark of unconditional models stands for the
-    result of its one model; raises UserError if it has several."""
+    """Return the file of the result that `path` names, which may be that file or its folder. The file need not exist.
+
+    A benchmark of unconditional models stands for the result of its one model. Raises UserError if it has several.
+    """
     file = path if path.suffix == ".json" else path / "result.json"
     sets_file = file.with_name(SETS_FILE)
     if file != sets_file and (file == path or file.exists()):
@@ -242,7 +274,7 @@ def _result_folders_in(sets_file: Path) -> list[str] | None:
 
 
 def is_result(path: Path) -> bool:
-    """Whether a path is a result or its folder. Another tool's result.json among clips is not."""
+    """Return whether a path is a result or its folder. A folder of clips with another tool's result.json is not."""
     file = locate(path)
     if not file.is_file():
         return False
@@ -255,7 +287,7 @@ def is_result(path: Path) -> bool:
 
 
 def has_own_items(folder: Path) -> bool:
-    """Whether a folder has an items.csv of pdmd's. That is the first file of a result, also of an unfinished one."""
+    """Return whether a folder has an items.csv that pdmd wrote. It is written first, so unfinished results have it."""
     try:
         read_csv(folder / "items.csv", ITEM_COLUMNS)
     except UserError:
@@ -264,7 +296,10 @@ def has_own_items(folder: Path) -> bool:
 
 
 def saved_in(folder: Path) -> list[Path]:
-    """The result.json of a result, or those in a folder at any depth."""
+    """Return the files of all results in a folder, at any depth. If `folder` is a result itself, return only its file.
+
+    The search skips the first baseline that a baseline keeps, and earlier results that pdmd has set aside.
+    """
     if not _result_folders_in(folder / SETS_FILE) and is_result(folder):
         return [locate(folder)]
     candidates = []
@@ -285,13 +320,14 @@ def read_saved(path: Path) -> SavedResult:
 
 
 def read_all_saved(path: Path) -> list[SavedResult]:
-    """As `read_saved`, but with all models in the sets.json of an earlier version."""
+    """Read a result as `read_saved` does, but return every model's result if the file is an older sets.json."""
     file = locate(path)
     return [with_rows(file, loaded) for loaded in schema.load_all(file)]
 
 
 def check_has_samples(saved: SavedResult) -> None:
-    """Raises UserError for the sets.json of an earlier version, which has too little for a statistical test."""
+    """Check that a result has values of single samples, which a statistical test needs. Raises UserError for the
+    sets.json of an earlier version, which has none."""
     if saved.path.name == SETS_FILE:
         command = _bench_command(saved.result)
         suggestion = f": {command}" if command else ""
@@ -302,7 +338,8 @@ def check_has_samples(saved: SavedResult) -> None:
 
 
 def _bench_command(loaded: Result) -> str:
-    """The `pdmd bench` that made a result; empty if something else did. It is quoted anew, since it is from a file."""
+    """Return the `pdmd bench` command that made a result, or "" if something else made it. The command comes from a
+    file, so it is quoted anew."""
     try:
         words = shlex.split(str(loaded.provenance.get("command", "")))
     except ValueError:
@@ -311,8 +348,10 @@ def _bench_command(loaded: Result) -> str:
 
 
 def with_rows(file: Path, loaded: Result) -> SavedResult:
-    """A result that is, or will be, saved in `file`, with the CSV files beside it. Raises UserError if the result is
-    incomplete, or if a CSV file is missing or damaged."""
+    """Return the result `loaded` together with the CSV files beside `file`, where it is or will be saved.
+
+    Raises UserError if the result is incomplete, or if a CSV file is missing or damaged.
+    """
     _check_complete(file, loaded)
     if file.name == SETS_FILE:
         return SavedResult(file, loaded, (), ())
@@ -345,7 +384,10 @@ def _check_complete(file: Path, loaded: Result) -> None:
 
 
 def labelled(saved: Sequence[SavedResult]) -> dict[str, SavedResult]:
-    """Results by the name of their model, with the folder if two have the same name."""
+    """Return the results by label. A label is the model's name, followed by the folder if two models share a name.
+
+    Raises UserError if the same result is given twice.
+    """
     name_counts = Counter(entry.name for entry in saved)
     by_label = {}
     for entry in saved:

@@ -1,4 +1,11 @@
-"""result.json: its schema, writing and reading it."""
+"""The content of result.json as dataclasses, and the functions that write and read the file.
+
+A `Result` is one model's measurements on one suite of prompts: the mean of each metric, the metrics that are missing,
+and how the samples were made and measured. The values of single samples are in CSV files beside it (saved.py).
+
+With --until-decided, a benchmark samples the prompts in rounds, and stops as soon as the comparison with another model
+has a verdict. Such a result may have fewer prompts than were planned.
+"""
 
 from __future__ import annotations
 
@@ -23,22 +30,28 @@ from .compat import counted_in_prompts, from_sets_file
 from .provenance import without_folders
 
 SCHEMA_VERSION = 1
-#: Instead of a metric among a sample's problems: why its values, which items.csv has, are not part of any mean.
+#: A key among a sample's problems, in place of a metric's name. Its text says why the sample's values, which items.csv
+#: still has, are not part of any mean.
 NOT_AVERAGED = "not averaged"
-STALE = "stale.txt"  # beside a result that a later benchmark failed to replace (stale.py)
-STOPPED = "stopped"  # in the provenance: why --until-decided has stopped the model
+STALE = "stale.txt"  # the file beside a result that a later benchmark failed to replace (stale.py)
+STOPPED = "stopped"  # the key in the provenance that says why --until-decided has stopped the model
 HOW_TO_COMPLETE = "repeat its benchmark without --until-decided, which reuses the samples"
-CORRECT_FILES = "none: correct the files that Problems lists"  # instead of a command that measures a metric
-MEND_NETWORK = "none: remove that cause, and repeat the command"  # likewise, if an optional network has failed
+#: What `Missing.command` says if no command would help: for unusable files, and for an optional network that failed.
+CORRECT_FILES = "none: correct the files that Problems lists"
+MEND_NETWORK = "none: remove that cause, and repeat the command"
 
 
 @dataclass(frozen=True)
 class Metric:
-    """One number, a mean over `n` prompts; `missing` more should have had a value. A prompt counts once, however many
-    samples it has.
+    """One metric of a result: its mean over the prompts. A prompt counts once, however many samples it has.
 
-    `direction` says which values are better: "higher" or "lower". `interval` is None if n is too small.
-    `comparable_with_paper` is false in every new result, since the paper's prompts are not ours; the format needs it.
+    direction              which values are better: "higher" or "lower"
+    n                      the number of prompts that have a value
+    missing                the number of further prompts that should have had a value
+    interval               the confidence interval of the mean; None if n is too small
+    estimator              what has measured the values, such as a network
+    comparable_with_paper  False in every new result, since the paper's prompts are not ours. The format needs the field
+    details                further facts, such as the size of the frames
     """
 
     name: str
@@ -55,8 +68,10 @@ class Metric:
 
 @dataclass(frozen=True)
 class Missing:
-    """A metric of the suite that this result lacks: why, and the command that measures it. Its subclasses are the
-    causes that code tells apart; a saved result has them in its provenance (causes.py)."""
+    """A metric of the suite that this result lacks, with the `reason` and the `command` that would measure it.
+
+    The subclasses are the causes that code tells apart. A saved result has them in its provenance (causes.py).
+    """
 
     metric: str
     reason: str
@@ -77,12 +92,17 @@ class UnusableFiles(Missing):
 
 @dataclass(frozen=True)
 class Result:
-    """One model's result on one suite. `generation` is the content of generation.json, `expected` is the number of
-    prompts, which each metric's n should be. Samples without prompts are split into groups, which take the prompts'
-    place (unpaired/saving.py).
+    """One model's result on one suite.
 
-    Earlier versions refuse a result with a further field. So what is new goes into `provenance`, which says how the
-    samples were measured, or into `generation`."""
+    model       the model's name
+    generation  how the samples were made: the content of generation.json
+    provenance  how the samples were measured: versions, machine, networks and so on
+    expected    the number of prompts, which each metric's n should equal. Samples without prompts are split into
+                groups, which take the prompts' place (unpaired/saving.py)
+    problems    what went wrong, by the name of the sample, prompt or file, and then by metric
+
+    Earlier versions refuse a result with a further field. So anything new goes into `provenance` or `generation`.
+    """
 
     schema_version: int
     suite: str
@@ -100,11 +120,12 @@ class Result:
 
     @property
     def is_baseline(self) -> bool:
+        """Whether a user has accepted this result as the reference for later comparisons."""
         return "accepted" in self.provenance
 
     @property
     def round(self) -> Round | None:
-        """The last round that the result has, if it was sampled with --until-decided."""
+        """The last round of --until-decided that the result includes; None if it was not sampled in rounds."""
         prompts = self.generation.get("prompts")
         planned = prompts.get(PLANNED) if isinstance(prompts, Mapping) else None
         return Round(self.expected, planned) if isinstance(planned, int) else None
@@ -126,7 +147,7 @@ class Result:
 
     @property
     def sampling(self) -> SamplingRecord:
-        """Empty for other programs' files. Version 0.4.0 recorded no noise, but left it to each pipeline it called."""
+        """The settings with which the model was sampled. They are all None for the files of another program."""
         model = self.generation.get("model", {})
         settings = {key: model.get(key) for key in ("sampler", "steps", "shift", "guidance")}
         # Version 0.4.0 recorded no kind of noise. If it called a pipeline, it left the noise to that pipeline.
@@ -139,7 +160,7 @@ class Result:
         return read_speed(self.provenance.get(SPEED))
 
     def metric(self, name: str) -> Metric | None:
-        """A metric by name; None if the result lacks it."""
+        """Return the metric of this name, or None if the result lacks it."""
         return next((metric for metric in self.metrics if metric.name == name), None)
 
     def first_metric(self, names: Iterable[str]) -> Metric | None:
@@ -151,17 +172,20 @@ class Result:
 
 
 def is_teacher(result: Result) -> bool:
-    """Whether a teacher made the samples, so that others are compared with it."""
+    """Return whether a teacher made the samples, so that other models are compared with this result."""
     return bool(result.generation.get("model", {}).get("kind") == "teacher")
 
 
 def is_undistilled(result: Result) -> bool:
-    """Whether the samples are a teacher's with fewer steps, which show what a student has to beat."""
+    """Return whether the samples are a teacher's with fewer steps, which show what a student has to beat."""
     return result.generation.get("model", {}).get("untrained") is True
 
 
 def save(result: Result, path: Path) -> None:
-    """Write result.json whole or not at all. Raises ValueError for a number that is not finite."""
+    """Write result.json whole or not at all, without the absolute paths of this machine.
+
+    The new result is no longer stale, so that mark is removed. Raises ValueError for a number that is not finite.
+    """
     content = asdict(result)
     provenance = without_folders(content["provenance"])
     if result.is_baseline:  # the history of a baseline has users' own words, which stay as they are
@@ -177,7 +201,10 @@ def save(result: Result, path: Path) -> None:
 
 
 def media_folder(measured: Result, file: Path) -> Path | None:
-    """The folder whose files a result measured; None if pdmd made them. `file` is where the result is saved."""
+    """Return the folder of another tool's samples that a result measured, or None if pdmd made the samples.
+
+    `file` is where the result is saved. The folder that is returned may no longer exist.
+    """
     model = measured.generation.get("model", {})
     if model.get("kind") != "media":
         return None
@@ -197,7 +224,7 @@ def load(path: Path) -> Result:
 
 
 def load_all(path: Path) -> list[Result]:
-    """The results in a file: one, except in the sets.json of an earlier version. Raises UserError as `load` does."""
+    """Read all results in a file. Only an older sets.json has several. Raises UserError like `load`."""
     return _results_in(_parse(path), path)
 
 
@@ -212,11 +239,12 @@ def _parse(path: Path) -> Any:
 
 
 def from_json(row: Any, path: Path) -> Result:
-    """A result from the parsed JSON of `path`. Raises UserError if it is not a result, or one of a newer schema."""
+    """Return the result in `row`, the parsed JSON of the file `path`. Raises UserError like `load`."""
     return _results_in(row, path)[0]
 
 
 def _results_in(parsed: Any, path: Path) -> list[Result]:
+    """Check the parsed JSON of a file, and return its results in today's form."""
     version = parsed.get("schema_version") if isinstance(parsed, dict) else None
     if not isinstance(version, int):
         raise UserError(f"{path} is not a benchmark result: it has no schema_version")

@@ -1,4 +1,9 @@
-"""The file beside a result that has its samples' signatures (artefacts/signature.py), by the sha256 of each sample."""
+"""Writes and reads signatures.npz, which lies beside result.json and holds a signature for each sample.
+
+A signature is a small summary of a sample, with a tiny preview (artefacts/signature.py). With it, a comparison can
+check a sample against the other model's sample for the same prompt, even if the sample's file is gone. This module
+treats a signature as plain bytes, and stores it under the sha256 of the sample's file.
+"""
 
 from __future__ import annotations
 
@@ -15,13 +20,14 @@ from pdmd.errors import UserError, first_line
 from pdmd.io.files import is_pointer, write_atomically
 
 FILE = "signatures.npz"
-INPUT = "input-"  # in front of a clip's sha256: the image that the clip had to start from
+#: The signature of the image that a clip had to start from has this prefix and the clip's sha256 as its key.
+INPUT = "input-"
 
 T = TypeVar("T")
 
 
 def save(signatures: Mapping[str, str], path: Path) -> None:
-    """Write signatures, which are in base64. If there are none, an older file is deleted."""
+    """Write the signatures, given as base64 texts by key. If there are none, delete the file of an earlier run."""
 
     def write(temporary: Path) -> None:
         with zipfile.ZipFile(temporary, "w", zipfile.ZIP_DEFLATED, compresslevel=1) as archive:
@@ -37,8 +43,11 @@ def save(signatures: Mapping[str, str], path: Path) -> None:
 
 @contextmanager
 def reader(path: Path, parse: Callable[[bytes], T]) -> Iterator[Callable[[str], T | None]]:
-    """A function that reads one signature by its key, and returns None if the key or the file is missing. A Git
-    LFS pointer counts as missing. Raises UserError if the file is damaged."""
+    """Open a file of signatures, and yield a function that reads one signature by its key.
+
+    That function returns what `parse` makes of the signature's bytes, or None if the key or the whole file is missing.
+    A Git LFS pointer counts as a missing file. Raises UserError if the file is damaged.
+    """
     if not path.is_file() or is_pointer(path):
         yield lambda key: None
         return
@@ -60,6 +69,7 @@ def reader(path: Path, parse: Callable[[bytes], T]) -> Iterator[Callable[[str], 
 
 @contextmanager
 def _naming_damage(path: Path) -> Iterator[None]:
+    """Turn any error in this block into a UserError that names the damaged file."""
     try:
         yield
     except Exception as error:  # whatever a damaged archive makes its reader raise

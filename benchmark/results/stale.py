@@ -1,5 +1,12 @@
-"""If a model cannot be loaded, sampled or measured, the benchmark marks that model's old result. It may have taken
-hours, so it is kept, but a comparison must not present it as the new model's. Any other error marks nothing."""
+"""Marks a model's old result as stale when a new benchmark of that model fails.
+
+Suppose that `pdmd bench` cannot load, sample or measure a model, and the output folder still has the model's result
+from an earlier run. That result may have taken hours, so it is kept. But a comparison must not present it as the new
+model's, so it gets a file stale.txt with the error. An error that is no model's fault marks nothing.
+
+The whole benchmark runs inside `marking_stale`. Within it, the work on each model runs inside `working_on`, which
+attaches the model's name to any error. A comparison asks `why_stale`.
+"""
 
 from __future__ import annotations
 
@@ -26,8 +33,11 @@ FAILED_MODEL = "pdmd_failed_model"
 
 @contextmanager
 def working_on(model: str | Path, has_options: bool = False) -> Iterator[None]:
-    """An error in this block is the failure of this model or folder, unless the model `has_options` from the command
-    line and refuses one."""
+    """Blame any error in this block on `model`, which is a model's name or a folder of samples.
+
+    `has_options` says that the model gets options from the command line. If it refuses such an option, the command was
+    wrong, so the model is not blamed.
+    """
     try:
         yield
     except Exception as error:
@@ -39,9 +49,12 @@ def working_on(model: str | Path, has_options: bool = False) -> Iterator[None]:
 
 @contextmanager
 def marking_stale(folders: Sequence[tuple[Path, str]], json: Path | None, is_joint: bool) -> Iterator[None]:
-    """If a model fails in this block, mark its old result. `folders` are those that the benchmark may write, each with
-    its suite. The earlier `json` file and, if the benchmark `is_joint`, the report of all models are then deleted,
-    because they show the old verdicts."""
+    """Mark the old result of a model that fails in this block, and let the error pass on.
+
+    `folders` are the output folders that the benchmark may write, each with the name of its suite. Two more outputs
+    would still show the old verdicts, so they are deleted: the file `json` of an earlier --json, and the report of all
+    models if the benchmark `is_joint`, that is, has several models.
+    """
     states_before: dict[tuple[Path, str], object] = {}  # the size and times of each result.json, by file and suite
     for folder, suite in folders:
         for file in _results_in(folder):
@@ -66,7 +79,7 @@ def delete_reports(out: Path) -> None:
 
 
 def why_stale(file: Path) -> str:
-    """The error of the benchmark that should have replaced this result.json; empty if there was none."""
+    """Return the error of the benchmark that should have replaced this result.json, or "" if there was none."""
     marker = file.with_name(STALE)
     return marker.read_text("utf-8", "replace").strip() if marker.is_file() else ""
 
@@ -79,7 +92,10 @@ def _results_in(folder: Path) -> list[Path]:
 
 
 def _is_outdated(file: Path, suite: str, model: str) -> bool:
-    """Whether this is the result of a model that has failed. That of a folder holds as long as its samples do."""
+    """Return whether the result in `file` is the one that the failed `model` should have replaced.
+
+    An accepted baseline is never outdated. The result of a folder of samples stays valid as long as its samples do.
+    """
     try:
         result = load(file)
     except UserError:  # no comparison can read it either
@@ -92,6 +108,7 @@ def _is_outdated(file: Path, suite: str, model: str) -> bool:
 
 
 def _has_its_samples(file: Path) -> bool:
+    """Return whether all samples of a result still exist, unchanged."""
     try:
         saved = read_saved(file)
         return all(saved.file_of(row).is_file() for row in saved.items)
@@ -100,8 +117,7 @@ def _has_its_samples(file: Path) -> bool:
 
 
 def _is_of_model(result: Result, model: str) -> bool:
-    """Whether a result measured this function, this folder or a student of this run, or has the model's name. A folder
-    that is missing may be mistyped, so its name counts only if the result does not say where its model was."""
+    """Return whether a result belongs to `model`, which is a name, a folder or FILE.py:FUNCTION as the user gave it."""
     recorded_path = Path(str(result.generation.get("model", {}).get("path")))
     file, _, function = model.rpartition(":")
     if file.endswith(".py"):
@@ -124,10 +140,12 @@ def _is_of_model(result: Result, model: str) -> bool:
 
 
 def _same_place(recorded_path: Path, typed_path: str) -> bool:
+    """Return whether a result's path equals the user's path, as typed or as shortened for result.json."""
     return recorded_path in (Path(typed_path), Path(without_folders(os.path.abspath(typed_path))))
 
 
 def _mark(file: Path, error: Exception, json: Path | None, is_joint: bool) -> None:
+    """Write stale.txt beside a result, and delete the outputs with its old verdict. A failure only gives a warning."""
     try:
         write_text(file.with_name(STALE), f"{visible(without_folders(first_line(error)))}\n")
         if is_joint:
@@ -139,7 +157,7 @@ def _mark(file: Path, error: Exception, json: Path | None, is_joint: bool) -> No
 
 
 def _remove_joint_report(file: Path) -> None:
-    """Delete the report of several models that links to this result, as Markdown and as a page."""
+    """Delete report.md and report.html of several models, if pdmd wrote them and they link to the result in `file`."""
     report, page = file.parents[1] / "report.md", file.parents[1] / "report.html"
     link = f"]({quote(os.fsencode(file.parent.name))}/report.md)"
     written_by_pdmd = owned(page).kind and owned(report).kind

@@ -1,4 +1,14 @@
-"""What a result records about the metrics of --metric, so that any command can judge and show them without the code."""
+"""What a result records about the user's own metrics, which are given with --metric FILE.py:NAME.
+
+A later command has to judge and show these metrics without their code. So the provenance in result.json stores two
+records for each of them:
+
+- `UserMetricRecord` has the words and the margin from the metric's definition, its MetricSpec.
+- `MetricCode` identifies the code and the weights that computed the values.
+
+A comparison has two sides: the base, which is the reference, and the student. It uses `MetricCode` to find out whether
+both sides were measured with the same code, because their values cannot be compared otherwise.
+"""
 
 from __future__ import annotations
 
@@ -17,11 +27,12 @@ from .judging import is_custom, recorded_judging
 from .saved import SavedResult
 from .schema import Result
 
-#: The key in a result's provenance. Only results with such metrics have it.
+#: The key of each metric's UserMetricRecord in a result's provenance. Only results with user's metrics have it.
 USER_METRICS = "user_metrics"
 #: The key of each such metric's MetricCode. Results of version 0.11.0 lack it.
 USER_CODE = "user_metric_code"
-#: Ends the name of the column of items.csv that marks a metric's unknown prompts: 1 if empty, 0 if from a name.
+#: If a metric asks for a prompt that nobody has stated, items.csv gets a column with the metric's name and this suffix.
+#: A cell is 1 if the metric got an empty prompt, and 0 if it got a prompt that was taken from the file's name.
 LACKED_PROMPT = "_lacked_prompt"
 NAME_THE_PROMPTS = "name the prompts with --prompts FILE"
 STATE_A_VERSION = "with version=1 in the MetricSpec of both sides, only a new version counts as other code"
@@ -29,7 +40,7 @@ STATE_A_VERSION = "with version=1 in the MetricSpec of both sides, only a new ve
 
 @dataclass(frozen=True)
 class UserMetricRecord:
-    """The fields of a MetricSpec that neither the result's metric nor its `judging` has."""
+    """The fields of a MetricSpec that a result stores nowhere else. metrics/common/spec.py explains them."""
 
     better: str
     worse: str
@@ -43,16 +54,16 @@ class UserMetricRecord:
 
 @dataclass(frozen=True)
 class MetricCode:
-    """What a custom metric's values depend on (running/metric_code.py).
+    """What the values of a user's metric depend on. running/metric_code.py computes it.
 
-    version           the checksum of its files' bytes, or the version that its program has stated
-    checksum          the checksum of its syntax trees; empty in results of 0.11.0
-    weights           the sha256 of the weights that its code names, by file name
-    states_direction  False for a plain function, which does not say whether higher or lower values are better
-    had_middle_frames version 0.11.0 gave a metric only the middle frames of the diversity suite's clips
-    stated_version    the version that its MetricSpec states. Results up to 0.12.0 lack this field and the next two
-    reached           the checksum of only those statements that the metric reaches
-    unreached_weights the `weights` that only other statements name
+    version            the checksum of its files' bytes, or the version that its program has stated
+    checksum           the checksum of its syntax trees, which ignores comments; empty in results of 0.11.0
+    weights            the sha256 of each file of weights that its code names, by file name
+    states_direction   False for a plain function, which does not say whether higher or lower values are better
+    had_middle_frames  True if it got only the middle frames of the diversity suite's clips, as in version 0.11.0
+    stated_version     the version that its MetricSpec states. Results up to 0.12.0 lack this field and the next two
+    reached            the checksum of only those statements that the metric reaches, directly or through other code
+    unreached_weights  the names in `weights` that appear only in the other statements
     """
 
     version: str
@@ -65,8 +76,11 @@ class MetricCode:
     unreached_weights: Sequence[str] = field(default_factory=list)
 
     def difference(self, other: MetricCode, unreached: bool = False) -> str:
-        """What makes the values of the two incomparable, in words that follow "measured with"; empty if nothing. With
-        `unreached`, the code and the weights that the metric does not reach count too."""
+        """Return why the values of the two codes cannot be compared, or "" if they can.
+
+        The words follow "measured with", such as "other code" or "other weights in model.pt". If both sides state a
+        version, only the versions count. With `unreached`, code and weights that the metric does not reach count too.
+        """
         if self.stated_version and other.stated_version:
             return "" if self.stated_version == other.stated_version else f"other code (version {self.stated_version})"
         stated_version = self.stated_version or other.stated_version
@@ -101,11 +115,15 @@ class MetricCode:
         return has_other_code or bool(self._changed_weights(other))
 
     def _changed_weights(self, other: MetricCode) -> set[str]:
+        """Return the names of the files of weights that both codes name, but with different checksums."""
         return {name for name, sha256 in self.weights.items() if other.weights.get(name, sha256) != sha256}
 
 
 def code_in(saved: SavedResult, metric: str) -> MetricCode | None:
-    """None for pdmd's own metrics, and if the result does not record this metric's version."""
+    """Return the code with which a result measured a user's metric.
+
+    Return None for pdmd's own metrics, and if the result does not record this metric's version.
+    """
     result = saved.result
     judging = recorded_judging(result, metric)
     if judging is None or not is_custom(result, metric):
@@ -125,7 +143,8 @@ def code_in(saved: SavedResult, metric: str) -> MetricCode | None:
 
 
 def other_code(saved: SavedResult, metric: str, code: MetricCode | None, unreached: bool = False) -> str:
-    """How the code behind a result's metric differs from this `code`; empty if it does not, or if either is unknown."""
+    """Return how the code behind a result's metric differs from `code`, in the words of `MetricCode.difference`. Return
+    "" if there is no difference, or if either code is unknown."""
     recorded = code_in(saved, metric)
     return recorded.difference(code, unreached) if recorded and code else ""
 
@@ -137,7 +156,8 @@ def is_edited(base: SavedResult, student: SavedResult, metric: str) -> bool:
 
 
 def measure_again(base: SavedResult, code: MetricCode | None = None) -> str:
-    """How a base gets the student's metrics, and how later edits of this `code` can keep the base valid."""
+    """Return advice on how to measure the base with the student's metrics. If `code` states no version, the advice adds
+    that a version keeps the base valid through later edits."""
     advice = "repeat the base's pdmd bench with today's --metric, which reuses its samples"
     if base.result.is_baseline:
         advice += ", and --accept that result"
@@ -147,8 +167,12 @@ def measure_again(base: SavedResult, code: MetricCode | None = None) -> str:
 
 
 def lacked_prompts(sides: Sequence[SavedResult], metric: str) -> bool:
-    """Whether a metric has read an empty prompt. Prompts from the files' names count only if no side went without them,
-    as results of 0.11.0 did, and if they are not all the same, as in "Wan output_1"."""
+    """Return whether a metric needed prompts, but did not get usable ones in all of these results.
+
+    That is so if it has read an empty prompt. Prompts that were taken from the files' names are usable, with two
+    exceptions: all names give the same prompt, as "Wan output_1" and "Wan output_2" do, or one result used the names
+    while another went without prompts, as results of version 0.11.0 did.
+    """
     column = metric.removesuffix(DIS) + LACKED_PROMPT
     some_side_used_names = False
     some_side_lacks_distinct_prompts = False
@@ -168,11 +192,15 @@ def lacked_prompts(sides: Sequence[SavedResult], metric: str) -> bool:
 
 
 def record_of(row: MetricSpec) -> dict[str, Any]:
+    """Return the fields of a metric's definition that a result stores as its UserMetricRecord."""
     return {name: getattr(row, name) for name in UserMetricRecord.__dataclass_fields__}
 
 
 def user_metrics_of(result: Result) -> dict[str, MetricSpec]:
-    """The rows of a result's own metrics, without their formulas. Raises UserError if a record is damaged."""
+    """Return the definitions of the user's metrics in a result, by name. They lack their formulas.
+
+    Raises UserError if a record is damaged.
+    """
     where = f"the result of {result.model}, {USER_METRICS}"
     records = result.provenance.get(USER_METRICS, {})
     if not isinstance(records, Mapping):
@@ -187,10 +215,11 @@ def user_metrics_of(result: Result) -> dict[str, MetricSpec]:
 
 
 def spec_in(result: Result, name: str) -> MetricSpec:
-    """The row of a metric of this result: the user's, or else that of the table."""
+    """Return the definition of one of a result's metrics: the user's, or else the one in metrics/table.py."""
     return user_metrics_of(result).get(name) or spec(name)
 
 
 def gate_spec_in(result: Result, name: str) -> MetricSpec:
-    """As `spec_in`, for the fields that concern the metric's gate."""
+    """Return a metric's definition like `spec_in`, but for reading the fields that concern its verdict, such as
+    `diagnosis`. A program that replaces one of pdmd's own metrics does not change these fields."""
     return user_metrics_of(result).get(name) or gate_spec(name)

@@ -1,4 +1,11 @@
-"""The numbers of saved results: a metric's values by prompt, and everything as a data frame."""
+"""Turns the text in a saved result's CSV files into numbers.
+
+`values` returns one metric's values by sample and by prompt, for comparisons and reports. `sample_frame` returns all
+values as the data frame of `pdmd.results`.
+
+RAFT, the estimator of optical flow, reports motion even in blank frames, where there is nothing to follow. So a result
+also stores each clip's values with blank frames counted as still, and `without_blank` returns these.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +28,8 @@ if TYPE_CHECKING:
 
 #: These columns stay text even if they look like numbers.
 TEXT_COLUMNS = (*LEADING_COLUMNS, "why", "sha256", "fps", "pair_scores", "problems", "read", "look")
-#: The columns with RAFT's metrics if blank frames count as still (scoring/blank_frames.py).
+#: For each of RAFT's metrics, the column that has its value with blank frames counted as still
+#: (scoring/blank_frames.py).
 WITHOUT_BLANK = {"optical_flow": optical_flow.WITHOUT_BLANK, "dynamic_degree": dynamic_degree.WITHOUT_BLANK}
 CELL_ROUNDING = 1e-4  # relative: these columns have six digits
 SAME_MEAN = 1e-6  # relative: summing in another order changes a mean by less
@@ -29,13 +37,13 @@ SAME_MEAN = 1e-6  # relative: summing in another order changes a mean by less
 
 @dataclass(frozen=True)
 class Values:
-    """One metric of a result.
+    """One metric of a result. A Key is a prompt's id and a seed.
 
     samples   the value of each sample, or of each prompt if the metric belongs to whole prompts
-    missing   why other samples have no value
-    problems  what else is wrong, by prompt id; these prompts have no values
-    means     the mean of each prompt that misses no sample
-    averaged  the means that are part of the result's own mean, which leaves out other sizes and frame rates
+    missing   the reason for each sample whose cell is empty
+    problems  what else is wrong, by prompt id; these prompts have no values. The id "" stands for prompts without a row
+    means     the mean of each prompt that misses no sample, by prompt id
+    averaged  those `means` that are part of the result's own mean, which leaves out other sizes and frame rates
     """
 
     samples: Mapping[Key, float]
@@ -46,7 +54,7 @@ class Values:
 
 
 def values(saved: SavedResult, metric: str) -> Values:
-    """A metric's values. Raises UserError if the CSV file and result.json are from different runs."""
+    """Return a metric's values. Raises UserError if the CSV file and result.json are from different runs."""
     rows = saved.rows(metric)
     samples, missing, problems = _read_column(saved, rows, metric)
     prompts_without_rows = saved.result.expected - len({row["id"] for row in rows})
@@ -96,22 +104,23 @@ def _read_column(
 
 
 def without_blank(saved: SavedResult, metric: str) -> Values:
-    """A metric's values, in which the motion that RAFT reports in blank frames counts as none. Comparisons use
-    these."""
+    """Return a metric's values with blank frames counted as still. Comparisons use these values.
+
+    Only `samples` is corrected. The means stay as `values` returns them.
+    """
     stated = values(saved, metric)
     corrected = corrected_for_blank(saved, metric)
     return replace(stated, samples={key: corrected.get(key, value) for key, value in stated.samples.items()})
 
 
 def corrected_for_blank(saved: SavedResult, metric: str) -> dict[Key, float]:
-    """The samples whose value is lower if blank frames count as still, with that value."""
+    """Return the corrected value of each sample whose value is lower when blank frames count as still."""
     corrected = {key_of(row): without_blank_frames(row, metric) for row in saved.items}
     return {key: value for key, value in corrected.items() if value is not None}
 
 
 def without_blank_frames(row: Mapping[str, str], metric: str) -> float | None:
-    """A sample's value if blank frames count as still; None if that changes nothing. A result without the column for it
-    only has a thumbnail of each clip, which is all zeros if the clip shows nothing."""
+    """Return the value of a row of items.csv with blank frames counted as still, or None if that changes nothing."""
     if metric not in WITHOUT_BLANK:
         return None
     # A result without the corrected column still has a thumbnail of each clip, in the column `look`. The thumbnail is
@@ -123,7 +132,7 @@ def without_blank_frames(row: Mapping[str, str], metric: str) -> float | None:
 
 
 def prompt_means(samples: Mapping[Key, float]) -> dict[str, float]:
-    """The mean of each prompt's samples."""
+    """Return the mean of each prompt's samples, by prompt id."""
     by_prompt: dict[str, list[float]] = {}
     for (prompt, _), value in samples.items():
         by_prompt.setdefault(prompt, []).append(value)
@@ -131,7 +140,7 @@ def prompt_means(samples: Mapping[Key, float]) -> dict[str, float]:
 
 
 def _number(text: str) -> float:
-    """A cell's number; NaN if it is not one, or larger than any metric's."""
+    """Return a cell's number. Return NaN if the cell holds no number, or one that is larger than any metric's."""
     try:
         value = float(text)
     except ValueError:
@@ -140,8 +149,10 @@ def _number(text: str) -> float:
 
 
 def _check_mean(saved: SavedResult, metric: str, numbers: Mapping[Key, float]) -> None:
-    """Raises UserError if result.json states another mean than its CSV rows have. Older results state the mean over
-    samples, so that mean is accepted too."""
+    """Check that result.json states the mean over prompts that its CSV rows have, and raise UserError if it does not.
+
+    Older results state the mean over samples, so that mean is accepted too.
+    """
     stated = saved.result.metric(metric)
     if stated is None:
         return
@@ -161,7 +172,10 @@ def _same(a: float, b: float) -> bool:
 
 
 def sample_frame(files: Sequence[Path], folder: Path) -> pd.DataFrame:
-    """A row per sample of these results. If there are several, `result` has the folder of each, below `folder`."""
+    """Return a data frame with a row for each sample of the results in `files`.
+
+    With several results, a first column `result` names the folder of each, relative to `folder`.
+    """
     try:
         import pandas as pd  # slow to import, and only needed here
     except ImportError as error:
@@ -187,8 +201,10 @@ def sample_frame(files: Sequence[Path], folder: Path) -> pd.DataFrame:
 
 
 def _with_prompt_metrics(saved: SavedResult) -> Sequence[Mapping[str, str]]:
-    """The rows of items.csv, followed by the metrics that only prompts.csv has. A result without prompts gets none: its
-    prompts.csv has the jackknife's pseudo-values."""
+    """Return the rows of items.csv, each extended by the metrics that only its prompt's row in prompts.csv has.
+
+    The rows of an unconditional model are not extended, because its prompts.csv holds the jackknife's pseudo-values.
+    """
     if not (saved.items and saved.prompts and saved.result.has_prompts):
         return saved.items
     metrics = [name for name in saved.prompts[0] if name not in saved.items[0]]
