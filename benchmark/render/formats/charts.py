@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from itertools import chain
 
 import numpy as np
 
@@ -59,13 +60,19 @@ class Chart:
 def axis(low: float, high: float) -> Axis:
     """An axis with about AXIS_STEPS round steps around a range. If the range is a single value up to rounding errors,
     the axis starts at zero."""
-    if math.isclose(low, high, rel_tol=TOLERANCE):
-        low, high = min(low, 0), max(high, 0) or float(low == 0)
+    if math.isclose(low, high, rel_tol=TOLERANCE):  # the range is a single value, so extend it to zero
+        if high > 0:
+            low = 0
+        elif high < 0:
+            high = 0
+        else:
+            high = 1
     min_step = (high - low) / AXIS_STEPS
     power = 10.0 ** math.floor(math.log10(min_step))
     step = next(size * power for size in ROUND_STEPS if size * power >= min_step * (1 - TOLERANCE))
-    first, last = math.floor(low / step + TOLERANCE), math.ceil(high / step - TOLERANCE)
-    ticks = tuple(float(f"{i * step:.12g}") for i in range(first, last + 1))
+    first = math.floor(low / step + TOLERANCE)
+    last = math.ceil(high / step - TOLERANCE)
+    ticks = tuple(float(f"{i * step:.12g}") for i in range(first, last + 1))  # 0.6, and not 0.6000000000000001
     return Axis(ticks[0], ticks[-1], ticks)
 
 
@@ -75,7 +82,8 @@ def without_overlap(ticks: Sequence[tuple[float, str]]) -> list[tuple[float, str
     spaced = list(ticks[:1])
     for position, label in ticks[1:]:
         last_position, last_label = spaced[-1]
-        if position - last_position >= CHARACTER_WIDTH * ((len(label) + len(last_label)) / 2 + 1):
+        characters_between = (len(label) + len(last_label)) / 2 + 1  # half of each centred text, and a space
+        if position - last_position >= CHARACTER_WIDTH * characters_between:
             spaced.append((position, label))
     return spaced
 
@@ -88,9 +96,11 @@ def bars(results: Mapping[str, Result], names: Sequence[str]) -> list[Chart]:
         for label, result in results.items():
             if metric := result.metric(name):
                 rows.append(ChartRow(label, metric))
-        intervals = [row.metric.interval for row in rows if row.metric.interval]
-        ends = [row.metric.value for row in rows] + [end for i in intervals for end in (i.low, i.high)]
-        charts.append(Chart(name, axis(min(0, *ends), max(0, *ends)), rows))
+        drawn_values = [row.metric.value for row in rows]
+        for row in rows:
+            if interval := row.metric.interval:
+                drawn_values += [interval.low, interval.high]
+        charts.append(Chart(name, axis(min(0, *drawn_values), max(0, *drawn_values)), rows))
     return charts
 
 
@@ -102,18 +112,18 @@ def histograms(
     charts = []
     for name in names:
         by_label = {label: list(values[label][name].values()) for label in results if values[label].get(name)}
-        all_values = [v for group in by_label.values() for v in group]
+        all_values = list(chain.from_iterable(by_label.values()))
         if not by_label or (len(by_label) > 1 and len(set(all_values)) == 1):
             continue
-        scale = axis(min(all_values), max(all_values))
-        edges = np.linspace(scale.low, scale.high, BINS + 1)
+        value_axis = axis(min(all_values), max(all_values))
+        edges = np.linspace(value_axis.low, value_axis.high, BINS + 1)
         rows = []
-        for label, group in by_label.items():
+        for label, model_values in by_label.items():
             metric = results[label].metric(name)
             assert metric is not None
-            counts = np.histogram(group, edges)[0]
-            rows.append(ChartRow(label, metric, tuple(map(scale.at, edges)), tuple(map(int, counts))))
-        charts.append(Chart(name, scale, rows))
+            counts = np.histogram(model_values, edges)[0]
+            rows.append(ChartRow(label, metric, tuple(map(value_axis.at, edges)), tuple(map(int, counts))))
+        charts.append(Chart(name, value_axis, rows))
     return charts
 
 
@@ -121,16 +131,20 @@ def figure(value: float, unit: str = "", digits: int = 1) -> str:
     """A number for a table: a share of videos in percent with `digits` decimals, others with about three digits."""
     if unit.startswith("share of videos"):
         return f"{100 * value:.{digits}f}\xa0%"
-    size = abs(value)
-    return f"{value:.2f}" if size >= 1 else f"{value:.3f}" if size >= 0.1 or value == 0 else f"{value:.3g}"
+    if abs(value) >= 1:
+        return f"{value:.2f}"
+    if abs(value) >= 0.1 or value == 0:
+        return f"{value:.3f}"
+    return f"{value:.3g}"
 
 
-def answer(value: float, unit: str) -> str:
-    """The value of one prompt. For a share of videos, a prompt with one video is "yes" or "no"."""
+def prompt_figure(value: float, unit: str) -> str:
+    """Format the value of one prompt. A share of videos that is 1 or 0, as with one video, becomes "yes" or "no"."""
     if unit.startswith("share of videos") and value in (0, 1):
         return "yes" if value else "no"
     return figure(value)
 
 
-def tick(value: float, unit: str) -> str:
+def tick_text(value: float, unit: str) -> str:
+    """Format the value of a tick on an axis. A share of videos is in percent."""
     return f"{100 * value:g}\xa0%" if unit.startswith("share of videos") else f"{value:g}"

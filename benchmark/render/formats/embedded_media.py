@@ -46,9 +46,9 @@ ZOOM = 3  # by which a page enlarges such clips, at most
 FULL_COLOUR = 1 / 32  # of the short side: the flow per frame that gets full colour
 EMBED_LIMIT = 20_000_000  # bytes of all media on a page; if there are more, they are linked, or small copies
 COPY_SIDE = 240  # pixels: largest short side of a small copy
-COPY = Codec(crf=28)
-QUALITY = 85  # of JPEG
-FPS = 8  # for a clip that states no frame rate
+COPY_CODEC = Codec(crf=28)
+JPEG_QUALITY = 85
+DEFAULT_FPS = 8  # for a clip that states no frame rate
 
 IMAGE_TYPES = {b"\x89PNG": "image/png", b"\xff\xd8\xff": "image/jpeg", b"RIFF": "image/webp"}
 
@@ -100,18 +100,22 @@ class PageMedia:
             if pictures is None:
                 preview = preview_of(path)
                 if preview.length == 1:
-                    picture = picture_uri(preview.first) if self.folder or self.small else image_uri(path)
-                    return Shown(
-                        row["seed"], preview.width, preview.height, picture, link=link, read=row.get("read", "")
-                    )
+                    return self._image(path, preview, row, link)
                 pictures = render_media(preview, estimator)
                 with contextlib.suppress(UserError, OSError):  # the page does not need the cache
                     write_cached(_cache_file(path, estimator), json.dumps(asdict(pictures)))
-            return replace(pictures, seed=row["seed"], clip=self._clip(path), link=link)
+            return replace(pictures, seed=row["seed"], clip=self._clip_url(path), link=link)
         except (UserError, ValueError, cv2.error) as error:
             return Shown(row["seed"], problem=str(error).replace(f"{home}{os.sep}", ""))
 
-    def _clip(self, path: Path) -> str:
+    def _image(self, path: Path, preview: ClipPreview, row: Mapping[str, str], link: str) -> Shown:
+        """Return what a page shows of an image: the whole file, or a thumbnail if the media are too large for that."""
+        picture = picture_uri(preview.first) if self.folder or self.small else image_uri(path)
+        return Shown(row["seed"], preview.width, preview.height, picture, link=link, read=row.get("read", ""))
+
+    def _clip_url(self, path: Path) -> str:
+        """Return a URL from which a browser can play a clip. An embedded clip is re-encoded if necessary, but a linked
+        clip in an unplayable format gets an empty URL."""
         mime = playable(path)
         if self.folder:
             return relative_url(path, self.folder) if mime else ""
@@ -139,8 +143,9 @@ def page_media(folder: Path | None, samples: Iterable[tuple[Path, str]]) -> Page
         with contextlib.suppress(UserError, OSError):
             path = path_inside(home, file)
             size += sum(part.stat().st_size for part in frame_files(path) or [path])
-    large = size > EMBED_LIMIT
-    return PageMedia(folder if large else None, small=large and folder is None)
+    if size <= EMBED_LIMIT:
+        return PageMedia()
+    return PageMedia(folder, small=folder is None)
 
 
 def encode(path: Path, copy: Path, small: bool = False, size: Size | None = None) -> None:
@@ -152,8 +157,8 @@ def encode(path: Path, copy: Path, small: bool = False, size: Size | None = None
             height, width = (side // 2 * 2 for side in frame.shape[:2])  # H.264 needs even sides
             yield frame[:height, :width]
 
-    codec = COPY if small else CODEC
-    read_through(path, lambda clip: write_video(copy, frames(clip), clip.fps or FPS, codec), size=size)
+    codec = COPY_CODEC if small else CODEC
+    read_through(path, lambda clip: write_video(copy, frames(clip), clip.fps or DEFAULT_FPS, codec), size=size)
 
 
 def playable(path: Path) -> str:
@@ -161,11 +166,13 @@ def playable(path: Path) -> str:
     if path.is_dir():
         return ""
     with opened_video(path) as (container, stream):
-        context = stream.codec_context
-        kind = container.format.name
-    if kind.startswith("mov,mp4") and context.name in ("h264", "libx264") and context.pix_fmt == "yuv420p":
+        codec = stream.codec_context
+        container_format = container.format.name
+    if container_format.startswith("mov,mp4") and codec.name in ("h264", "libx264") and codec.pix_fmt == "yuv420p":
         return "video/mp4"
-    return "video/webm" if "webm" in kind and context.name.removeprefix("lib") in ("vp8", "vp9", "av1") else ""
+    if "webm" in container_format and codec.name.removeprefix("lib") in ("vp8", "vp9", "av1"):
+        return "video/webm"
+    return ""
 
 
 def image_uri(path: Path) -> str:
@@ -181,7 +188,8 @@ def image_uri(path: Path) -> str:
 def render_media(preview: ClipPreview, estimator: FlowEstimator) -> Shown:
     """The pictures of a clip: its first frame, frames in a strip, and below each the flow to the next as colour."""
     colours = [flow_colour(next(estimator.pairs(step)).flow) for step in preview.steps]
-    strip, flow = picture_uri(side_by_side(list(preview.strip))), picture_uri(side_by_side(colours))
+    strip = picture_uri(side_by_side(list(preview.strip)))
+    flow = picture_uri(side_by_side(colours))
     return Shown("", preview.width, preview.height, picture_uri(preview.first), strip=strip, flow=flow)
 
 
@@ -218,7 +226,8 @@ def wheel() -> str:
     """The legend of `flow_colour` as a URL: a disc where each point has the colour of the flow from the centre to
     it."""
     y, x = np.mgrid[-1 : 1 : WHEEL * 1j, -1 : 1 : WHEEL * 1j]
-    flow = np.stack([x, y], axis=-1).astype(np.float32) * (np.hypot(x, y) <= 1)[..., None]
+    in_disc = np.hypot(x, y) <= 1
+    flow = np.stack([x, y], axis=-1).astype(np.float32) * in_disc[..., None]
     return picture_uri(flow_colour(flow * FULL_COLOUR * WHEEL))
 
 
@@ -227,7 +236,8 @@ def side_by_side(images: list[np.ndarray]) -> np.ndarray:
     height, width = images[0].shape[:2]
     row = np.full((height, STRIP * (width + GAP) - GAP, 3), 255, np.uint8)
     for i, image in enumerate(images):
-        row[:, i * (width + GAP) : i * (width + GAP) + width] = image
+        left = i * (width + GAP)
+        row[:, left : left + width] = image
     return row
 
 
@@ -237,4 +247,4 @@ def picture_uri(image: np.ndarray) -> str:
     pixels = cv2.cvtColor(image, cv2.COLOR_RGB2BGR)
     if len(image) < SMALL:
         return data_uri(cv2.imencode(".png", pixels)[1].tobytes(), "image/png")
-    return data_uri(cv2.imencode(".jpg", pixels, [cv2.IMWRITE_JPEG_QUALITY, QUALITY])[1].tobytes(), "image/jpeg")
+    return data_uri(cv2.imencode(".jpg", pixels, [cv2.IMWRITE_JPEG_QUALITY, JPEG_QUALITY])[1].tobytes(), "image/jpeg")

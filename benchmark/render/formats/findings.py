@@ -14,7 +14,7 @@ from rich.text import Text
 from pdmd.errors import visible
 
 from .markdown_text import escape, folded, grid, with_code
-from .markup import COMMAND
+from .markup import split_commands
 
 MIN_TITLE_WIDTH = 12  # characters; in a terminal with less room, a table wraps after all
 
@@ -64,18 +64,22 @@ def _terminal_table(findings: Findings, width: int) -> Table:
     widths = []
     for column in zip(findings.head, *findings.rows, strict=True):
         widths.append(max(cell_len(visible(cell)) for cell in column))
+    gap_count = len(widths) - 1
     may_wrap = findings.stacked or bool(findings.wrapping_columns)
-    gap = 2 if may_wrap or sum(widths) + 2 * (len(widths) - 1) <= width else 1
-    room_for_titles = max(MIN_TITLE_WIDTH, width - sum(widths[1:]) - gap * (len(widths) - 1))
+    fits_with_wide_gaps = sum(widths) + 2 * gap_count <= width
+    gap = 2 if may_wrap or fits_with_wide_gaps else 1
+    room_for_titles = max(MIN_TITLE_WIDTH, width - sum(widths[1:]) - gap * gap_count)
+    all_columns_wrap = findings.stacked or room_for_titles == MIN_TITLE_WIDTH
+
     table = Table(box=box.SIMPLE, padding=(0, gap - 1, 0, 0), show_edge=False, pad_edge=False)
     for index, name in enumerate(findings.head):
         if index == 0 and not may_wrap:
             table.add_column(name, overflow="ellipsis", no_wrap=True, max_width=room_for_titles)
         else:
-            wraps = findings.stacked or index in findings.wrapping_columns or room_for_titles == MIN_TITLE_WIDTH
+            wraps = all_columns_wrap or index in findings.wrapping_columns
             table.add_column(name, overflow="fold", no_wrap=not wraps)
+    before_interval = "\n(" if findings.stacked else " ("
     for index, (name, *cells) in enumerate(findings.rows):
-        before_interval = "\n(" if findings.stacked else " ("
         texts = [Text(visible(cell).replace(" (", before_interval)) for cell in cells]
         table.add_row(_plain(name), *texts, style="red" if index in findings.failed_rows else "")
     return table
@@ -89,11 +93,13 @@ def _plain(text: str, style: str = "") -> Text:
 def with_commands(text: str, wrap: bool = False) -> Group:
     """Plain text with each command on a line of its own. A wrapped command cannot be pasted, so only the cell of a
     table should `wrap` it."""
-    *parts, rest = COMMAND.split(visible(text))
+    suggestions, rest = split_commands(visible(text))
     lines = []
-    for words, command in zip(parts[::2], parts[1::2], strict=True):
+    for words, command in suggestions:
         lines += [Text(f"{words}:"), Text(f"  {command}", no_wrap=not wrap, overflow=None if wrap else "ignore")]
-    return Group(*lines, *([Text(rest)] if rest else []))
+    if rest:
+        lines.append(Text(rest))
+    return Group(*lines)
 
 
 def bullets(lines: Sequence[RenderableType]) -> Table:
@@ -106,7 +112,9 @@ def bullets(lines: Sequence[RenderableType]) -> Table:
 
 def markdown(findings: Findings, alert: str = "") -> str:
     """An `alert` stands in bold below the headline."""
-    paragraphs = [f"## {escape(findings.headline)}", alert and f"**{alert}**"]
+    paragraphs = [f"## {escape(findings.headline)}"]
+    if alert:
+        paragraphs.append(f"**{alert}**")
     paragraphs.append(markdown_list(findings.answers))
     if findings.next_step:
         paragraphs.append(f"**What to do:** {with_code(findings.next_step)}")
@@ -115,7 +123,7 @@ def markdown(findings: Findings, alert: str = "") -> str:
     paragraphs.append(markdown_list(findings.notes))
     for heading, body in findings.folded:
         paragraphs.append(folded(heading, body))
-    return "\n\n".join(filter(None, paragraphs)) + "\n"
+    return "\n\n".join(paragraph for paragraph in paragraphs if paragraph) + "\n"
 
 
 def markdown_list(lines: Sequence[str]) -> str:

@@ -43,29 +43,40 @@ class FlowPlot:
 
 def flow_plot(by_label: Mapping[str, SavedResult]) -> FlowPlot | None:
     """The plot of these results against the first. None unless they share enough prompts, and differ in flow."""
-    (_, base), *others = by_label.items()
-    metric = next(filter(base.result.metric, TOPICS["motion"]), None)
-    if metric is None:
-        return None
-    base_flows, quantiles = without_blank(base, metric).samples, {}
-    for number, (label, saved) in enumerate(others, 2):
-        flows = without_blank(saved, metric).samples
-        shared = {prompt for prompt, _ in base_flows} & {prompt for prompt, _ in flows}
-        if len(shared) >= MIN_PROMPTS:
-            quantiles[number, label] = np.stack([_quantiles(base_flows, shared), _quantiles(flows, shared)], axis=1)
+    quantiles = _quantiles_against_base(by_label)
     highest = max((float(pairs.max()) for pairs in quantiles.values()), default=0.0)
-    if highest <= 0 or all(np.array_equal(*pairs.T) for pairs in quantiles.values()):
+    if highest <= 0 or all(np.array_equal(pairs[:, 0], pairs[:, 1]) for pairs in quantiles.values()):
         return None
 
     def position(flow: float) -> float:
         return round(100 * math.sqrt(max(flow, 0) / highest), 2)
 
     curves = []
-    for (number, label), pairs in quantiles.items():
-        points = " ".join(f"{position(x)},{100 - position(y):.2f}" for x, y in pairs)
-        curves.append(FlowCurve(number, label, points, is_undistilled(by_label[label].result)))
-    ticks = [float(f"{share * highest:.1g}") for share in TICK_SHARES]
+    for number, (label, saved) in enumerate(by_label.items(), 1):
+        if label in quantiles:
+            points = " ".join(f"{position(x)},{100 - position(y):.2f}" for x, y in quantiles[label])
+            curves.append(FlowCurve(number, label, points, is_undistilled(saved.result)))
+    ticks = [float(f"{share * highest:.1g}") for share in TICK_SHARES]  # rounded to one significant digit
     return FlowPlot(without_overlap([(position(tick), f"{tick:g}") for tick in ticks]), curves)
+
+
+def _quantiles_against_base(by_label: Mapping[str, SavedResult]) -> dict[str, np.ndarray]:
+    """Return an array (n, 2) by label, with the quantiles of the base's flow and of that model's flow as its columns.
+
+    Only the prompts that both results have count. A model that shares too few prompts with the base is left out.
+    """
+    (_, base), *others = by_label.items()
+    metric = base.result.first_metric(TOPICS["motion"])
+    if metric is None:
+        return {}
+    base_flows = without_blank(base, metric.name).samples
+    quantiles = {}
+    for label, saved in others:
+        flows = without_blank(saved, metric.name).samples
+        shared = {prompt for prompt, _ in base_flows} & {prompt for prompt, _ in flows}
+        if len(shared) >= MIN_PROMPTS:
+            quantiles[label] = np.stack([_quantiles(base_flows, shared), _quantiles(flows, shared)], axis=1)
+    return quantiles
 
 
 def _quantiles(flows: Mapping[tuple[str, str], float], prompts: set[str]) -> np.ndarray:

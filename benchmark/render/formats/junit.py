@@ -10,7 +10,6 @@ from pdmd.errors import visible
 
 from ...judging.checks import FAILED, PASSED, Check
 
-COUNTS = "tests", "failures", "errors", "skipped"  # of a suite
 NOT_XML = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")  # characters that XML 1.0 forbids
 
 
@@ -19,12 +18,19 @@ def suite(name: str, classname: str, checks: Sequence[Check]) -> ET.Element:
     must never look as if it had passed."""
     statuses = [check.status for check in checks]
     failed, passed = statuses.count(FAILED), statuses.count(PASSED)
-    counts = len(checks), failed, 0, len(checks) - failed - passed
-    element = ET.Element("testsuite", {"name": _xml(name), **dict(zip(COUNTS, map(str, counts), strict=True))})
+    attributes = {
+        "name": _xml(name),
+        "tests": str(len(checks)),
+        "failures": str(failed),
+        "errors": "0",
+        "skipped": str(len(checks) - failed - passed),
+    }
+    element = ET.Element("testsuite", attributes)
     for check in checks:
         case = ET.SubElement(element, "testcase", {"classname": _xml(classname), "name": _xml(check.name)})
         if check.status == PASSED:
-            ET.SubElement(case, "system-out").text = _xml("; ".join(filter(None, [check.text, check.details])))
+            output = "; ".join(text for text in (check.text, check.details) if text)
+            ET.SubElement(case, "system-out").text = _xml(output)
         else:
             tag = "failure" if check.status == FAILED else "skipped"
             ET.SubElement(case, tag, {"message": _xml(check.text)}).text = _xml(check.details)

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 
 from pdmd.errors import visible
 
-from .markup import COMMAND
+from .markup import split_commands
 
 #: The start of anything that GitHub turns into a link or a notification: @name, mail and web addresses, issues.
 AUTOLINK = re.compile(r"@(?=\S)|www(?=\.)|:(?=//)|#(?=\d)|GH-(?=\d)", re.IGNORECASE)
@@ -23,21 +23,25 @@ def escape(text: str) -> str:
 
 def code(text: str) -> str:
     """Any text for one line of Markdown, as code."""
-    fence = "`" * (1 + max(map(len, re.findall("`+", text)), default=0))
-    space = " " if len(fence) > 1 else ""
+    longest_run = max(map(len, re.findall("`+", text)), default=0)
+    fence = "`" * (longest_run + 1)
+    space = " " if longest_run else ""
     return f"{fence}{space}{visible(text)}{space}{fence}"
 
 
 def with_code(text: str) -> str:
     """Any text for one line of Markdown, with each command that it suggests as code."""
-    *parts, rest = COMMAND.split(text)
-    clauses = [f"{escape(words)}: {code(command)}" for words, command in zip(parts[::2], parts[1::2], strict=True)]
-    return "; ".join(filter(None, [*clauses, escape(rest)]))
+    suggestions, rest = split_commands(text)
+    clauses = [f"{escape(words)}: {code(command)}" for words, command in suggestions]
+    if escaped_rest := escape(rest):
+        clauses.append(escaped_rest)
+    return "; ".join(clauses)
 
 
 def grid(head: Sequence[object], rows: Iterable[Sequence[object]]) -> str:
     """A Markdown table. The cells are not escaped."""
-    return "\n".join("| " + " | ".join(map(str, row)) + " |" for row in (head, ["---"] * len(head), *rows))
+    separator = ["---"] * len(head)
+    return "\n".join("| " + " | ".join(map(str, row)) + " |" for row in (head, separator, *rows))
 
 
 def folded(heading: str, body: str) -> str:

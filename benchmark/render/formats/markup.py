@@ -6,6 +6,7 @@ import base64
 import hashlib
 import os
 import re
+from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -26,6 +27,15 @@ if TYPE_CHECKING:
 COMMAND = re.compile(r": ((?:pdmd|python -m pdmd|hf) [^;]+|\(to=.+; done\))(?:; )?")
 
 
+def split_commands(text: str) -> tuple[list[tuple[str, str]], str]:
+    """Return each command that a text suggests as (the words before it, the command), and the rest of the text.
+
+    For example, "to check, run: pdmd doctor; then retry" gives [("to check, run", "pdmd doctor")] and "then retry".
+    """
+    *parts, rest = COMMAND.split(text)
+    return list(zip(parts[::2], parts[1::2], strict=True)), rest
+
+
 def isolated(value: object) -> Markup:
     """Untrusted text for a page: escaped, with control characters shown, and without effect on the direction of
     the text around it."""
@@ -34,9 +44,9 @@ def isolated(value: object) -> Markup:
 
 def with_code_blocks(text: str) -> Markup:
     """Untrusted text for a page, with each command that it suggests in a block of code."""
-    *parts, rest = COMMAND.split(text)
+    suggestions, rest = split_commands(text)
     html = Markup("")
-    for words, command in zip(parts[::2], parts[1::2], strict=True):
+    for words, command in suggestions:
         html += Markup('{}: <code class="command">{}</code>').format(isolated(words), visible(command))
     return html + isolated(rest) if rest else html
 
@@ -48,7 +58,9 @@ def data_uri(content: bytes, mime: str) -> str:
 def relative_url(file: Path, folder: Path) -> str:
     """The URL of a file for a page in `folder`. No file name can turn into a scheme, a host or a query."""
     path = relative_path(file, folder)
-    return Path(path).as_uri() if os.path.isabs(path) else quote(os.fsencode(path.replace(os.sep, "/")))
+    if os.path.isabs(path):  # there is no relative path, as between two drives
+        return Path(path).as_uri()
+    return quote(os.fsencode(path.replace(os.sep, "/")))
 
 
 @cache
@@ -68,7 +80,12 @@ def _environment() -> Environment:
         "with_code_blocks": with_code_blocks,
         "metric_title": title,
     }
-    env.globals |= {"spec": spec, "figure": charts.figure, "answer": charts.answer, "tick_text": charts.tick}
+    env.globals |= {
+        "spec": spec,
+        "figure": charts.figure,
+        "answer": charts.prompt_figure,
+        "tick_text": charts.tick_text,
+    }
     return env
 
 
@@ -78,12 +95,24 @@ def render(template: str, linked: bool = False, style: str = "style.css.j2", scr
     The page's policy allows its own style sheet and script, by their hashes, and images and media inside the page. With
     `linked`, it also allows media files beside the page, and images if it has a script.
     """
-    files = {"style": style} | ({"script": script} if script else {})
-    parts = {part: _environment().get_template(file).render() for part, file in files.items()}
-    media = "data: 'self' file:" if linked else "data:"
-    policy = ["default-src 'none'"]
-    for part, text in parts.items():
-        policy.append(f"{part}-src 'sha256-{base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()}'")
-    policy += [f"img-src {media if script else 'data:'}", f"media-src {media}", "base-uri 'none'", "form-action 'none'"]
-    context |= {part: Markup(text) for part, text in parts.items()}
-    return _environment().get_template(template).render(policy="; ".join(policy), linked=linked, **context)
+    inline = {"style": _environment().get_template(style).render()}
+    if script:
+        inline["script"] = _environment().get_template(script).render()
+    context |= {kind: Markup(text) for kind, text in inline.items()}
+    return _environment().get_template(template).render(policy=_policy(inline, linked), linked=linked, **context)
+
+
+def _policy(inline: Mapping[str, str], linked: bool) -> str:
+    """Return a page's content security policy. `inline` has the text of its "style", and of its "script" if any.
+
+    The policy allows these two by their hashes, and the images and videos that are embedded in the page. A `linked`
+    page may also load videos from files beside it, and images too if it has a script.
+    """
+    directives = ["default-src 'none'"]
+    for kind, text in inline.items():
+        checksum = base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()
+        directives.append(f"{kind}-src 'sha256-{checksum}'")
+    media_sources = "data: 'self' file:" if linked else "data:"
+    image_sources = media_sources if "script" in inline else "data:"
+    directives += [f"img-src {image_sources}", f"media-src {media_sources}", "base-uri 'none'", "form-action 'none'"]
+    return "; ".join(directives)

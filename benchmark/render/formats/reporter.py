@@ -75,8 +75,9 @@ class Reporter(ABC, Generic[Result]):
         medium = Medium.NARROW_TERMINAL if is_narrow else Medium.TERMINAL
         width = console.width if console.is_terminal else UNWRAPPED_WIDTH
         print_for_people(findings.terminal(self.findings(medium), width), console)
-        for line in [] if console.is_terminal else self.script_lines():
-            print(visible(line), file=console.file)
+        if not console.is_terminal:
+            for line in self.script_lines():
+                print(visible(line), file=console.file)
 
     def markdown(self) -> str:
         """A pull-request comment or a job summary."""
@@ -102,7 +103,11 @@ class Reporter(ABC, Generic[Result]):
         return json.dumps(self.record(), allow_nan=False, **self.json_layout) + "\n"
 
     def page(self) -> str:
-        shown = self.findings(Medium.PAGE)
+        page_findings = self.findings(Medium.PAGE)
         return markup.render(
-            self.template, title=shown.headline, comparison=self.comparison, findings=shown, **self.exhibits()
+            self.template,
+            title=page_findings.headline,
+            comparison=self.comparison,
+            findings=page_findings,
+            **self.exhibits(),
         )
