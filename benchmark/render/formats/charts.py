@@ -1,4 +1,8 @@
-"""What the charts and tables on a page show. Lengths are in percent of a chart's width."""
+"""Computes the axes, bar charts and histograms of the HTML pages, and formats the numbers in charts and tables.
+
+This module draws nothing. The Jinja templates in render/templates turn a `Chart` into SVG. Positions along an axis are
+in percent of the chart's width. A label is the name under which a report shows a model.
+"""
 
 from __future__ import annotations
 
@@ -11,9 +15,9 @@ import numpy as np
 
 from ...results.schema import Metric, Result
 
-BINS = 24
+BINS = 24  # of a histogram
 AXIS_STEPS = 4
-ROUND_STEPS = 1, 2, 2.5, 5, 10, 20
+ROUND_STEPS = 1, 2, 2.5, 5, 10, 20  # the step between two ticks is one of these, times a power of ten
 #: The width of a character of a label, in percent of the narrowest plot.
 CHARACTER_WIDTH = 3.6
 TOLERANCE = 1e-9  # relative, for rounding errors
@@ -28,14 +32,16 @@ class Axis:
     ticks: tuple[float, ...]
 
     def at(self, value: float) -> float:
-        """Where a value stands, in percent."""
+        """Return the position of a value on the axis, in percent."""
         return round(100 * (value - self.low) / (self.high - self.low), 3)
 
 
 @dataclass(frozen=True)
 class ChartRow:
-    """One model's metric in a chart. A histogram over prompts has the `edges` of its bins in percent, and their
-    `counts`."""
+    """One model's row in a chart. A bar shows only the `metric`'s mean and interval.
+
+    In a histogram, `edges` are the positions of the bins' edges in percent, and `counts` are the prompts in each bin.
+    """
 
     model: str
     metric: Metric
@@ -58,8 +64,10 @@ class Chart:
 
 
 def axis(low: float, high: float) -> Axis:
-    """An axis with about AXIS_STEPS round steps around a range. If the range is a single value up to rounding errors,
-    the axis starts at zero."""
+    """Return an axis that covers a range in about AXIS_STEPS round steps.
+
+    For example, the range from 0.13 to 0.87 gets the ticks 0, 0.2, 0.4, 0.6, 0.8 and 1.
+    """
     if math.isclose(low, high, rel_tol=TOLERANCE):  # the range is a single value, so extend it to zero
         if high > 0:
             low = 0
@@ -77,8 +85,8 @@ def axis(low: float, high: float) -> Axis:
 
 
 def without_overlap(ticks: Sequence[tuple[float, str]]) -> list[tuple[float, str]]:
-    """The ticks of a horizontal axis, each a position and a label, without those that would touch their left
-    neighbour."""
+    """Return the ticks of a horizontal axis, without those whose text would touch their left neighbour's. Each tick is
+    a position in percent and a text."""
     spaced = list(ticks[:1])
     for position, label in ticks[1:]:
         last_position, last_label = spaced[-1]
@@ -89,7 +97,7 @@ def without_overlap(ticks: Sequence[tuple[float, str]]) -> list[tuple[float, str
 
 
 def bars(results: Mapping[str, Result], names: Sequence[str]) -> list[Chart]:
-    """A chart for each metric, whose bars start at zero. `results` are by label."""
+    """Return a bar chart for each of the metrics `names`, with bars that start at zero. `results` are by label."""
     charts = []
     for name in names:
         rows = []
@@ -107,8 +115,11 @@ def bars(results: Mapping[str, Result], names: Sequence[str]) -> list[Chart]:
 def histograms(
     results: Mapping[str, Result], values: Mapping[str, Mapping[str, Mapping[str, float]]], names: Sequence[str]
 ) -> list[Chart]:
-    """A chart of the distribution of each metric that has values by prompt, unless several models have the same value
-    in all prompts. `values` are by label, metric and prompt id."""
+    """Return a histogram over the prompts for each of the metrics `names`, with a row for each model.
+
+    `values[label][metric][prompt id]` is a prompt's value. A metric gets no histogram if it has no such values, or if
+    several models have one and the same value in all prompts.
+    """
     charts = []
     for name in names:
         by_label = {label: list(values[label][name].values()) for label in results if values[label].get(name)}
@@ -128,7 +139,10 @@ def histograms(
 
 
 def figure(value: float, unit: str = "", digits: int = 1) -> str:
-    """A number for a table: a share of videos in percent with `digits` decimals, others with about three digits."""
+    """Format a number for a table, with about three significant digits, such as "1.23", "0.123" or "0.00123".
+
+    If the `unit` is a share of videos, the number is in percent with `digits` decimals, such as "62.0 %".
+    """
     if unit.startswith("share of videos"):
         return f"{100 * value:.{digits}f}\xa0%"
     if abs(value) >= 1:

@@ -1,6 +1,10 @@
-"""Samples as a page shows them: an image, or frames of a clip in a strip, with their motion as colour.
+"""Prepares samples for an HTML page: an image, or a clip with a strip of its frames and their motion as colour.
 
-The pictures of a clip are cached, so a later page on the same file does not decode or render it again.
+A page calls `page_media` once, to decide whether its samples are embedded as data URLs or linked. It then calls
+`PageMedia.show` for each sample, and hands the resulting `Shown` to its template.
+
+The motion in these pictures is optical flow from DIS, OpenCV's fast estimator. The pictures of a clip are cached on
+disk, so a later page with the same file does not decode or render it again.
 """
 
 from __future__ import annotations
@@ -42,24 +46,29 @@ from .markup import data_uri, relative_url
 
 GAP = 2  # pixels between the frames of a strip
 WHEEL = 64  # pixels of the colour wheel's side
-ZOOM = 3  # by which a page enlarges such clips, at most
-FULL_COLOUR = 1 / 32  # of the short side: the flow per frame that gets full colour
-EMBED_LIMIT = 20_000_000  # bytes of all media on a page; if there are more, they are linked, or small copies
+ZOOM = 3  # the factor by which a page at most enlarges a clip that is up to SMALL pixels high
+FULL_COLOUR = 1 / 32  # the flow per frame that gets full colour, as a share of the frame's short side
+EMBED_LIMIT = 20_000_000  # bytes of all media on a page; above this, the page gets links or small copies
 COPY_SIDE = 240  # pixels: largest short side of a small copy
 COPY_CODEC = Codec(crf=28)
 JPEG_QUALITY = 85
 DEFAULT_FPS = 8  # for a clip that states no frame rate
 
+#: The media types of the image formats that browsers show, by the first bytes of a file.
 IMAGE_TYPES = {b"\x89PNG": "image/png", b"\xff\xd8\xff": "image/jpeg", b"RIFF": "image/webp"}
 
 
 @dataclass(frozen=True)
 class Shown:
-    """A sample on a page, as URLs; an empty one means that there is none.
+    """What a page shows of one sample. The fields from `picture` to `link` are URLs, which are empty if there is none.
 
-    `picture` is the image, or the first frame of a clip. `strip` shows frames of the clip, `flow` how they move. `link`
-    leads to the file, unless it is embedded. `read` is the text that a network found in an image. `problem` says why
-    there is nothing to show.
+    picture  the image, or the first frame of a clip
+    clip     the playable video
+    strip    some frames of the clip, side by side
+    flow     the motion in those frames, as colour
+    link     the sample's file, if the page does not embed it
+    read     the text that a network has read in an image
+    problem  the reason, if there is nothing to show
     """
 
     seed: str
@@ -91,7 +100,11 @@ class PageMedia:
     small: bool = False
 
     def show(self, home: Path, row: Mapping[str, str], estimator: FlowEstimator | None = None) -> Shown:
-        """One sample: a row of items.csv, whose file is in `home`. The `estimator` draws a clip's flow."""
+        """Return what a page shows of a sample, or the problem if its file cannot be read.
+
+        `row` is the sample's row of items.csv, and `home` is the folder of its file. The `estimator` computes the flow
+        for a clip's pictures.
+        """
         estimator = estimator or Dis()
         try:
             path = path_inside(home, row["file"])
@@ -128,16 +141,21 @@ class PageMedia:
 
 
 def estimator_for_pictures(result: Result) -> FlowEstimator:
-    """The version of DIS that measured a result's flow. RAFT is too slow for pages, so its results get the DIS of their
-    domain."""
+    """Return the estimator for the pictures of a result's clips: the version of DIS that measured the result.
+
+    RAFT is too slow for pages, so a result that RAFT measured gets the default version of DIS for its domain.
+    """
     name = result.provenance.get("flow", {}).get("name")
     domain = result.generation.get("model", {}).get("domain", "open")
     return dis_version(name if name in VERSIONS else domain_of(domain).flow)
 
 
 def page_media(folder: Path | None, samples: Iterable[tuple[Path, str]]) -> PageMedia:
-    """How a page in `folder` includes the `samples`, each a folder and a file: embedded up to EMBED_LIMIT bytes in all,
-    else linked. A page without a folder can be sent to others, so it gets small copies instead of links."""
+    """Decide how a page in `folder` includes its `samples`. Each sample is a folder and the name of a file in it.
+
+    The samples are embedded if they have up to EMBED_LIMIT bytes in all, and linked otherwise. A page without a
+    `folder` is meant to be sent to others, so it gets small copies instead of links.
+    """
     size = 0
     for home, file in set(samples):
         with contextlib.suppress(UserError, OSError):
@@ -162,7 +180,7 @@ def encode(path: Path, copy: Path, small: bool = False, size: Size | None = None
 
 
 def playable(path: Path) -> str:
-    """The media type of a video if browsers play it as it is, else an empty string."""
+    """Return the media type of a video if browsers can play it as it is, and "" otherwise."""
     if path.is_dir():
         return ""
     with opened_video(path) as (container, stream):
@@ -176,7 +194,7 @@ def playable(path: Path) -> str:
 
 
 def image_uri(path: Path) -> str:
-    """An image file as a URL: as it is if browsers show its format, else as PNG."""
+    """Return an image file as a data URL. A format that browsers do not show is converted to PNG."""
     content = path.read_bytes()
     for start, mime in IMAGE_TYPES.items():
         if content.startswith(start):
@@ -186,7 +204,8 @@ def image_uri(path: Path) -> str:
 
 
 def render_media(preview: ClipPreview, estimator: FlowEstimator) -> Shown:
-    """The pictures of a clip: its first frame, frames in a strip, and below each the flow to the next as colour."""
+    """Render the pictures of a clip: its first frame, a strip of frames, and a strip with the flow from each of these
+    frames to the next. The caller fills in the seed, the video and the link."""
     colours = [flow_colour(next(estimator.pairs(step)).flow) for step in preview.steps]
     strip = picture_uri(side_by_side(list(preview.strip)))
     flow = picture_uri(side_by_side(colours))
@@ -194,15 +213,15 @@ def render_media(preview: ClipPreview, estimator: FlowEstimator) -> Shown:
 
 
 def _cache_file(path: Path, estimator: FlowEstimator) -> Path:
-    """The cache file of a clip's pictures. Its key covers the clip's bytes and the code that renders them. Raises
-    OSError if the clip cannot be read."""
+    """Return the cache file of a clip's pictures. Its name depends on the clip's bytes, the estimator and the code that
+    renders the pictures. Raises OSError if the clip cannot be read."""
     basis = [digest(path), digest(Path(__file__)), digest(Path(previews.__file__)), estimator.provenance()]
     key = json_sha256(basis)
     return cache_folder("pictures") / key[:2] / f"{key}.json"
 
 
 def cached_pictures(path: Path, estimator: FlowEstimator) -> Shown | None:
-    """The pictures of a clip from an earlier page. None if there are none, or they are damaged."""
+    """Return the pictures that an earlier page has rendered of a clip, or None if they are missing or damaged."""
     try:
         return Shown(**parse_json(read_cached(_cache_file(path, estimator))))
     except (OSError, ValueError, TypeError):
@@ -210,7 +229,7 @@ def cached_pictures(path: Path, estimator: FlowEstimator) -> Shown | None:
 
 
 def flow_colour(flow: np.ndarray) -> np.ndarray:
-    """Flow (H, W, 2), in pixels a frame, as an image, uint8 (H, W, 3).
+    """Turn optical flow (H, W, 2), in pixels a frame, into an RGB image, uint8 (H, W, 3).
 
     The hue is the direction: right is red, down green-yellow, left cyan, up violet. The saturation is the length: white
     for no motion, and full at FULL_COLOUR of the short side.
@@ -223,8 +242,8 @@ def flow_colour(flow: np.ndarray) -> np.ndarray:
 
 
 def wheel() -> str:
-    """The legend of `flow_colour` as a URL: a disc where each point has the colour of the flow from the centre to
-    it."""
+    """Return the legend of `flow_colour` as a data URL. It is a disc in which each point has the colour of a motion
+    from the centre to that point."""
     y, x = np.mgrid[-1 : 1 : WHEEL * 1j, -1 : 1 : WHEEL * 1j]
     in_disc = np.hypot(x, y) <= 1
     flow = np.stack([x, y], axis=-1).astype(np.float32) * in_disc[..., None]
@@ -232,7 +251,7 @@ def wheel() -> str:
 
 
 def side_by_side(images: list[np.ndarray]) -> np.ndarray:
-    """Up to STRIP images (H, W, 3) in a row of STRIP places, with white gaps."""
+    """Join up to STRIP images (H, W, 3) into one row with white gaps. The row is always STRIP images wide."""
     height, width = images[0].shape[:2]
     row = np.full((height, STRIP * (width + GAP) - GAP, 3), 255, np.uint8)
     for i, image in enumerate(images):
@@ -242,8 +261,8 @@ def side_by_side(images: list[np.ndarray]) -> np.ndarray:
 
 
 def picture_uri(image: np.ndarray) -> str:
-    """An image, uint8 (H, W, 3), as a data URL: a PNG if it is tiny, else a JPEG. WebP would be smaller, but is much
-    slower to encode."""
+    """Return an RGB image, uint8 (H, W, 3), as a data URL: a PNG if it is tiny, and a JPEG otherwise. WebP would be
+    smaller, but is much slower to encode."""
     pixels = cv2.cvtColor(image, cv2.COLOR_RGB2BGR)
     if len(image) < SMALL:
         return data_uri(cv2.imencode(".png", pixels)[1].tobytes(), "image/png")

@@ -1,4 +1,8 @@
-"""What people read of a comparison, for the terminal and as Markdown."""
+"""Lays out the findings of a comparison for people, in the terminal or as Markdown.
+
+Each kind of comparison puts its sentences and its table into a `Findings`. reporter.py then passes that to `terminal`
+or `markdown`, so that both formats say the same. The texts may hold names from users' files, so they are escaped here.
+"""
 
 from __future__ import annotations
 
@@ -21,11 +25,22 @@ MIN_TITLE_WIDTH = 12  # characters; in a terminal with less room, a table wraps 
 
 @dataclass(frozen=True)
 class Findings:
-    """What every format says, in this order. The table of metrics has a `head` and `rows`; without a `legend`, there
-    is no table. Markdown ends with the `folded` sections, each a heading and its Markdown.
+    """What a report of a comparison says, as plain text.
 
-    A terminal shows the answers and rows with the indices `failed_answers` and `failed_rows` in red. It may only wrap
-    the `wrapping_columns`, unless the table is `stacked`, with each interval below its value.
+    headline          the first line, with the verdict
+    answers           the sentences that are listed below the headline
+    head, rows        the column heads and the cells of the table of metrics
+    legend            how to read the table. If it is empty, no table is shown
+    notes             further remarks, which are listed below the table
+    next_step         the advice after "What to do:"
+    folded            collapsed sections at the end of the Markdown, each a heading and its Markdown
+
+    The other fields only concern the terminal:
+
+    failed_answers    the indices of the answers that are red
+    failed_rows       the indices of the rows that are red
+    wrapping_columns  the indices of the columns whose text may wrap
+    stacked           whether each interval stands below its value, in which case all columns may wrap
     """
 
     headline: str
@@ -43,7 +58,7 @@ class Findings:
 
 
 def terminal(findings: Findings, width: int) -> Group:
-    """For a terminal of this `width`: the answers in words, the table, the notes, the next step."""
+    """Lay out the findings for a terminal of `width` characters: headline, answers, table, notes and next step."""
     answers = []
     for index, answer in enumerate(findings.answers):
         answers.append(_plain(answer, "red" if index in findings.failed_answers else ""))
@@ -60,7 +75,10 @@ def terminal(findings: Findings, width: int) -> Group:
 
 
 def _terminal_table(findings: Findings, width: int) -> Table:
-    """A table that may not wrap gets narrower gaps if it is too wide, and then shorter titles."""
+    """Return the table of metrics for a terminal. Its first column has the metrics' titles.
+
+    If the table is too wide and no column may wrap, the gaps get narrower, and then the titles are cut short.
+    """
     widths = []
     for column in zip(findings.head, *findings.rows, strict=True):
         widths.append(max(cell_len(visible(cell)) for cell in column))
@@ -86,13 +104,15 @@ def _terminal_table(findings: Findings, width: int) -> Table:
 
 
 def _plain(text: str, style: str = "") -> Text:
-    """Text with its control characters made visible, so that they have no effect on the terminal."""
+    """Return a text with its control characters made visible, so that they have no effect on the terminal."""
     return Text(visible(text), style)
 
 
 def with_commands(text: str, wrap: bool = False) -> Group:
-    """Plain text with each command on a line of its own. A wrapped command cannot be pasted, so only the cell of a
-    table should `wrap` it."""
+    """Return a text for the terminal, with each command that it suggests indented on a separate line.
+
+    A wrapped command cannot be pasted, so only a text within the cell of a table should set `wrap`.
+    """
     suggestions, rest = split_commands(visible(text))
     lines = []
     for words, command in suggestions:
@@ -103,7 +123,7 @@ def with_commands(text: str, wrap: bool = False) -> Group:
 
 
 def bullets(lines: Sequence[RenderableType]) -> Table:
-    """A list whose long lines are indented."""
+    """Return a list with a dash before each item. An item that wraps stays indented."""
     table = Table.grid(padding=(0, 1, 0, 0))
     for line in lines:
         table.add_row("-", line)
@@ -111,7 +131,7 @@ def bullets(lines: Sequence[RenderableType]) -> Table:
 
 
 def markdown(findings: Findings, alert: str = "") -> str:
-    """An `alert` stands in bold below the headline."""
+    """Lay out the findings as Markdown. An `alert`, if there is one, stands in bold below the headline."""
     paragraphs = [f"## {escape(findings.headline)}"]
     if alert:
         paragraphs.append(f"**{alert}**")

@@ -1,7 +1,10 @@
-"""The plot of where the motion went: each model's flows against the base's, both sorted from slow to fast.
+"""Computes the plot "where the motion went", which shows whether a model lost motion in its slow or its fast clips.
 
-The clips are matched by rank, because the same noise need not give two models the same speed. Positions are in percent
-of the plot, from its top left.
+It is a quantile-quantile plot of the clips' optical flow. The x axis has the base, which is the model that the others
+are compared with, and the y axis has each other model. A curve below the diagonal means lost motion. The clips are
+matched by rank and not by prompt, because the same noise need not give two models the same speed.
+
+templates/flow_plot.html.j2 draws the plot. Positions are in percent of the plot, from its top left.
 """
 
 from __future__ import annotations
@@ -25,7 +28,12 @@ TICK_SHARES = 0, 0.04, 0.15, 0.35, 0.65  # of the highest flow; about evenly spa
 
 @dataclass(frozen=True)
 class FlowCurve:
-    """A model, by its `number` among the results; the base has number 1. `points` are those of an SVG polyline."""
+    """One model's curve.
+
+    number       the model's place among the results, which sets its colour. The base has number 1
+    points       the points of an SVG polyline
+    is_baseline  whether the model is an undistilled baseline, that is, a teacher sampled with few steps
+    """
 
     number: int
     label: str
@@ -35,14 +43,20 @@ class FlowCurve:
 
 @dataclass(frozen=True)
 class FlowPlot:
-    """Both axes have the same square-root scale, which leaves room for slow clips. A tick is a position and a text."""
+    """The curves and the ticks. Both axes have the same square-root scale, which leaves room for slow clips.
+
+    A tick is a text with its distance from the origin, in percent, as (distance, text).
+    """
 
     ticks: Sequence[tuple[float, str]]
     curves: Sequence[FlowCurve]
 
 
 def flow_plot(by_label: Mapping[str, SavedResult]) -> FlowPlot | None:
-    """The plot of these results against the first. None unless they share enough prompts, and differ in flow."""
+    """Return the plot of these results against the first one, which is the base.
+
+    Return None if there is nothing to see: no result shares enough prompts with the base, or none differs in flow.
+    """
     quantiles = _quantiles_against_base(by_label)
     highest = max((float(pairs.max()) for pairs in quantiles.values()), default=0.0)
     if highest <= 0 or all(np.array_equal(pairs[:, 0], pairs[:, 1]) for pairs in quantiles.values()):
@@ -80,7 +94,7 @@ def _quantiles_against_base(by_label: Mapping[str, SavedResult]) -> dict[str, np
 
 
 def _quantiles(flows: Mapping[tuple[str, str], float], prompts: set[str]) -> np.ndarray:
-    """Evenly spaced quantiles of the flows of these prompts' clips."""
+    """Return evenly spaced quantiles of the flow in these prompts' clips. `flows` are by prompt id and seed."""
     count = min(MAX_POINTS, len(prompts))
     values = [flow for (prompt, _), flow in flows.items() if prompt in prompts]
     return np.quantile(values, (np.arange(count) + 0.5) / count, method="hazen")

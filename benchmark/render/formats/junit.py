@@ -1,4 +1,8 @@
-"""Checks as the test cases of JUnit XML."""
+"""Writes the checks of a comparison as JUnit XML, so that a CI system shows each check as a test.
+
+A check is what one rule of the comparison found, such as whether the student kept enough motion. reporter.py builds a
+`suite` from the checks, wraps the suites in a `root`, and gets the file's text from `document`.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +18,11 @@ NOT_XML = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")  
 
 
 def suite(name: str, classname: str, checks: Sequence[Check]) -> ET.Element:
-    """A check that has neither passed nor failed counts as skipped: JUnit has no status "undecided", and such a check
-    must never look as if it had passed."""
+    """Return an element `testsuite` with a test case for each check.
+
+    A check that has neither passed nor failed counts as skipped. JUnit has no status "undecided", and such a check must
+    never look as if it had passed.
+    """
     statuses = [check.status for check in checks]
     failed, passed = statuses.count(FAILED), statuses.count(PASSED)
     attributes = {
@@ -38,7 +45,8 @@ def suite(name: str, classname: str, checks: Sequence[Check]) -> ET.Element:
 
 
 def root(suites: Sequence[ET.Element]) -> ET.Element:
-    """The element around the suites, with their totals. The schema junit-10.xsd allows `skipped` only on a suite."""
+    """Return the element `testsuites` that holds the suites and their totals. It has no total of skipped tests, because
+    the schema junit-10.xsd allows that only on a suite."""
     element = ET.Element("testsuites", name=suites[0].attrib["name"])
     for key in "tests", "failures", "errors":
         element.set(key, str(sum(int(suite.attrib[key]) for suite in suites)))
@@ -47,9 +55,11 @@ def root(suites: Sequence[ET.Element]) -> ET.Element:
 
 
 def document(root: ET.Element) -> str:
+    """Return the text of the XML file, indented and with its declaration."""
     ET.indent(root)
     return ET.tostring(root, encoding="utf-8", xml_declaration=True).decode() + "\n"
 
 
 def _xml(text: str) -> str:
+    """Return a text with its control characters made visible, and any other character that XML forbids replaced."""
     return NOT_XML.sub("\ufffd", visible(text))

@@ -1,4 +1,7 @@
-"""Escapes text for Markdown, and writes tables and folded sections."""
+"""Escapes text for Markdown, and writes tables and folded sections.
+
+Reports may be posted as comments on GitHub, and they quote prompts and file names, which can hold any character.
+"""
 
 from __future__ import annotations
 
@@ -11,18 +14,22 @@ from pdmd.errors import visible
 from .markup import split_commands
 
 #: The start of anything that GitHub turns into a link or a notification: @name, mail and web addresses, issues.
+#: An empty HTML comment after the match prevents that, and is invisible.
 AUTOLINK = re.compile(r"@(?=\S)|www(?=\.)|:(?=//)|#(?=\d)|GH-(?=\d)", re.IGNORECASE)
 
 
 def escape(text: str) -> str:
-    """Escape any text for one line of Markdown, also in a table. It has no effect as markup, HTML, mathematics or a
-    link, and does not notify the people or issues that it seems to name."""
+    """Escape any text for one line of Markdown, or for a table's cell.
+
+    The text then has no effect as markup, HTML, mathematics or a link, and does not notify the people or issues that it
+    seems to name.
+    """
     text = re.sub(r"([\\`*_{}\[\]#!|<>&~$])", r"\\\1", visible(" ".join(text.split())))
     return AUTOLINK.sub(r"\g<0><!-- -->", text)
 
 
 def code(text: str) -> str:
-    """Any text for one line of Markdown, as code."""
+    """Return any text as inline code. The backticks around it outnumber any run of backticks within it."""
     longest_run = max(map(len, re.findall("`+", text)), default=0)
     fence = "`" * (longest_run + 1)
     space = " " if longest_run else ""
@@ -30,7 +37,7 @@ def code(text: str) -> str:
 
 
 def with_code(text: str) -> str:
-    """Any text for one line of Markdown, with each command that it suggests as code."""
+    """Escape a text like `escape`, but set each command that it suggests as inline code."""
     suggestions, rest = split_commands(text)
     clauses = [f"{escape(words)}: {code(command)}" for words, command in suggestions]
     if escaped_rest := escape(rest):
@@ -39,12 +46,12 @@ def with_code(text: str) -> str:
 
 
 def grid(head: Sequence[object], rows: Iterable[Sequence[object]]) -> str:
-    """A Markdown table. The cells are not escaped."""
+    """Return a Markdown table. The caller has to escape the cells."""
     separator = ["---"] * len(head)
     return "\n".join("| " + " | ".join(map(str, row)) + " |" for row in (head, separator, *rows))
 
 
 def folded(heading: str, body: str) -> str:
-    """Markdown that only shows once its heading is clicked."""
+    """Return a collapsed section, whose Markdown `body` only shows once the plain text `heading` is clicked."""
     text = AUTOLINK.sub(r"\g<0><!-- -->", html.escape(visible(heading)))
     return f"<details><summary>{text}</summary>\n\n{body}\n\n</details>"

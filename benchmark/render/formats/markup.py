@@ -1,4 +1,9 @@
-"""HTML pages: templates that escape all text, and a content security policy that blocks everything from outside."""
+"""Renders the Jinja templates to HTML pages that are safe to open and to share.
+
+A page quotes prompts and file names, which can hold anything. So the templates escape all text, and every page has a
+content security policy that blocks everything from outside. Reports call `render`; most of the other functions are
+helpers for templates.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +28,8 @@ from . import charts
 if TYPE_CHECKING:
     from jinja2 import Environment
 
-#: A suggested command: from a colon to the end of its clause, or of its shell loops.
+#: A command that a sentence suggests after a colon. It ends at the next semicolon, unless it is a shell loop of the
+#: form "(to=...; done)".
 COMMAND = re.compile(r": ((?:pdmd|python -m pdmd|hf) [^;]+|\(to=.+; done\))(?:; )?")
 
 
@@ -37,13 +43,13 @@ def split_commands(text: str) -> tuple[list[tuple[str, str]], str]:
 
 
 def isolated(value: object) -> Markup:
-    """Untrusted text for a page: escaped, with control characters shown, and without effect on the direction of
-    the text around it."""
+    """Return untrusted text as HTML. It is escaped, its control characters are made visible, and right-to-left script
+    in it does not change the direction of the text around it."""
     return Markup("<bdi>{}</bdi>").format(escape(visible(value)))
 
 
 def with_code_blocks(text: str) -> Markup:
-    """Untrusted text for a page, with each command that it suggests in a block of code."""
+    """Return untrusted text as HTML, with each command that it suggests in a block of code."""
     suggestions, rest = split_commands(text)
     html = Markup("")
     for words, command in suggestions:
@@ -56,7 +62,7 @@ def data_uri(content: bytes, mime: str) -> str:
 
 
 def relative_url(file: Path, folder: Path) -> str:
-    """The URL of a file for a page in `folder`. No file name can turn into a scheme, a host or a query."""
+    """Return the URL of a file for a page in `folder`. No file name can turn into a scheme, a host or a query."""
     path = relative_path(file, folder)
     if os.path.isabs(path):  # there is no relative path, as between two drives
         return Path(path).as_uri()
@@ -65,6 +71,7 @@ def relative_url(file: Path, folder: Path) -> str:
 
 @cache
 def _environment() -> Environment:
+    """Return Jinja's environment, with the filters and functions that all templates may use."""
     from jinja2 import Environment, FileSystemLoader, StrictUndefined  # slow to import, and only needed for pages
 
     env = Environment(
@@ -90,10 +97,10 @@ def _environment() -> Environment:
 
 
 def render(template: str, linked: bool = False, style: str = "style.css.j2", script: str = "", **context: Any) -> str:
-    """A page from a template. The paths of all templates start in benchmark/.
+    """Return the HTML page that a template makes of the variables in `context`.
 
-    The page's policy allows its own style sheet and script, by their hashes, and images and media inside the page. With
-    `linked`, it also allows media files beside the page, and images if it has a script.
+    `template`, `style` and the optional `script` name files in render/templates. The style sheet and the script become
+    part of the page. `linked` says that the page links to its samples instead of embedding them.
     """
     inline = {"style": _environment().get_template(style).render()}
     if script:

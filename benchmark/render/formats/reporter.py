@@ -1,5 +1,11 @@
-"""The five formats of a comparison: the terminal, Markdown, JUnit XML, JSON and the page. Each has one writer here, and
-each kind of comparison supplies its words, its table and its pictures in a subclass."""
+"""The base class that writes a comparison in five formats: the terminal, Markdown, JUnit XML, JSON and an HTML page.
+
+There are three kinds of comparison: prompt by prompt, of samples from the same seed, and of unpaired sets. Each kind
+has a subclass of `Reporter`, whose abstract methods supply the words, the table and the pictures. report.py then calls
+`show`, `markdown`, `junit`, `json` and `page`, which are the same for all kinds.
+
+A comparison consists of checks. Its verdict is "passed", "undecided" or "failed".
+"""
 
 from __future__ import annotations
 
@@ -25,7 +31,7 @@ UNDECIDED_FAILS = Check("verdict", FAILED, "The verdict is undecided, which fail
 
 
 class Medium(Enum):
-    """Where people read the findings, which decides how much room they have."""
+    """Where people read the findings. A subclass of Reporter fits its text to the room that the medium has."""
 
     NARROW_TERMINAL = auto()
     TERMINAL = auto()
@@ -34,10 +40,10 @@ class Medium(Enum):
 
 
 class Reporter(ABC, Generic[Result]):
-    """Writes a `comparison`. With `fail_if_undecided`, Markdown and JUnit XML say that "undecided" fails the job."""
+    """Writes a `comparison`. With `fail_if_undecided`, Markdown and JUnit XML say that "undecided" fails the CI job."""
 
-    template: ClassVar[str]  # of the page; it extends findings.html.j2
-    json_layout: ClassVar[Mapping[str, Any]] = {"indent": 1, "ensure_ascii": False}
+    template: ClassVar[str]  # the page's template, which extends findings.html.j2
+    json_layout: ClassVar[Mapping[str, Any]] = {"indent": 1, "ensure_ascii": False}  # arguments of json.dumps
     has_junit_root: ClassVar[bool] = True  # whether an element `testsuites` holds the suites
 
     def __init__(self, comparison: Result, fail_if_undecided: bool = False) -> None:
@@ -47,29 +53,31 @@ class Reporter(ABC, Generic[Result]):
     @property
     @abstractmethod
     def suite(self) -> str:
-        """The name of the tests in JUnit XML."""
+        """The name of the test suite in JUnit XML."""
 
     @abstractmethod
     def findings(self, medium: Medium) -> Findings:
-        """What people read."""
+        """Return the headline, the sentences and the table that people read in this medium."""
 
     @abstractmethod
     def cases(self) -> Sequence[Check]:
-        """The checks as JUnit XML words them."""
+        """Return the checks that become test cases, with their texts for JUnit XML."""
 
     @abstractmethod
     def record(self) -> dict[str, Any]:
-        """The content of the JSON."""
+        """Return the content of the JSON file."""
 
     @abstractmethod
     def exhibits(self) -> dict[str, Any]:
-        """What the template needs besides the comparison and its findings."""
+        """Return the variables that the page's template needs besides the comparison and its findings, such as
+        pictures."""
 
     def script_lines(self) -> list[str]:
-        """Lines in the words that scripts look for, which only a pipe gets."""
+        """Return further lines with the words that users' scripts search for. They are not printed to a terminal."""
         return []
 
     def show(self, console: Console | None = None) -> None:
+        """Print the findings. Output that goes to a pipe or a file is not wrapped, and ends with the `script_lines`."""
         console = console or Console()
         is_narrow = console.is_terminal and console.width < FULL_WIDTH
         medium = Medium.NARROW_TERMINAL if is_narrow else Medium.TERMINAL
@@ -80,12 +88,15 @@ class Reporter(ABC, Generic[Result]):
                 print(visible(line), file=console.file)
 
     def markdown(self) -> str:
-        """A pull-request comment or a job summary."""
+        """Return the findings as Markdown, for a pull-request comment or a job summary."""
         return findings.markdown(self.findings(Medium.MARKDOWN), UNDECIDED_FAILS.text if self.undecided_fails else "")
 
     def junit(self) -> str:
-        """The checks against the first baseline get their own suite and class, because GitLab and Jenkins show only
-        one of two tests with the same class and name."""
+        """Return the checks as JUnit XML.
+
+        After a baseline was replaced, a student is also checked against the first baseline. These checks get a separate
+        suite and class, because GitLab and Jenkins show only one of two tests with the same class and name.
+        """
         cases = self.cases()
         current = [case for case in cases if not case.since_first]
         since_first = [case for case in cases if case.since_first]
@@ -103,6 +114,7 @@ class Reporter(ABC, Generic[Result]):
         return json.dumps(self.record(), allow_nan=False, **self.json_layout) + "\n"
 
     def page(self) -> str:
+        """Return the HTML page."""
         page_findings = self.findings(Medium.PAGE)
         return markup.render(
             self.template,

@@ -1,4 +1,7 @@
-"""A plot of values over the time of a clip. Positions are in percent of the plot, from its top left."""
+"""Computes a line plot of values over the time of a clip, such as how far each frame is from its reference.
+
+The macro `over_time` in templates/macros.html.j2 draws it. Positions are in percent of the plot, from its top left.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,12 @@ MAX_TICKS = 6
 
 @dataclass(frozen=True)
 class TimePlot:
-    """`curves` are the points of SVG polylines, by label. A tick is a position and a text, and `mark` is a time."""
+    """A plot that is ready to be drawn.
+
+    curves            the points of an SVG polyline, by the curve's label
+    x_ticks, y_ticks  the position and the text of each tick
+    mark              the position of a vertical line, which points out one moment
+    """
 
     curves: Mapping[str, str]
     x_ticks: Sequence[tuple[float, str]]
@@ -20,7 +28,10 @@ class TimePlot:
 
 
 def time_plot(curves: Mapping[str, tuple[Sequence[float], Sequence[float]]], least_top: float, mark: float) -> TimePlot:
-    """The plot of each curve's times and values. Its axis of values reaches from 0 to `least_top` at least."""
+    """Return the plot of these `curves`, each given as (times, values) by its label.
+
+    The y axis includes 0 and reaches up to `least_top` at least. `mark` is the time at which the vertical line stands.
+    """
     end = max(times[-1] for times, _ in curves.values())
     top = max(least_top, *(max(values) for _, values in curves.values()))
     bottom = min(0, *(min(values) for _, values in curves.values()))
@@ -40,7 +51,7 @@ def time_plot(curves: Mapping[str, tuple[Sequence[float], Sequence[float]]], lea
 
 
 def _ticks(end: float) -> list[float]:
-    """Round numbers from 0 to `end`."""
+    """Return round numbers from 0 up to `end`, in at most MAX_TICKS steps. An end of 4.5 gives 0, 1, 2, 3 and 4."""
     power = 10.0 ** math.floor(math.log10(end / MAX_TICKS))
     step = next(factor * power for factor in (1, 2, 5, 10) if end / (factor * power) <= MAX_TICKS)
     return [step * i for i in range(int(end / step) + 1)]
