@@ -41,18 +41,22 @@ def names_finished_student(name: str, checkpoints: Sequence[Checkpoint]) -> bool
 
 
 def _of_pdmd(names: Sequence[str]) -> dict[str, Checkpoint]:
-    by_run: dict[str, dict[str, int]] = {}
+    steps_by_run: dict[str, dict[str, int]] = {}
     for name in names:
         if match := CHECKPOINT.fullmatch(name):
-            by_run.setdefault(match["run"], {})[name] = int(match["updates"])
+            steps_by_run.setdefault(match["run"], {})[name] = int(match["updates"])
+    is_single_run = len(steps_by_run) == 1
+
     checkpoints = {}
-    for run, steps in by_run.items():
-        results = sum(name in steps for name in names)
-        if results > 1 and results == len(set(steps.values())):
+    for run, steps in steps_by_run.items():
+        results_of_run = [name for name in names if name in steps]
+        each_step_once = len(results_of_run) == len(set(steps.values()))
+        if len(results_of_run) > 1 and each_step_once:
             for name, step in steps.items():
-                checkpoints[name] = Checkpoint(run, step, f"update {step}" if len(by_run) == 1 else name)
-    if checkpoints and len(by_run) == 1:  # the name of a saved student does not say which run it is from
-        (run,) = by_run
+                checkpoints[name] = Checkpoint(run, step, f"update {step}" if is_single_run else name)
+
+    if checkpoints and is_single_run:  # the name of a saved student does not say which run it is from
+        (run,) = steps_by_run
         for name in names:
             if match := SAVED_STUDENT.fullmatch(name):
                 checkpoints[name] = Checkpoint(run, int(match["updates"]), name)
@@ -77,7 +81,8 @@ def _steps_in(names: Sequence[str]) -> dict[str, int]:
     epoch2-1000 are checkpoints, but the dates 11-30 and 12-01 are not.
     """
     numbers = [tuple(map(int, NUMBER.findall(name))) for name in names]
-    varying = [column for column in zip(*numbers, strict=False) if len(set(column)) > 1]
+    columns = zip(*numbers, strict=False)  # the first number of every name, then the second, and so on
+    varying = [column for column in columns if len(set(column)) > 1]
     if not varying or len(set(varying[-1])) < len(names):
         return {}
     steps = varying[-1]

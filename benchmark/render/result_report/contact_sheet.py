@@ -28,59 +28,68 @@ def write_picture(saved: SavedResult, out: Path) -> list[str]:
     """Write the picture of a result's report into `out`. Returns the lines of Markdown that show it; none if there is
     nothing to show."""
     if not saved.result.has_prompts:
-        return []  # the benchmark's own report shows all its models side by side
-    name, caption, rows = _prompts(saved) if saved.prompts else _clips(saved)
+        return []  # a benchmark of unconditional models has a separate report, which shows all models side by side
+    file_name, caption, rows = _sheet_of_images(saved) if saved.prompts else _sheet_of_clips(saved)
     if not rows:
         return []
-    strips = [np.concatenate(list(map(_cell, images)), axis=1) for images, _ in rows]
-    width = max(strip.shape[1] for strip in strips)
-    padded = [np.pad(s, ((0, GAP), (0, width - s.shape[1]), (0, 0)), constant_values=255) for s in strips]
-    write_png(out / name, np.concatenate(padded))
-    return [f"{caption}:", "", f"![{caption}]({name})", "", *(f"1. {escape(text)}" for _, text in rows), ""]
+    write_png(out / file_name, _draw(rows))
+    numbered_list = [f"1. {escape(text)}" for _, text in rows]
+    return [f"{caption}:", "", f"![{caption}]({file_name})", "", *numbered_list, ""]
 
 
-def _clips(saved: SavedResult) -> tuple[str, str, list[Row]]:
-    """Some frames of up to MAX_ROWS clips, from least to most flow."""
-    name = _first_measured(FLOW_METRICS, saved.items)
+def _sheet_of_clips(saved: SavedResult) -> tuple[str, str, list[Row]]:
+    """Return the picture's file name, its caption, and the rows of up to MAX_ROWS clips from least to most flow."""
+    flow_metric = _first_measured(FLOW_METRICS, saved.items)
+    clips = [item for item in saved.items if item.get(flow_metric)]
+    clips.sort(key=lambda item: float(item[flow_metric]))
     rows: list[Row] = []
-    for row in evenly(
-        sorted((row for row in saved.items if row.get(name)), key=lambda row: float(row[name])), MAX_ROWS
-    ):
+    for item in evenly(clips, MAX_ROWS):
         try:
-            frames = preview_of(path_inside(saved.home, row["file"])).strip
+            frames = preview_of(path_inside(saved.home, item["file"])).strip
         except UserError:
             continue
-        facts = f"{row['id']}, seed {row['seed']}, flow {float(row[name]):.2f} px a frame"
-        rows.append((frames, f"{row['prompt']} ({facts})" if row["prompt"] else facts))
+        facts = f"{item['id']}, seed {item['seed']}, flow {float(item[flow_metric]):.2f} px a frame"
+        rows.append((frames, f"{item['prompt']} ({facts})" if item["prompt"] else facts))
     return "clips.png", "Clips from least to most flow, first to last frame", rows
 
 
-def _prompts(saved: SavedResult) -> tuple[str, str, list[Row]]:
-    """Up to MAX_ROWS prompts with all their images, from worst to best by the first metric with words for both `ends`;
-    without one, in their own order."""
-    sort_metric = _first_measured([name for name, row in METRICS.items() if row.ends], saved.prompts)
-    samples = saved.by_prompt
-    unreadable = {row["id"] for row in saved.items if row["frames"] == "0"}
-    ranked = [prompt for prompt in saved.prompts if prompt["id"] not in unreadable]
-    if sort_metric:
-        sign = 1 if spec(sort_metric).direction == "higher" else -1
-        ranked = sorted(
-            (prompt for prompt in ranked if prompt[sort_metric]), key=lambda prompt: sign * float(prompt[sort_metric])
-        )
+def _sheet_of_images(saved: SavedResult) -> tuple[str, str, list[Row]]:
+    """Return the picture's file name, its caption, and the rows of up to MAX_ROWS prompts with all their images.
+
+    A clip is shown by its middle frame.
+    """
+    sorting_metrics = [name for name, metric_spec in METRICS.items() if metric_spec.ends]  # `ends` marks such a metric
+    sort_metric = _first_measured(sorting_metrics, saved.prompts)
     rows: list[Row] = []
-    for prompt in evenly(ranked, MAX_ROWS):
-        files = [path_inside(saved.home, row["file"]) for row in samples[prompt["id"]]]
+    for prompt in evenly(_worst_prompts_first(saved, sort_metric), MAX_ROWS):
+        items = saved.by_prompt[prompt["id"]]
+        files = [path_inside(saved.home, item["file"]) for item in items]
         images = [read_through(file, lambda clip: clip.pick([len(clip) // 2])[0]) for file in files]
-        text = samples[prompt["id"]][0]["prompt"]
-        words = " ".join(asked_words(text)) if sort_metric == "words_right" else text
-        facts = ", ".join(
-            [prompt["id"], *([f"{title(sort_metric)} {float(prompt[sort_metric]):.2f}"] if sort_metric else [])]
-        )
-        rows.append((images, f"{words} ({facts})" if words else facts))
+        text = items[0]["prompt"]
+        if sort_metric == "words_right":
+            text = " ".join(asked_words(text))
+        facts = prompt["id"]
+        if sort_metric:
+            facts += f", {title(sort_metric)} {float(prompt[sort_metric]):.2f}"
+        rows.append((images, f"{text} ({facts})" if text else facts))
     if sort_metric == "words_right":
         return "seeds.png", "Each row shows the words that one prompt asks for, and its images", rows
     order = f", from least to most diverse by {title(sort_metric)}" if sort_metric else ""
     return "seeds.png", f"Each row shows one prompt with all its seeds{order}", rows
+
+
+def _worst_prompts_first(saved: SavedResult, metric: str) -> list[Mapping[str, str]]:
+    """Return the rows of prompts.csv from worst to best by a metric, or in their stored order if `metric` is "".
+
+    Prompts with an unreadable sample, or without a value, are left out.
+    """
+    unreadable = {item["id"] for item in saved.items if item["frames"] == "0"}
+    prompts = [prompt for prompt in saved.prompts if prompt["id"] not in unreadable]
+    if not metric:
+        return prompts
+    sign = 1 if spec(metric).direction == "higher" else -1
+    measured = [prompt for prompt in prompts if prompt[metric]]
+    return sorted(measured, key=lambda prompt: sign * float(prompt[metric]))
 
 
 def _first_measured(metrics: Sequence[str], rows: Sequence[Mapping[str, str]]) -> str:
@@ -89,6 +98,16 @@ def _first_measured(metrics: Sequence[str], rows: Sequence[Mapping[str, str]]) -
         if any(row.get(metric) for row in rows):
             return metric
     return ""
+
+
+def _draw(rows: Sequence[Row]) -> np.ndarray:
+    """Return the whole picture, uint8 (H, W, 3), with the rows below each other on white."""
+    strips = []
+    for images, _ in rows:
+        strips.append(np.concatenate([_cell(image) for image in images], axis=1))
+    width = max(strip.shape[1] for strip in strips)
+    padded = [np.pad(strip, ((0, GAP), (0, width - strip.shape[1]), (0, 0)), constant_values=255) for strip in strips]
+    return np.concatenate(padded)
 
 
 def _cell(image: np.ndarray) -> np.ndarray:

@@ -46,11 +46,14 @@ def choose_opening(
     """Choose the prompts that open a page: any `evidence` against the model labelled `failed`, and then the first
     `ordinary` prompts. Without ordinary prompts, the base's first prompts are shown."""
     labels = _labels_to_show(saved, failed)
-    reasons = {key: f"{reason}, in {failed}" if len(labels) > 2 else reason for key, reason in evidence.items()}
-    for key in ordinary or saved[labels[0]].by_prompt:
+    has_several_students = len(labels) > 2
+    reasons = {}
+    for prompt_id, reason in evidence.items():
+        reasons[prompt_id] = f"{reason}, in {failed}" if has_several_students else reason
+    for prompt_id in ordinary or saved[labels[0]].by_prompt:
         if len(reasons) == MAX_PROMPTS:
             break
-        reasons.setdefault(key, ORDINARY if ordinary else "Example")
+        reasons.setdefault(prompt_id, ORDINARY if ordinary else "Example")
     return Opening(labels, reasons)
 
 
@@ -60,25 +63,29 @@ def opening_scenes(
     """The scenes that fit into the row. `show` returns the samples for a label and an id. A model whose files are gone,
     as a baseline's are, is left out."""
     scenes: list[Scene] = []
-    for key, reason in opening.reasons.items():
+    for prompt_id, reason in opening.reasons.items():
         samples = {}
         for label in opening.labels:
-            if readable := [sample for sample in show(label, key) if not sample.problem]:
+            readable = [sample for sample in show(label, prompt_id) if not sample.problem]
+            if readable:
                 samples[label] = readable
         if not samples:
             continue
-        rows = saved[next(iter(samples))].by_prompt[key]
-        scenes.append(Scene(reason, rows[0]["prompt"] or key, _matched(samples)))
-        if (len(scenes) + 1) * scenes[-1].aspect > ROW_ASPECT:
+        first_label = next(iter(samples))
+        text = saved[first_label].by_prompt[prompt_id][0]["prompt"]
+        scenes.append(Scene(reason, text or prompt_id, _matching_samples(samples)))
+        width_with_one_more = (len(scenes) + 1) * scenes[-1].aspect
+        if width_with_one_more > ROW_ASPECT:
             break
     return scenes
 
 
-def _matched(by_label: Mapping[str, Sequence[Shown]]) -> dict[str, list[Shown]]:
+def _matching_samples(by_label: Mapping[str, Sequence[Shown]]) -> dict[str, list[Shown]]:
     """One clip or equally many images of each model, from the seeds that most models have."""
     all_samples = list(chain.from_iterable(by_label.values()))
     models_by_seed = Counter(sample.seed for sample in all_samples)
-    count = 1 if any(sample.strip for sample in all_samples) else min(MAX_IMAGES, *map(len, by_label.values()))
+    has_clips = any(sample.strip for sample in all_samples)  # only a clip has a strip of frames
+    count = 1 if has_clips else min(MAX_IMAGES, *map(len, by_label.values()))
     matched = {}
     for label, samples in by_label.items():
         matched[label] = sorted(samples, key=lambda sample: (-models_by_seed[sample.seed], sample.seed))[:count]

@@ -6,12 +6,13 @@ the baselines that it replaced, so these appear too.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from importlib.util import find_spec
-from itertools import groupby
+from itertools import chain, groupby
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import UserError, suggest, visible, warn
 from pdmd.io.outputs import write_output, write_plot
@@ -25,7 +26,10 @@ from ...samples.preview import evenly
 from ..formats import markup
 from ..formats.charts import Axis, axis
 from .checkpoint_order import Checkpoint, checkpoints_among, names_finished_student
-from .results_page import PromptGroup, gallery, shown_values
+from .results_page import Means, PromptGroup, gallery, shown_values
+
+if TYPE_CHECKING:
+    from matplotlib.axes import Axes
 
 MAX_DATES, MAX_NAMES = 6, 16  # labels under a plot; names are slanted, so more of them fit
 MAX_LABEL_LENGTH = 22
@@ -76,9 +80,9 @@ class Point:
         if not (self.by_date or is_same_run):
             return False
         old, new = before.metrics[metric], self.metrics[metric]
-        same = (old.details.get(key) == new.details.get(key) for key in CURVE_DETAILS)
-        smaller_count, larger_count = sorted(metric.n + metric.missing for metric in (old, new))
-        return old.estimator == new.estimator and all(same) and smaller_count >= MIN_PROMPT_SHARE * larger_count
+        has_same_format = all(old.details.get(key) == new.details.get(key) for key in CURVE_DETAILS)
+        smaller_count, larger_count = sorted([old.n + old.missing, new.n + new.missing])
+        return old.estimator == new.estimator and has_same_format and smaller_count >= MIN_PROMPT_SHARE * larger_count
 
 
 def summary(replaced: Result) -> list[dict[str, Any]]:
@@ -109,18 +113,19 @@ def histories(paths: Iterable[Path]) -> dict[str, list[Point]]:
                 continue
             for point in _points(loaded, file):
                 known = by_suite.setdefault(loaded.suite, {})
-                key = point.model, point.created
+                key = point.model, point.created  # a result and the baseline made from it have the same key
                 known[key] = _merged(known[key], point) if key in known else point
     if not by_suite:
         raise UserError("every result stopped early, so there is nothing to plot; name a baseline or a whole result")
     return {suite: in_order([*points.values()]) for suite, points in by_suite.items()}
 
 
-def _merged(*duplicates: Point) -> Point:
+def _merged(first: Point, second: Point) -> Point:
     """Merge two points of the same result, in either order. The merged point has the path of the original result, where
     the samples are, and the mark and reason of the baseline."""
-    baseline = next((point for point in duplicates if point.accepted), duplicates[0])
-    original = min(duplicates, key=lambda point: (point.path is None, point.accepted))
+    baseline = second if second.accepted and not first.accepted else first
+    # Prefer a point that has a file, and then one that is not a baseline.
+    original = min(first, second, key=lambda point: (point.path is None, point.accepted))
     return replace(original, accepted=baseline.accepted, reason=baseline.reason)
 
 
@@ -131,15 +136,18 @@ def _points(loaded: Result, file: Path) -> Iterator[Point]:
         commit = str((origin.get("git") or {}).get("commit", ""))[:8]
         return Point(str(model), str(origin.get("created", "")), commit, {metric.name: metric for metric in metrics})
 
-    entries = [entry for entry in loaded.provenance.get("accepted", []) if isinstance(entry, Mapping)]
-    reasons = ["", *(str(entry.get("reason", "")) for entry in entries)]
-    for reason, entry in zip(reasons, entries, strict=False):
+    # Each entry records one acceptance: the baseline that was replaced, and the reason for accepting its successor. So
+    # the reason of a replaced baseline is in the entry before.
+    acceptances = [entry for entry in loaded.provenance.get("accepted", []) if isinstance(entry, Mapping)]
+    reason = ""
+    for entry in acceptances:
         replaced = entry.get("replaced") or {}
         if rows := replaced.get("metrics"):
             before = point(replaced.get("model"), replaced, [read(Metric, row, str(file)) for row in rows])
             yield replace(before, accepted=True, reason=reason)
+        reason = str(entry.get("reason", ""))
     now = point(loaded.model, loaded.provenance, loaded.metrics)
-    yield replace(now, path=file, accepted=bool(entries), reason=reasons[-1], is_teacher=schema.is_teacher(loaded))
+    yield replace(now, path=file, accepted=bool(acceptances), reason=reason, is_teacher=schema.is_teacher(loaded))
 
 
 def in_order(points: Sequence[Point]) -> list[Point]:
@@ -172,7 +180,8 @@ def places(points: Sequence[Point]) -> list[float]:
             positions += range(start, start + len(members))
         else:
             steps = [point.checkpoint.step for point in members if point.checkpoint]
-            positions += [start + (len(steps) - 1) * (step - steps[0]) / (steps[-1] - steps[0]) for step in steps]
+            width, step_range = len(steps) - 1, steps[-1] - steps[0]
+            positions += [start + width * (step - steps[0]) / step_range for step in steps]
     return positions
 
 
@@ -211,7 +220,7 @@ class Curve:
 
 def curves(points: Sequence[Point]) -> list[Curve]:
     """A curve for each metric that any of the points has; fidelity first."""
-    names = dict.fromkeys(name for point in points for name in point.metrics)
+    names = dict.fromkeys(chain.from_iterable(point.metrics for point in points))
     all_curves = []
     for name in sorted(names, key=lambda name: name != "fidelity"):
         dots: list[Dot] = []
@@ -219,7 +228,7 @@ def curves(points: Sequence[Point]) -> list[Curve]:
             if name in point.metrics:
                 joined = bool(dots) and point.continues(dots[-1].point, name)
                 dots.append(Dot(point, number, point.metrics[name], joined))
-        ends = [end for dot in dots for end in dot.ends]
+        ends = list(chain.from_iterable(dot.ends for dot in dots))
         all_curves.append(Curve(name, axis(min(ends), max(ends)), dots))
     return all_curves
 
@@ -228,14 +237,12 @@ def write(by_suite: Mapping[str, Sequence[Point]], out: Path, prompt: str | None
     """Write history.html and, with matplotlib, history.png into `out`; returns their paths. Samples are those of
     `prompt`, or of the one that changed most. Raises UserError if no result has the prompt."""
     sections = [(suite, points, curves(points), samples(points, out, prompt)) for suite, points in by_suite.items()]
-    if prompt and not any(shown for *_, shown in sections):
-        known = [
-            key for points in by_suite.values() for p in points if p.path for key in read_saved(p.path).first("id")
-        ]
-        raise UserError(f"--prompt {prompt}: no result has it; {suggest(prompt, list(dict.fromkeys(known)))}")
+    galleries = [suite_gallery for _, _, _, suite_gallery in sections if suite_gallery]
+    if prompt and not galleries:
+        raise UserError(f"--prompt {prompt}: no result has it; {suggest(prompt, _prompt_ids(by_suite))}")
     page = markup.render(
         "history.html.j2",
-        linked=any(shown and shown["linked"] for *_, shown in sections),
+        linked=any(suite_gallery["linked"] for suite_gallery in galleries),
         title=f"history: {', '.join(by_suite)}",
         sections=sections,
     )
@@ -247,25 +254,43 @@ def write(by_suite: Mapping[str, Sequence[Point]], out: Path, prompt: str | None
     return paths
 
 
+def _prompt_ids(by_suite: Mapping[str, Sequence[Point]]) -> list[str]:
+    """Return the ids of the prompts in all results, each once."""
+    ids: list[str] = []
+    for point in chain.from_iterable(by_suite.values()):
+        if point.path:
+            ids += read_saved(point.path).by_prompt
+    return list(dict.fromkeys(ids))
+
+
 def samples(points: Sequence[Point], folder: Path, prompt: str | None) -> dict[str, Any] | None:
     """What the template needs to show a prompt's samples through time; None if they are not on this machine."""
-    saved = [(point, read_saved(point.path)) for point in points if point.path]
-    with_media = [(point, entry) for point, entry in saved if _has_media(entry)]
-    picked = {
-        f"{point.model}, {point.created[:19].replace('T', ' ')}": entry
-        for point, entry in evenly(with_media, MAX_SHOWN_RESULTS)
-    }
-    if not picked:
+    results = _results_to_show(points)
+    if not results:
         return None
-    names = [metric.name for metric in next(iter(picked.values())).result.metrics]
+    first_result = next(iter(results.values())).result
+    names = [metric.name for metric in first_result.metrics]
+    means = {}
+    for label, saved in results.items():
+        means[label] = {name: shown_values(saved, name).means for name in names if saved.result.metric(name)}
+
+    if not prompt:
+        shared_ids = set.intersection(*(set(saved.by_prompt) for saved in results.values()))
+        prompt = max(sorted(shared_ids), key=lambda prompt_id: _change_over_time(means, names, prompt_id), default=None)
+    if prompt is None or not any(prompt in saved.by_prompt for saved in results.values()):
+        return None
+    return gallery(results, means, folder, [PromptGroup("Samples", [prompt])])
+
+
+def _results_to_show(points: Sequence[Point]) -> dict[str, SavedResult]:
+    """Return up to MAX_SHOWN_RESULTS evenly spaced results whose samples still exist, by "MODEL, DATE TIME"."""
+    all_results = [(point, read_saved(point.path)) for point in points if point.path]
+    with_media = [(point, saved) for point, saved in all_results if _has_media(saved)]
     by_label = {}
-    for label, entry in picked.items():
-        by_label[label] = {name: shown_values(entry, name).means for name in names if entry.result.metric(name)}
-    shared = set.intersection(*({*entry.first("id")} for entry in picked.values()))
-    key = prompt or max(sorted(shared), key=lambda key: _range(by_label, names, key), default=None)
-    if key is None or not any(key in entry.first("id") for entry in picked.values()):
-        return None
-    return gallery(picked, by_label, folder, [PromptGroup("Samples", [key])])
+    for point, saved in evenly(with_media, MAX_SHOWN_RESULTS):
+        date_and_time = point.created[:19].replace("T", " ")
+        by_label[f"{point.model}, {date_and_time}"] = saved
+    return by_label
 
 
 def _has_media(saved: SavedResult) -> bool:
@@ -273,10 +298,10 @@ def _has_media(saved: SavedResult) -> bool:
     return bool(file) and (saved.home / file).exists()
 
 
-def _range(by_label: Mapping[str, Mapping[str, Mapping[str, float]]], names: Sequence[str], key: str) -> float:
-    """The range over time of a prompt's value, by the first metric that has a value for the prompt."""
+def _change_over_time(means: Means, names: Sequence[str], prompt_id: str) -> float:
+    """Return a prompt's highest value minus its lowest, in the first of the metrics `names` that has values for it."""
     for name in names:
-        numbers = [metrics[name][key] for metrics in by_label.values() if key in metrics.get(name, {})]
+        numbers = [by_metric[name][prompt_id] for by_metric in means.values() if prompt_id in by_metric.get(name, {})]
         if numbers:
             return max(numbers) - min(numbers)
     return 0.0
@@ -301,32 +326,39 @@ def plot(points: Mapping[str, Sequence[Point]], path: Path) -> None:
     """Plot the curves of all suites into one image file."""
     from matplotlib.figure import Figure
 
-    charts = [(suite, curve) for suite, suite_points in points.items() for curve in curves(suite_points)]
+    charts = []
+    for suite, suite_points in points.items():
+        charts += [(suite, curve) for curve in curves(suite_points)]
     columns = min(2, len(charts))
-    rows = -(-len(charts) // columns)
+    rows = math.ceil(len(charts) / columns)
     figure = Figure(figsize=(5.2 * columns, 2.3 * rows), dpi=120, layout="constrained")
     axes = figure.subplots(rows, columns, squeeze=False).ravel()
     for ax in axes[len(charts) :]:
         ax.set_axis_off()
     for ax, (suite, curve) in zip(axes, charts, strict=False):
-        before = curve.dots[0]
-        for dot in curve.dots:
-            if dot.joined:
-                segment = [before.metric.value, dot.metric.value]
-                ax.plot([before.number, dot.number], segment, color=LINE_COLOUR, lw=1.5)
-            before = dot
-            ax.plot([dot.number, dot.number], dot.ends, color=LINE_COLOUR, lw=1)
-            marker = (
-                {"marker": "D", "color": ACCEPTED_COLOUR}
-                if dot.point.accepted
-                else {"marker": "o", "color": LINE_COLOUR}
-            )
-            ax.plot(dot.number, dot.metric.value, ls="", ms=5, zorder=3, **marker)
-        ticks = _ticks(points[suite])
-        slant = {} if points[suite][0].by_date else {"rotation": 30, "ha": "right", "rotation_mode": "anchor"}
-        ax.set_xticks([*ticks], [_shortened(visible(label)) for label in ticks.values()], fontsize=8, **slant)
-        ax.set_xlim(-0.5, len(points[suite]) - 0.5)
+        _draw_curve(ax, curve)
+        _label_time_axis(ax, points[suite])
         ax.set_title(f"{suite}: {title(curve.name)}" if len(points) > 1 else title(curve.name), fontsize=10, loc="left")
         ax.tick_params(axis="y", labelsize=8)
         ax.spines[["top", "right"]].set_visible(False)
     write_plot(path, figure)
+
+
+def _draw_curve(ax: Axes, curve: Curve) -> None:
+    """Draw each dot with its interval and with the line from the previous dot. A baseline's dot is a diamond."""
+    before = curve.dots[0]
+    for dot in curve.dots:
+        if dot.joined:
+            ax.plot([before.number, dot.number], [before.metric.value, dot.metric.value], color=LINE_COLOUR, lw=1.5)
+        ax.plot([dot.number, dot.number], dot.ends, color=LINE_COLOUR, lw=1)
+        marker, colour = ("D", ACCEPTED_COLOUR) if dot.point.accepted else ("o", LINE_COLOUR)
+        ax.plot(dot.number, dot.metric.value, ls="", ms=5, zorder=3, marker=marker, color=colour)
+        before = dot
+
+
+def _label_time_axis(ax: Axes, points: Sequence[Point]) -> None:
+    """Set the range and the labels of the x axis. Dates are horizontal, and names are slanted."""
+    ticks = _ticks(points)
+    slant: dict[str, Any] = {} if points[0].by_date else {"rotation": 30, "ha": "right", "rotation_mode": "anchor"}
+    ax.set_xticks([*ticks], [_shortened(visible(label)) for label in ticks.values()], fontsize=8, **slant)
+    ax.set_xlim(-0.5, len(points) - 0.5)

@@ -35,15 +35,20 @@ def number(metric: Metric | None) -> str:
     """A value with its interval, such as "0.163 (0.151 to 0.176)"; a dash for None."""
     if metric is None:
         return "–"
-    interval = metric.interval
-    value = f"{metric.value:.4g}" + (f" ({interval.low:.4g} to {interval.high:.4g})" if interval else "")
-    return "; ".join(filter(None, [value, escape(blank_note(metric))]))
+    text = f"{metric.value:.4g}"
+    if metric.interval:
+        text += f" ({metric.interval.low:.4g} to {metric.interval.high:.4g})"
+    if warning := blank_note(metric):
+        text += f"; {escape(warning)}"
+    return text
 
 
 def table(results: Sequence[Result], labels: Sequence[str] = ()) -> str:
     """A row for each result and a column for each metric, prompt accuracy first, with 95 % intervals. `labels` replace
     the names of the models."""
-    units = {m.name: m.unit for result in results for m in result.metrics}
+    units: dict[str, str] = {}
+    for result in results:
+        units |= {metric.name: metric.unit for metric in result.metrics}
     names = sorted(units, key=lambda name: name != "fidelity")
     head = ["model", "n", *(escape(f"{title(name)} ({units[name]})") for name in names)]
     rows = []
@@ -60,16 +65,19 @@ def _folded_artefacts(artefacts: ArtefactTable) -> list[str]:
     rows = []
     for artefact in artefacts.artefacts:
         rows.append([escape(artefact), *(artefacts.cell(label, artefact) for label in artefacts.columns)])
+    if not rows:
+        return []
     head = [f"{artefacts.what} that", *map(escape, artefacts.columns)]
-    return [folded(artefacts.in_one_line(), f"{grid(head, rows)}\n\n{artefacts.legend}"), ""] if rows else []
+    return [folded(artefacts.in_one_line(), f"{grid(head, rows)}\n\n{artefacts.legend}"), ""]
 
 
 def markdown(saved: SavedResult, picture: Sequence[str]) -> str:
     """The report of one result. `picture` has the lines of Markdown that show its picture."""
-    result, artefacts = saved.result, unpaired_table({saved.name: saved})
+    result = saved.result
+    artefacts = unpaired_table({saved.name: saved})
     lines = [f"# {escape(result.suite)}: {escape(result.model)}", ""]
     lines += [f"**{escape(summary(result))}**", ""]
-    lines += [table([result]), "", _brackets(result), ""]
+    lines += [table([result]), "", _legend_of_intervals(result), ""]
     lines += _how_to_read(result)
     lines += _paragraphs(artefacts.ruined_lines())
     lines += _folded_artefacts(artefacts)
@@ -109,7 +117,7 @@ def _problems(result: Result) -> list[str]:
     return lines
 
 
-def _brackets(result: Result) -> str:
+def _legend_of_intervals(result: Result) -> str:
     return f"Brackets: 95 % confidence intervals over {result.units}."
 
 
@@ -121,8 +129,9 @@ def _how_to_read(result: Result) -> list[str]:
 def _paragraphs(texts: Iterable[str]) -> list[str]:
     """The lines of a paragraph for each text that is not empty."""
     lines = []
-    for text in filter(None, texts):
-        lines += [with_code(text), ""]
+    for text in texts:
+        if text:
+            lines += [with_code(text), ""]
     return lines
 
 
@@ -134,7 +143,8 @@ def metric_details(metric: Metric, result: Result) -> str:
             text = f"({_plain(value)})" if isinstance(value, dict) else _plain(value)
             details.append(f"{name.replace('_', ' ')}: {text}")
 
-    sentences, better = [], spec_in(result, metric.name).better
+    sentences = []
+    better = spec_in(result, metric.name).better  # such as "more diverse"
     if better != metric.direction:
         sentences.append(f"{metric.direction.capitalize()} is {better}")
     sentences += [f"n = {metric.n}, {metric.missing} missing", f"Estimator: {metric.estimator}"]
@@ -150,17 +160,17 @@ def joint(saved: Mapping[str, SavedResult], folder: Path, overview: Overview | N
     goes into `folder`."""
     results = [entry.result for entry in saved.values()]
     lines = [f"# {escape(results[0].suite)}", ""]
-    all_metrics = [table(results, list(saved)), _brackets(results[0])]
+    paragraphs = [table(results, list(saved)), _legend_of_intervals(results[0])]
     for label, entry in saved.items():
         if speed := entry.result.speed:
             timing = f"timed {speed.breakdown()}" if overview else speed.in_detail()
-            all_metrics.append(escape(f"{label}: {timing}"))
-    body = "\n\n".join(all_metrics)
+            paragraphs.append(escape(f"{label}: {timing}"))
+    all_metrics = "\n\n".join(paragraphs)
     if overview:
-        lines += [*_overview(overview), folded("All metrics", body), ""]
+        lines += [*_overview(overview), folded("All metrics", all_metrics), ""]
     else:
         artefacts = unpaired_table(saved)
-        lines += [body, "", *_paragraphs(artefacts.ruined_lines()), *_folded_artefacts(artefacts)]
+        lines += [all_metrics, "", *_paragraphs(artefacts.ruined_lines()), *_folded_artefacts(artefacts)]
     lines += _how_to_read(results[0])
     for label, entry in saved.items():
         lines.append(f"- [{escape(label)}]({relative_url(entry.path.with_name('report.md'), folder)})")
@@ -195,7 +205,8 @@ def next_command(saved: Sequence[SavedResult], folder: Path) -> str:
     if len(folders) < 2:
         return ""
     paths = [relative_path(path, folder) for path in folders[:2]]
-    return shlex.join(["pdmd", "compare", *(f"./{path}" if path.startswith("-") else path for path in paths)])
+    paths = [f"./{path}" if path.startswith("-") else path for path in paths]  # so that none looks like an option
+    return shlex.join(["pdmd", "compare", *paths])
 
 
 def facts(result: Result) -> dict[str, str]:
@@ -204,13 +215,13 @@ def facts(result: Result) -> dict[str, str]:
     suite, prompts = generation.get("suite", {}), generation.get("prompts", {})
     if first_frames := generation.get("first_frames", {}).get("sha256"):
         prompts = prompts | {"first frames' sha256": first_frames}
-    noise = {"True": "; each prompt has its own noise", "False": "; all prompts share their noise"}
+    noise_notes = {"True": "; each prompt has its own noise", "False": "; all prompts share their noise"}
     by_topic = {"model": _plain(without_path(generation.get("model", {})))}
     if "schedule" in generation:
         by_topic["its network got"] = _plain(generation["schedule"])
     if result.has_prompts:
         by_topic["prompts"] = _plain(prompts)
-        by_topic["seeds"] = _plain(suite.get("seeds")) + noise.get(str(suite.get("own_noise")), "")
+        by_topic["seeds"] = _plain(suite.get("seeds")) + noise_notes.get(str(suite.get("own_noise")), "")
         by_topic["media"] = _plain(generation.get("media", {}))
     if "computed" in generation:
         by_topic["computed on"] = _plain(generation["computed"])
@@ -228,7 +239,9 @@ def note(suite: str) -> str:
 
 def _plain(value: object) -> str:
     if isinstance(value, dict):
-        return ", ".join(f"{k} {_plain(v)}" for k, v in value.items())
+        return ", ".join(f"{key} {_plain(item)}" for key, item in value.items())
     if isinstance(value, (list, tuple)):
         return ", ".join(map(_plain, value))
-    return f"{value:.4g}" if isinstance(value, float) else "none" if value is None else str(value)
+    if isinstance(value, float):
+        return f"{value:.4g}"
+    return "none" if value is None else str(value)

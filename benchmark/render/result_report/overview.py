@@ -6,8 +6,9 @@ columns that it has no room for.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import chain
 
 from ...judging.checks import WORST_FIRST, word
 from ...judging.comparison import ShareOfBase
@@ -74,10 +75,10 @@ class ModelRow:
     def caveats(self) -> list[str]:
         """A line if blank clips inflate the dynamic degree, and a line if a metric lacks some of the prompts."""
         result = self.saved.result
-        lines = list(filter(None, map(blank_note, result.metrics)))
-        fewest = min(result.metrics, key=lambda metric: metric.n, default=None)
-        if fewest and fewest.n < result.expected:
-            lines.append(f"{title(fewest.name)} has {fewest.n} of {result.expected} {result.units}")
+        lines = [blank_note(metric) for metric in result.metrics if blank_note(metric)]
+        sparsest = min(result.metrics, key=lambda metric: metric.n, default=None)
+        if sparsest and sparsest.n < result.expected:
+            lines.append(f"{title(sparsest.name)} has {sparsest.n} of {result.expected} {result.units}")
         return [f"{self.label}: {line}" for line in lines]
 
     def has_false_gain(self, topic: str) -> bool:
@@ -104,11 +105,15 @@ class ModelRow:
         """The NFE, the seconds and the speed-up. A question mark follows a figure that is unreliable."""
         if self.speed is None:
             return [ABSENT] * 3
-        seconds = rounded(self.speed.seconds) + "?" * bool(self.speed.doubt)
-        faster = ABSENT
+        seconds = rounded(self.speed.seconds)
+        if self.speed.doubt:
+            seconds += "?"
+        speedup = ABSENT
         if self.speedup and self.speedup.end_to_end is not None:
-            faster = rounded(self.speedup.end_to_end) + "x" + "?" * bool(self.speedup.doubt)
-        return [str(self.speed.network_calls or ABSENT), seconds, faster]
+            speedup = rounded(self.speedup.end_to_end) + "x"
+            if self.speedup.doubt:
+                speedup += "?"
+        return [str(self.speed.network_calls or ABSENT), seconds, speedup]
 
 
 @dataclass(frozen=True)
@@ -134,7 +139,7 @@ class Overview:
     @property
     def topics(self) -> list[str]:
         """The topics of which any model has a share."""
-        return list(dict.fromkeys(topic for row in self.rows for topic in row.kept))
+        return _each_once(row.kept for row in self.rows)
 
     @property
     def cost_head(self) -> list[str]:
@@ -147,16 +152,18 @@ class Overview:
         the metrics of FURTHER_TOPICS, and the user's own metrics."""
         result = self.base.saved.result
         heads: dict[str, str] = {}
-        for name, stand_ins in STAND_INS.items():
-            measured = next(filter(result.metric, (name, *stand_ins)), None)
-            if measured in (name, name + DIS):
-                heads[measured] = title(measured)
-            elif measured:
-                network = title(name).split()[0]
-                heads.setdefault(measured, f"{title(measured)} (for {network})")
+        for paper_metric, stand_ins in STAND_INS.items():
+            metric = result.first_metric([paper_metric, *stand_ins])
+            if metric is None:
+                continue
+            if metric.name in (paper_metric, paper_metric + DIS):
+                heads[metric.name] = title(metric.name)
+            else:  # the head says what the metric stands in for, such as "(for LPIPS)"
+                network = title(paper_metric).split()[0]
+                heads.setdefault(metric.name, f"{title(metric.name)} (for {network})")
         for topic in FURTHER_TOPICS:
-            if measured := next(filter(result.metric, TOPICS[topic]), None):
-                heads[measured] = title(measured)
+            if metric := result.first_metric(TOPICS[topic]):
+                heads[metric.name] = title(metric.name)
         for row in self.rows:
             heads |= {name: title(name) for name in user_metrics_of(row.saved.result)}
         return heads or {metric.name: title(metric.name) for metric in result.metrics[:1]}
@@ -164,7 +171,7 @@ class Overview:
     @property
     def shares_head(self) -> list[str]:
         """The heads of the share columns. Motion is "mean motion", since another column may show typical motion."""
-        return [f"{'mean ' * (topic == 'motion')}{topic} kept" for topic in self.topics]
+        return [f"mean {topic} kept" if topic == "motion" else f"{topic} kept" for topic in self.topics]
 
     @property
     def distance_head(self) -> list[str]:
@@ -172,7 +179,7 @@ class Overview:
 
     @property
     def to_base_head(self) -> list[str]:
-        return list(dict.fromkeys(head for row in self.rows for head in row.to_base))
+        return _each_once(row.to_base for row in self.rows)
 
     @property
     def prompts_head(self) -> list[str]:
@@ -187,22 +194,27 @@ class Overview:
     def cells(self, row: ModelRow, interval: str = " ({})", mean_interval: str = "") -> list[str]:
         """A row's text under `head`. `interval` is the format of an interval after its share, and `mean_interval`
         after a metric's mean."""
-        values = [row.value_cell(name, mean_interval) for name in self.metrics]
-        shares = []
-        for topic in self.topics:
-            kept = row.kept.get(topic)
-            if kept:
-                footnote = "*" if row.has_false_gain(topic) else ""
-                shares.append(kept.percent + footnote + interval.format(kept.interval("all alike")))
-            else:
-                shares.append("100 %" if row is self.base else ABSENT)
+        cells = [row.label]
+        if self.prompts_head:
+            cells.append(str(row.saved.result.expected))
+        if self.cost_head:
+            cells += row.cost_cells()
+        cells += [row.value_cell(name, mean_interval) for name in self.metrics]
+        cells += [self._share_cell(row, topic, interval) for topic in self.topics]
         if self.distance_head:
-            shares.append(distance_text(row.distance, interval) if row.distance else ABSENT)
+            cells.append(distance_text(row.distance, interval) if row.distance else ABSENT)
         for head in self.to_base_head:
             value, ends = row.to_base.get(head, (ABSENT, ""))
-            shares.append(value + (ends and interval.format(ends)))
-        prompts = [str(row.saved.result.expected)] if self.prompts_head else []
-        return [row.label, *prompts, *(row.cost_cells() if self.cost_head else []), *values, *shares, row.verdict]
+            cells.append(value + interval.format(ends) if ends else value)
+        return [*cells, row.verdict]
+
+    def _share_cell(self, row: ModelRow, topic: str, interval: str) -> str:
+        """Return what a model keeps of the base in a topic, such as "93 % (88 to 98)". A star marks a false gain."""
+        kept = row.kept.get(topic)
+        if kept is None:
+            return "100 %" if row is self.base else ABSENT
+        footnote = "*" if row.has_false_gain(topic) else ""
+        return kept.percent + footnote + interval.format(kept.interval("all alike"))
 
     @property
     def remarks(self) -> list[str]:
@@ -255,6 +267,14 @@ class Overview:
     @property
     def legend(self) -> list[str]:
         """How to read the table, and which of its times are unreliable."""
+        paragraphs = [*self.footnotes, " ".join(self._column_explanations())]
+        if self.doubts:
+            reasons = " and ".join(self.doubts)
+            paragraphs.append(f"? Unsure: {reasons}. Repeat the benchmark on an idle machine to time it again.")
+        return paragraphs
+
+    def _column_explanations(self) -> list[str]:
+        """Return a sentence for each of the table's columns that needs an explanation."""
         sentences = []
         for name in self.metrics:
             spec = spec_in(self.rows[-1].saved.result, name)
@@ -273,13 +293,15 @@ class Overview:
             sentences.append(f"{', '.join(self.to_base_head)}: each sample against the base's from the same seed.")
         gates = f"the gates {self.gates}" if self.gates else "the default gates"
         sentences.append(f"Verdicts are those of {gates}.")
-        conditions = dict.fromkeys(row.speed.conditions for row in self.rows if row.speed)
+        conditions = {row.speed.conditions for row in self.rows if row.speed}
         if len(conditions) == 1:
-            sentences.append(f"Seconds are for one sample, from prompt to pixels, on {next(iter(conditions))}.")
+            (shared_conditions,) = conditions
+            sentences.append(f"Seconds are for one sample, from prompt to pixels, on {shared_conditions}.")
         elif conditions:
             sentences.append("Seconds are for one sample, from prompt to pixels.")
-        lines = [*self.footnotes, " ".join(sentences)]
-        if self.doubts:
-            reasons = " and ".join(self.doubts)
-            lines.append(f"? Unsure: {reasons}. Repeat the benchmark on an idle machine to time it again.")
-        return lines
+        return sentences
+
+
+def _each_once(groups: Iterable[Iterable[str]]) -> list[str]:
+    """Return the names in all groups, each once, in the order in which they first appear."""
+    return list(dict.fromkeys(chain.from_iterable(groups)))

@@ -26,7 +26,10 @@ class PaperRow:
 
 
 def _paper_rows(metrics: tuple[str, str], *rows: tuple[str, str, float, float]) -> tuple[PaperRow, ...]:
-    return tuple(PaperRow(base, method, dict(zip(metrics, values, strict=True))) for base, method, *values in rows)
+    table = []
+    for base, method, *values in rows:
+        table.append(PaperRow(base, method, dict(zip(metrics, values, strict=True))))
+    return tuple(table)
 
 
 #: The tables of the paper by suite: students with 4 steps, base models with 40.
@@ -85,8 +88,11 @@ CHOICES_OF_DIS = {
 def paper_rows(result: Result) -> tuple[PaperRow, ...]:
     """The paper's rows for a result that has one of its metrics, on the suite's prompts for published models."""
     prompts = result.generation.get("prompts", {})
+    # The domain "open" is that of real models, as opposed to the test worlds. A user's file of prompts has version 0.
     on_suite_prompts = prompts.get("domain") == "open" and prompts.get("version")
-    return PAPER.get(result.suite, ()) if on_suite_prompts and any(map(result.metric, STAND_INS)) else ()
+    if on_suite_prompts and any(result.metric(name) for name in STAND_INS):
+        return PAPER.get(result.suite, ())
+    return ()
 
 
 def not_run(result: Result) -> str:
@@ -96,9 +102,10 @@ def not_run(result: Result) -> str:
     if not lacking:
         return ""
     sentence = f"The {_did_not_run(lacking)}"
-    stand_ins = dict.fromkeys(filter(None, (_stand_in(result, name) for name in lacking)))
+    stand_ins = _stand_in_titles(result, lacking)
     if stand_ins:
-        sentence += f"; {' and '.join(stand_ins)} stand{'s' * (len(stand_ins) == 1)} in"
+        verb = "stands" if len(stand_ins) == 1 else "stand"
+        sentence += f"; {' and '.join(stand_ins)} {verb} in"
     return f"{sentence}. {how_to_run(result)}"
 
 
@@ -107,7 +114,9 @@ def not_run_in_brief(result: Result) -> str:
     lacking = _lacking(result)
     if not lacking:
         return ""
-    reason, _ = _choice_of_dis(result) or ("--fetch downloads the weights", "")
+    reason = "--fetch downloads the weights"
+    if choice := _choice_of_dis(result):
+        reason, _ = choice
     return f"the {_did_not_run(lacking)} ({reason})"
 
 
@@ -129,21 +138,24 @@ def how_to_run(result: Result) -> str:
     networks = _networks(_lacking(result))
     if not networks:
         return ""
-    add = "Add" if can_run() else "Install torch, and add"
+    instruction = "Add" if can_run() else "Install torch, and add"
     if choice := _choice_of_dis(result):
-        add = f"{choice[1]}, and {add.lower()}"
-    time = raft_time(_flops_of_raft(result), "cpu")
-    return f"{add} --fetch to download {' and '.join(map(with_size, networks))}. {time}".rstrip()
+        _, how_to_undo = choice
+        instruction = f"{how_to_undo}, and {instruction.lower()}"
+    time_note = raft_time(_flops_of_raft(result), "cpu")
+    return f"{instruction} --fetch to download {' and '.join(map(with_size, networks))}. {time_note}".rstrip()
 
 
 def _flops_of_raft(result: Result) -> float:
     """RAFT's operations for the clips that DIS has measured; 0 if the result does not state their format."""
     flow = result.metric(FLOW + DIS)
-    details = {"samples": flow.n, **flow.details} if flow else {}
+    if flow is None:
+        return 0.0
+    clip_count = flow.details.get("samples", flow.n)
     try:
-        frames, size, fps = (details[key][-1] for key in ("frames", "size", "fps"))
+        frames, size, fps = (flow.details[key][-1] for key in ("frames", "size", "fps"))  # each detail is a list
         width, height = map(int, str(size).split("x"))
-        return details["samples"] * raft_flops(frames, height, width, None if fps == "none" else Fraction(fps))
+        return clip_count * raft_flops(frames, height, width, None if fps == "none" else Fraction(fps))
     except (LookupError, TypeError, ValueError, ArithmeticError):
         return 0.0
 
@@ -158,6 +170,11 @@ def _networks(metrics: Sequence[str]) -> list[str]:
     return list(dict.fromkeys(str(spec(name).network) for name in metrics))
 
 
-def _stand_in(result: Result, name: str) -> str:
-    """The title of the metric that a result has in place of one of the paper's; empty if it has none."""
-    return next((title(other) for other in STAND_INS[name] if result.metric(other)), "")
+def _stand_in_titles(result: Result, lacking: Sequence[str]) -> list[str]:
+    """Return the titles of the metrics that a result has in place of the `lacking` ones, each once."""
+    titles = []
+    for name in lacking:
+        stand_in = result.first_metric(STAND_INS[name])
+        if stand_in and title(stand_in.name) not in titles:
+            titles.append(title(stand_in.name))
+    return titles

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 from itertools import chain
@@ -16,11 +16,12 @@ from ...judging.paired_tests import FLOW_FLOOR, Ratio
 from ...metrics.common.spec import MetricSpec
 from ...metrics.table import METRICS, TOPICS, spec, title
 from ...results.saved import SavedResult
+from ...results.schema import Result
 from ...results.stored_user_metrics import user_metrics_of
 from ...results.values import Values, values
 from ...samples.preview import evenly
 from ..formats import charts, markup
-from ..formats.charts import answer
+from ..formats.charts import prompt_figure
 from ..formats.embedded_media import Shown, estimator_for_pictures, page_media, wheel
 from ..formats.flow_plot import flow_plot
 from .featured_samples import ORDINARY, Opening, choose_opening, opening_scenes
@@ -54,32 +55,23 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overv
     their `overview`."""
     results = {label: entry.result for label, entry in saved.items()}
     first = next(iter(results.values()))
-    suite, paper = first.suite, paper_rows(first)
-    metrics = [metric for result in results.values() for metric in result.metrics]
-    names = sorted(dict.fromkeys(metric.name for metric in metrics), key=lambda name: name != "fidelity")
-    by_label, averaged = {}, {}
-    for label, entry in saved.items():
-        by_metric = {name: shown_values(entry, name) for name in names}
-        by_label[label] = {name: by_metric[name].means for name in names}
-        averaged[label] = {name: by_metric[name].averaged for name in names}
-    texts = {key: text for entry in saved.values() for key, text in entry.first("prompt").items()}
+    paper = paper_rows(first)
+    paper_columns = list(paper[0].values) if paper else []  # all rows of a suite have the same metrics
+    names = _metric_names(results.values())
+    means, averaged_means = _prompt_means(saved, names)
+    texts: dict[str, str] = {}  # of the prompts, by id
+    for entry in saved.values():
+        texts |= entry.first("prompt")
+
     artefacts = overview.artefacts if overview else unpaired_table(saved)
-    if not first.has_prompts:
-        groups = first_samples(next(iter(saved.values())))
-    elif still(saved):
-        groups = by_diversity(by_label, texts)
-    else:
-        groups = by_motion(by_label, texts, artefacts.prompts_to_show())
-    published = list(paper[0].values) if paper else []  # all rows of a suite have the same metrics
-    user_rows: dict[str, MetricSpec] = {}
-    for result in results.values():
-        user_rows |= user_metrics_of(result)
-    in_table = overview.metrics if overview else {}
-    opening = _opening(saved, ordinary_prompts(saved, by_label, artefacts), overview)
+    groups = _groups_to_show(saved, means, texts, artefacts)
+    specs = _metric_specs(results.values(), paper_columns)
+    in_overview = overview.metrics if overview else {}
+    opening = _opening(saved, ordinary_prompts(saved, means, artefacts), overview)
     return markup.render(
         "results.html.j2",
-        title=f"{suite}: {', '.join(results)}",
-        suite=suite,
+        title=f"{first.suite}: {', '.join(results)}",
+        suite=first.suite,
         has_prompts=first.has_prompts,
         units=first.units,
         overview=overview,
@@ -92,21 +84,60 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overv
         next=next_command([*saved.values()], folder),
         results=results,
         names=names,
-        kinds={name: spec(name) for name in ("fidelity", *published)}
-        | {m.name: replace(spec(m.name), unit=m.unit, direction=m.direction) for m in metrics}
-        | user_rows,
+        kinds=specs,
         paper=paper,
-        paper_columns=published,
+        paper_columns=paper_columns,
         citation=CITATION,
-        paper_note=PAPER_NOTES.get(suite.split("-")[0], ""),
-        note=note(suite),
-        bars=charts.bars(results, [name for name in names if name not in in_table]),
-        histograms=charts.histograms(results, averaged, names),
-        values=by_label,
+        paper_note=PAPER_NOTES.get(first.suite.split("-")[0], ""),  # motion-i2v shares the note of motion
+        note=note(first.suite),
+        bars=charts.bars(results, [name for name in names if name not in in_overview]),
+        histograms=charts.histograms(results, averaged_means, names),
+        values=means,
         texts=texts,
         facts=facts,
-        **gallery(saved, by_label, folder, groups, opening),
+        **gallery(saved, means, folder, groups, opening),
     )
+
+
+def _metric_names(results: Iterable[Result]) -> list[str]:
+    """Return the name of every metric that any result has, with the prompt accuracy (`fidelity`) first."""
+    names = []
+    for result in results:
+        names += [metric.name for metric in result.metrics]
+    return sorted(dict.fromkeys(names), key=lambda name: name != "fidelity")
+
+
+def _prompt_means(saved: Mapping[str, SavedResult], names: Sequence[str]) -> tuple[Means, Means]:
+    """Return the means of all prompts, and the means of only those prompts that are part of their result's mean."""
+    means, averaged_means = {}, {}
+    for label, entry in saved.items():
+        by_metric = {name: shown_values(entry, name) for name in names}
+        means[label] = {name: by_metric[name].means for name in names}
+        averaged_means[label] = {name: by_metric[name].averaged for name in names}
+    return means, averaged_means
+
+
+def _metric_specs(results: Iterable[Result], paper_columns: Sequence[str]) -> dict[str, MetricSpec]:
+    """Return the definition of each metric on the page, by name. What a result has stored overrides today's table."""
+    specs = {name: spec(name) for name in ("fidelity", *paper_columns)}
+    user_specs: dict[str, MetricSpec] = {}
+    for result in results:
+        user_specs |= user_metrics_of(result)
+        for metric in result.metrics:
+            specs[metric.name] = replace(spec(metric.name), unit=metric.unit, direction=metric.direction)
+    return specs | user_specs
+
+
+def _groups_to_show(
+    saved: Mapping[str, SavedResult], means: Means, texts: Mapping[str, str], artefacts: ArtefactTable
+) -> list[PromptGroup]:
+    """Choose the prompts of the page's gallery, in a way that suits the kind of samples."""
+    first = next(iter(saved.values()))
+    if not first.result.has_prompts:
+        return first_samples(first)
+    if all_are_images(saved):
+        return by_diversity(means, texts)
+    return by_motion(means, texts, artefacts.prompts_to_show())
 
 
 def _opening(saved: Mapping[str, SavedResult], ordinary: Sequence[str], overview: Overview | None) -> Opening:
@@ -129,36 +160,46 @@ def first_samples(saved: SavedResult) -> list[PromptGroup]:
     return [PromptGroup("The first images of some groups", ids[:SHOWN_GROUPS])] if ids else []
 
 
-def still(saved: Mapping[str, SavedResult]) -> bool:
-    """Whether all samples are images."""
-    return all(row["frames"] in ("0", "1") for entry in saved.values() for row in entry.items)
+def all_are_images(saved: Mapping[str, SavedResult]) -> bool:
+    """Return whether no sample of any result is a clip. An unreadable sample has 0 frames."""
+    rows = chain.from_iterable(entry.items for entry in saved.values())
+    return all(row["frames"] in ("0", "1") for row in rows)
 
 
 def ordinary_prompts(saved: Mapping[str, SavedResult], by_label: Means, artefacts: ArtefactTable) -> list[str]:
     """The prompts by `nearest_to_median` in the suite's first metric, such as its flow; empty if there is none. A page
     opens with one clip of a prompt, so that clip's own value counts. Prompts with a ruined sample come last."""
-    name = next((name for name in chain.from_iterable(TOPICS.values()) if mean_over_models(by_label, name)), None)
+    name = _first_with_values(by_label, chain.from_iterable(TOPICS.values()))
     if name is None:
         return []
-    shown: dict[str, dict[str, dict[str, float]]] = {label: {name: {}} for label in saved}
+    # The top of a page shows only one clip of a prompt, so rank by that clip's value if it has one.
+    of_first_samples = {}
     for label, entry in saved.items():
-        for key, mean in by_label[label][name].items():
-            first = min(entry.by_prompt.get(key, [{"seed": ""}]), key=itemgetter("seed"))
-            shown[label][name][key] = float(first.get(name) or mean)
-    return sorted(nearest_to_median(shown, name), key=artefacts.ruined_prompts().__contains__)
+        by_prompt = {}
+        for prompt_id, mean in by_label[label][name].items():
+            rows = entry.by_prompt.get(prompt_id, [])
+            first_value = min(rows, key=itemgetter("seed")).get(name) if rows else None
+            by_prompt[prompt_id] = float(first_value or mean)
+        of_first_samples[label] = {name: by_prompt}
+    ranked = nearest_to_median(of_first_samples, name)
+    ruined = artefacts.ruined_prompts()
+    return sorted(ranked, key=lambda prompt_id: prompt_id in ruined)
 
 
 def nearest_to_median(by_label: Means, name: str) -> list[str]:
     """The prompts that all models have, sorted by the distance of each student's change from its median change. With
     one model, its values replace the changes. The base's lowest quarter comes last: a slow clip hides a change."""
-    keys = list(mean_over_models(by_label, name))
-    table = np.array([list(map(means[name].get, keys)) for means in by_label.values()])
-    if spec(name).scale == Ratio.name:
+    ids = list(mean_over_models(by_label, name))
+    rows = []
+    for by_metric in by_label.values():
+        rows.append([by_metric[name][prompt_id] for prompt_id in ids])
+    table = np.array(rows)  # (models, prompts), with the base first
+    if spec(name).scale == Ratio.name:  # so that differences stand for ratios
         table = np.log(np.maximum(table, FLOW_FLOOR))
     changes = table[1:] - table[0] if len(table) > 1 else table
     distances = np.abs(changes - np.median(changes, axis=1, keepdims=True)).sum(axis=0)
     is_low = table[0] <= np.quantile(table[0], 0.25)
-    return [keys[i] for i in np.lexsort((distances, is_low))]
+    return [ids[i] for i in np.lexsort((distances, is_low))]  # by `is_low`, and then by distance
 
 
 def gallery(
@@ -170,103 +211,147 @@ def gallery(
 ) -> dict[str, Any]:
     """What a template needs to show the `opening` and these groups of prompts on a page in `folder`.
     Without a folder, the page is self-contained."""
-    keys = dict.fromkeys(key for group in groups for key in group.ids)
-    homes = {label: entry.home for label, entry in saved.items()}
-    samples = {}
+    prompt_ids = dict.fromkeys(chain.from_iterable(group.ids for group in groups))
+    opening_ids = list(opening.reasons) if opening else []
+    samples = {}  # the rows of items.csv, by label and prompt id
+    files = []
     for label, entry in saved.items():
-        for key in *keys, *(opening.reasons if opening else ()):
-            samples[label, key] = [row for row in entry.by_prompt.get(key, []) if row["file"]]
-    files = [(homes[label], row["file"]) for (label, _), rows in samples.items() for row in rows[:MAX_SEEDS]]
+        for prompt_id in [*prompt_ids, *opening_ids]:
+            rows = [row for row in entry.by_prompt.get(prompt_id, []) if row["file"]]
+            samples[label, prompt_id] = rows
+            files += [(entry.home, row["file"]) for row in rows[:MAX_SEEDS]]
     media = page_media(folder, files)
 
-    @cache
-    def show(label: str, key: str) -> list[Shown]:
+    @cache  # a prompt may be both in the opening and in a group
+    def show(label: str, prompt_id: str) -> list[Shown]:
         estimator = estimator_for_pictures(saved[label].result)
-        return [media.show(homes[label], row, estimator) for row in samples[label, key][:MAX_SEEDS]]
+        return [media.show(saved[label].home, row, estimator) for row in samples[label, prompt_id][:MAX_SEEDS]]
 
-    def exhibit(label: str, key: str) -> dict[str, Any]:
-        """What one model made of a prompt."""
-        rows = samples[label, key]
-        metrics = [metric for metric in saved[label].result.metrics if key in by_label[label].get(metric.name, {})]
-        numbers = [(title(m.name), answer(by_label[label][m.name][key], m.unit)) for m in metrics]
-        return {"label": label, "facts": numbers, "shown": show(label, key), "hidden": len(rows[MAX_SEEDS:])}
+    def block(prompt_id: str) -> dict[str, Any]:
+        texts, exhibits = [], []
+        for label, entry in saved.items():
+            rows = samples[label, prompt_id]
+            texts += [row["prompt"] for row in rows]
+            numbers = _values_of_prompt(entry.result, by_label[label], prompt_id)
+            hidden = len(rows[MAX_SEEDS:])
+            exhibits.append({"label": label, "facts": numbers, "shown": show(label, prompt_id), "hidden": hidden})
+        return {"id": prompt_id, "prompt": texts[0] if texts else "", "exhibits": exhibits}
 
-    def block(key: str) -> dict[str, Any]:
-        text = next((samples[label, key][0]["prompt"] for label in saved if samples[label, key]), "")
-        return {"id": key, "prompt": text, "exhibits": [exhibit(label, key) for label in saved]}
-
-    images = still(saved)
+    only_images = all_are_images(saved)
     return {
         "linked": media.folder is not None,
-        "still": images,
-        "wheel": "" if images else wheel(),
+        "still": only_images,
+        "wheel": "" if only_images else wheel(),
         "scenes": opening_scenes(saved, opening, show) if opening else [],
-        "groups": [(group.title, [block(key) for key in group.ids]) for group in groups],
-        "shown": len(keys),
+        "groups": [(group.title, list(map(block, group.ids))) for group in groups],
+        "shown": len(prompt_ids),
     }
+
+
+def _values_of_prompt(
+    result: Result, by_metric: Mapping[str, Mapping[str, float]], prompt_id: str
+) -> list[tuple[str, str]]:
+    """Return the title and the formatted value of each of a result's metrics that has a value for this prompt."""
+    numbers = []
+    for metric in result.metrics:
+        by_prompt = by_metric.get(metric.name, {})
+        if prompt_id in by_prompt:
+            numbers.append((title(metric.name), prompt_figure(by_prompt[prompt_id], metric.unit)))
+    return numbers
 
 
 def by_diversity(by_label: Means, texts: Mapping[str, str]) -> list[PromptGroup]:
     """Prompts from worst to best, by the first metric that sorts them; at most MAX_PROMPTS, evenly spaced. With
     several models, the prompts with a median change come first."""
-    sort_metric = next((name for name, row in METRICS.items() if row.ends and mean_over_models(by_label, name)), None)
+    sorting_metrics = [name for name, metric_spec in METRICS.items() if metric_spec.ends]  # words for worst and best
+    sort_metric = _first_with_values(by_label, sorting_metrics)
     if sort_metric is None:
         return [PromptGroup("The images of each prompt", list(texts)[:MAX_PROMPTS])]
     scores = mean_over_models(by_label, sort_metric)
     sign = 1 if spec(sort_metric).direction == "higher" else -1
-    ranked = sorted(scores, key=lambda key: sign * scores[key])
-    has_middle = len(by_label) > 1 and len(ranked) > ORDINARY_IMAGES + 1
-    ordinary = nearest_to_median(by_label, sort_metric)[:ORDINARY_IMAGES] if has_middle else []
-    ranked += [key for key in texts if key not in scores]
+    ranked = sorted(scores, key=lambda prompt_id: sign * scores[prompt_id])
+    ordinary = []
+    if len(by_label) > 1 and len(ranked) > ORDINARY_IMAGES + 1:
+        ordinary = nearest_to_median(by_label, sort_metric)[:ORDINARY_IMAGES]
+    ranked += [prompt_id for prompt_id in texts if prompt_id not in scores]
+    others = evenly([prompt_id for prompt_id in ranked if prompt_id not in ordinary], MAX_PROMPTS - len(ordinary))
+
+    worst, best = spec(sort_metric).ends
     mean = "the mean over models of " if len(by_label) > 1 else ""
-    first, last = spec(sort_metric).ends
-    others = evenly([key for key in ranked if key not in ordinary], MAX_PROMPTS - len(ordinary))
-    candidates = [(ORDINARY, ordinary), (f"From {first} to {last}, by {mean}{title(sort_metric)}", others)]
+    candidates = [(ORDINARY, ordinary), (f"From {worst} to {best}, by {mean}{title(sort_metric)}", others)]
     return each_once(candidates, MAX_PROMPTS)
 
 
 def by_motion(by_label: Means, texts: Mapping[str, str], artefacts: Mapping[str, Sequence[str]]) -> list[PromptGroup]:
     """The most informative clips, each once: ordinary clips, then those with visible `artefacts`, those on which the
     models differ most, the worst by each guard metric, and those with the most and the least motion."""
-    flows = [name for name in next(iter(by_label.values())) if name.startswith("optical_flow")]
-    flow_metric = next((name for name in flows if mean_over_models(by_label, name)), None)
-    flow = mean_over_models(by_label, flow_metric) if flow_metric else {}
-    with_artefacts = {key for keys in artefacts.values() for key in keys}
-    ranked = sorted((key for key in flow if key not in with_artefacts), key=lambda key: -flow[key])
-    candidates = [(f"Clips that {artefact}", keys) for artefact, keys in artefacts.items()]
-    if flow_metric and len(by_label) > 1:
-        gap = {}
-        for key in flow:
-            gap[key] = np.ptp([means[flow_metric][key] for means in by_label.values()])
-        candidates.append(("Where the models differ most", sorted(flow, key=lambda key: -gap[key])))
-    for name in next(iter(by_label.values())):
-        reason = spec(name).when_low
-        scores = mean_over_models(by_label, name) if reason else {}
-        if scores:
-            candidates.append((f"Lowest {title(name)}: {reason}", sorted(scores, key=scores.__getitem__)))
-    candidates += [("Most motion", ranked), ("Least motion", ranked[::-1])]
-    extreme = {key for group in each_once(candidates, CLIPS_PER_HEADING) for key in group.ids}
+    names = list(next(iter(by_label.values())))  # every model has the same metrics here
+    flow_metric = _first_with_values(by_label, [name for name in names if name.startswith("optical_flow")])
+    with_artefacts = set(chain.from_iterable(artefacts.values()))
+    candidates = [(f"Clips that {artefact}", ids) for artefact, ids in artefacts.items()]
+    candidates += _extreme_clips(by_label, names, flow_metric, with_artefacts)
+
+    # The ordinary clips come from the half that is nearest to the median, and should not be under another heading.
     nearest = nearest_to_median(by_label, flow_metric) if flow_metric else list(texts)
-    middle = [key for key in nearest[: (len(nearest) + 1) // 2] if key not in with_artefacts] or nearest
-    ordinary = [key for key in middle if key not in extreme]  # among few prompts, every one is extreme in some way
-    return each_once([(ORDINARY, ordinary or middle[:1]), *candidates], CLIPS_PER_HEADING)
+    nearer_half = nearest[: (len(nearest) + 1) // 2]
+    middle = [prompt_id for prompt_id in nearer_half if prompt_id not in with_artefacts] or nearest
+    shown_elsewhere = set(chain.from_iterable(group.ids for group in each_once(candidates, CLIPS_PER_HEADING)))
+    ordinary = [prompt_id for prompt_id in middle if prompt_id not in shown_elsewhere]
+    if not ordinary:  # among few prompts, every one is extreme in some way
+        ordinary = middle[:1]
+    return each_once([(ORDINARY, ordinary), *candidates], CLIPS_PER_HEADING)
+
+
+def _extreme_clips(
+    by_label: Means, names: Sequence[str], flow_metric: str | None, with_artefacts: Collection[str]
+) -> list[tuple[str, Sequence[str]]]:
+    """Return a heading for each way in which a clip can be extreme, with the prompt ids from the most extreme down.
+
+    These are the clips on which the models' flow differs most, the worst clips by each metric of quality, and the clips
+    with the most and the least motion. The last two leave out the prompts `with_artefacts`.
+    """
+    candidates: list[tuple[str, Sequence[str]]] = []
+    flow = mean_over_models(by_label, flow_metric) if flow_metric else {}
+    if flow_metric and len(by_label) > 1:
+        spread = {}
+        for prompt_id in flow:
+            spread[prompt_id] = np.ptp([by_metric[flow_metric][prompt_id] for by_metric in by_label.values()])
+        candidates.append(("Where the models differ most", sorted(flow, key=lambda prompt_id: -spread[prompt_id])))
+    for name in names:
+        meaning = spec(name).when_low  # what a low value says about a sample; only metrics of quality have it
+        scores = mean_over_models(by_label, name) if meaning else {}
+        if scores:
+            candidates.append((f"Lowest {title(name)}: {meaning}", sorted(scores, key=scores.__getitem__)))
+    sound = [prompt_id for prompt_id in flow if prompt_id not in with_artefacts]
+    fastest_first = sorted(sound, key=lambda prompt_id: -flow[prompt_id])
+    return [*candidates, ("Most motion", fastest_first), ("Least motion", fastest_first[::-1])]
 
 
 def each_once(candidates: Iterable[tuple[str, Sequence[str]]], limit: int) -> list[PromptGroup]:
     """A group for each heading, with its first `limit` prompts that no earlier group has."""
-    groups, seen = [], set[str]()
-    for heading, keys in candidates:
-        picked = [key for key in dict.fromkeys(keys) if key not in seen][:limit]
+    groups = []
+    seen: set[str] = set()
+    for heading, ids in candidates:
+        picked = [prompt_id for prompt_id in dict.fromkeys(ids) if prompt_id not in seen][:limit]
         seen.update(picked)
-        groups += [PromptGroup(heading, picked)] if picked else []
+        if picked:
+            groups.append(PromptGroup(heading, picked))
     return groups
 
 
 def mean_over_models(by_label: Means, name: str) -> dict[str, float]:
     """A metric's mean over models, for each prompt that has it from all of them."""
-    models = [values.get(name, {}) for values in by_label.values()]
+    models = [by_metric.get(name, {}) for by_metric in by_label.values()]
     means = {}
-    for key in models[0]:
-        if all(key in model for model in models):
-            means[key] = float(np.mean([model[key] for model in models]))
+    for prompt_id in models[0]:
+        if all(prompt_id in model for model in models):
+            means[prompt_id] = float(np.mean([model[prompt_id] for model in models]))
     return means
+
+
+def _first_with_values(by_label: Means, names: Iterable[str]) -> str | None:
+    """Return the first of these metrics in which all models have a value for some shared prompt, or None."""
+    for name in names:
+        if mean_over_models(by_label, name):
+            return name
+    return None

@@ -13,15 +13,24 @@ EARLY_STOP = "an early stop biases the figures; for a table or a baseline, repea
 
 def summary(result: Result) -> str:
     """Such as "4 NFE and 0.06 s a sample; optical flow 0.31, dynamic degree 62.0 %, prompt accuracy 0.91"."""
-    values = []
-    for names in TOPICS.values():
-        metric = next(filter(None, map(result.metric, names)), None)
-        if metric and metric.name != SHARPNESS:  # it means nothing without a base
-            values.append(_in_words(metric))
-    values += [_in_words(metric) for metric in result.metrics if metric.name in user_metrics_of(result)]
-    values = values or [_in_words(metric) for metric in result.metrics[:1]]
+    values = ", ".join(_in_words(metric) for metric in _main_metrics(result))
     stopped = f"stopped after {result.round}" if result.stopped_early else ""
-    return "; ".join(filter(None, [stopped, str(result.speed or ""), ", ".join(values)]))
+    speed = str(result.speed) if result.speed else ""
+    return "; ".join(clause for clause in (stopped, speed, values) if clause)
+
+
+def _main_metrics(result: Result) -> list[Metric]:
+    """Return one metric for each topic, such as motion or diversity, and then the user's own metrics.
+
+    A result without any of these is represented by its first metric.
+    """
+    metrics = []
+    for names in TOPICS.values():
+        metric = result.first_metric(names)
+        if metric and metric.name != SHARPNESS:  # sharpness only means something in comparison with another model
+            metrics.append(metric)
+    metrics += [metric for metric in result.metrics if metric.name in user_metrics_of(result)]
+    return metrics or list(result.metrics[:1])
 
 
 def blank_note(metric: Metric) -> str:

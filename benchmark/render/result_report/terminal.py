@@ -69,16 +69,18 @@ def show_results(paths: Sequence[Path], overview: Overview | None, out: Path, ad
     `advice` follow, and where the reports are."""
     results = [load(path) for path in paths]
     if overview:
-        hint = how_to_run(results[0])  # the table's head says what stands in
-        hints = [advice, hint and f"The paper's metrics did not all run. {hint}"]
-        show_overview(overview, hints=list(filter(None, hints)), report=out / "report.html")
+        hints = [advice] if advice else []
+        if how_to := how_to_run(results[0]):  # the table's head already says which metrics stand in for the paper's
+            hints.append(f"The paper's metrics did not all run. {how_to}")
+        show_overview(overview, hints=hints, report=out / "report.html")
         return
     show_answers([f"{result.model}: {summary(result)}" for result in results])
     for result, path in zip(results, paths, strict=True):
         show_result(result, path)
         print(f"report: {visible(path.with_name('report.md'))} and report.html", end="\n\n")
-    for line in filter(None, [not_run(results[0]), advice]):
-        show(line)
+    for line in (not_run(results[0]), advice):
+        if line:
+            show(line)
 
 
 def show_overview(
@@ -88,32 +90,51 @@ def show_overview(
     terminal shows the first of the `hints` only if there is no advice. With one student, it shows only the remarks that
     fit into MAX_LINES; the report has the rest."""
     console = console or Console()
-    remarks, notes = [list(answer.remarks) for answer in overview.answers], _notes(overview)
-    if not console.is_terminal:
-        has_failed = any(row.has_answer and row.status == FAILED for row in overview.rows)
-        to_do = [*overview.advice, *hints, *[ONLY_REPORTS] * has_failed]
-        notes += [Text(visible(line)) for line in overview.script_lines]
+    remarks = [list(answer.remarks) for answer in overview.answers]
+    notes = _notes(overview)
+    if console.is_terminal:
+        advice = list(overview.advice or hints[:1])
     else:
-        to_do = [*overview.advice] or [*hints[:1]]
+        advice = [*overview.advice, *hints]
+        if any(row.has_answer and row.status == FAILED for row in overview.rows):
+            advice.append(ONLY_REPORTS)
+        notes += [Text(visible(line)) for line in overview.script_lines]
 
     def screen(dropped: int) -> Group:
-        parts: list[RenderableType] = []
-        for answer, its_remarks in zip(overview.answers, remarks, strict=True):
-            parts.append(Text(visible(answer.headline), "bold"))
-            if its_remarks:
-                parts.append(bullets([Text(visible(remark)) for remark in its_remarks]))
-        parts += [*_captioned_table(overview, console), *notes, *map(with_commands, to_do)]
+        parts = _verdicts(overview, remarks)
+        parts += [*_captioned_table(overview, console), *notes, *map(with_commands, advice)]
         if report:
-            more = f", with {dropped} more remark{'s' * (dropped > 1)}" if dropped else ""
-            parts.append(Text(f"report: {visible(report)} and report.md{more}", no_wrap=True, overflow="ignore"))
+            parts.append(_report_line(report, dropped))
         return Group(*parts)
 
     dropped = 0
-    is_limited = console.is_terminal and report is not None and len(overview.rows) == 2
-    while is_limited and (notes or remarks[0]) and _height(screen(dropped), console) > MAX_LINES:
-        (notes or remarks[0]).pop()
-        dropped += 1
+    if console.is_terminal and report is not None and len(overview.rows) == 2:
+        while (notes or remarks[0]) and _height(screen(dropped), console) > MAX_LINES:
+            if notes:  # the notes below the table go first, and then the remarks on the student's verdict
+                notes.pop()
+            else:
+                remarks[0].pop()
+            dropped += 1
     print_for_people(screen(dropped), console)
+
+
+def _verdicts(overview: Overview, remarks: Sequence[Sequence[str]]) -> list[RenderableType]:
+    """Return each student's headline, followed by its entry of `remarks` as a list."""
+    parts: list[RenderableType] = []
+    for answer, student_remarks in zip(overview.answers, remarks, strict=True):
+        parts.append(Text(visible(answer.headline), "bold"))
+        if student_remarks:
+            parts.append(bullets([Text(visible(remark)) for remark in student_remarks]))
+    return parts
+
+
+def _report_line(report: Path, dropped: int) -> Text:
+    """Return the line that names the report, and says how many remarks were `dropped` from the screen."""
+    line = f"report: {visible(report)} and report.md"
+    if dropped:
+        noun = "remarks" if dropped > 1 else "remark"
+        line += f", with {dropped} more {noun}"
+    return Text(line, no_wrap=True, overflow="ignore")
 
 
 def _height(screen: Group, console: Console) -> int:
@@ -125,7 +146,8 @@ def _height(screen: Group, console: Console) -> int:
 
 def _captioned_table(overview: Overview, console: Console) -> list[RenderableType]:
     """The table between its caption and its footnotes."""
-    base, columns = overview.base.saved.result, _columns_for(console, overview)
+    base = overview.base.saved.result
+    columns = _columns_for(console, overview)
     cells = list(chain.from_iterable(columns.values()))
     doubt = " (? marks an unreliable time)" if any(cell.endswith("?") for cell in cells) else ""
     caption = Text(visible(f"{base.suite}: {counted(base.planned, base.units)}{doubt}"), "dim")
@@ -165,20 +187,26 @@ def _overview_table(columns: Mapping[str, list[str]]) -> Table:
 
 def _columns(overview: Overview, interval: str = " ({})") -> dict[str, list[str]]:
     """The cells by head. `interval` is the format of an interval after its value."""
-    rows = [list(map(visible, overview.cells(row, interval))) for row in overview.rows]
-    return dict(zip(map(visible, overview.head), map(list, zip(*rows, strict=True)), strict=True))
+    rows = [overview.cells(row, interval) for row in overview.rows]
+    columns = {}
+    for head, *cells in zip(overview.head, *rows, strict=True):
+        columns[visible(head)] = [visible(cell) for cell in cells]
+    return columns
 
 
 def _least_needed_first(overview: Overview, columns: Mapping[str, list[str]]) -> list[str]:
     """The heads of the columns that a narrow terminal may leave out. The share that the suite asks about stays
     longest, apart from sharpness, which has no other column."""
     accuracy, sharpness = "prompt accuracy", "sharpness kept"
+    shares = [head for head in overview.shares_head if head != sharpness]
+    main_share, other_shares = shares[:1], shares[1:]
     heads = [f"{accuracy} kept", SECONDS]
-    if len(set(columns.get(accuracy, ()))) == 1:
+    if len(set(columns.get(accuracy, ()))) == 1:  # all models have the same accuracy
         heads.append(accuracy)
-    shares = [head for head in reversed(overview.shares_head) if head != sharpness]
-    heads += [SPEEDUP, *overview.distance_head, *shares[:-1], accuracy, *shares[-1:], sharpness]
-    return [*heads, *reversed(overview.metrics.values())] if overview.to_base_head else heads
+    heads += [SPEEDUP, *overview.distance_head, *reversed(other_shares), accuracy, *main_share, sharpness]
+    if overview.to_base_head:  # the columns of --same-seed matter more than the metrics' means
+        heads += reversed(overview.metrics.values())
+    return heads
 
 
 def _widths(columns: Mapping[str, list[str]]) -> dict[str, int]:
@@ -208,15 +236,19 @@ def _fitted(columns: Mapping[str, list[str]], width: int, optional: Sequence[str
 def left_out(result: Result, path: Path) -> Iterator[str]:
     """The samples that lack a value, with the reason; one line each for the first few, and a line that says where the
     others are listed. The table counts the prompts without any sample."""
-    reasons = {
-        sample: next(iter(problems.values()))
-        for sample, problems in result.problems.items()
-        if problems and NOT_AVERAGED not in problems and sample != "prompts"
-    }
+    reasons = {}
+    other_format_count = 0
+    for sample, problems in result.problems.items():
+        if NOT_AVERAGED in problems:
+            other_format_count += 1
+        elif problems and sample != "prompts":  # that entry is about prompts without a sample, which the table counts
+            reasons[sample] = next(iter(problems.values()))
+
     for sample, reason in list(reasons.items())[:MAX_NAMED_SAMPLES]:
-        named = sample.rpartition("-")[0] or sample
-        yield f"left out: {reason}" if named in reason else f"left out: {sample}: {reason}"
+        without_seed = sample.rpartition("-")[0] or sample  # a sample is called ID-SEED
+        yield f"left out: {reason}" if without_seed in reason else f"left out: {sample}: {reason}"
     if len(reasons) > MAX_NAMED_SAMPLES:
         yield f"and {len(reasons) - MAX_NAMED_SAMPLES} more, which {path.with_name('report.md')} lists"
-    if other_format := sum(NOT_AVERAGED in problems for problems in result.problems.values()):
-        yield f"{other_format} of other sizes or frame rates are not in the means, but in {path.with_name('items.csv')}"
+    if other_format_count:
+        items_file = path.with_name("items.csv")
+        yield f"{other_format_count} of other sizes or frame rates are not in the means, but in {items_file}"

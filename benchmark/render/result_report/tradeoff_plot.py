@@ -43,27 +43,33 @@ class Plot:
 def plots(overview: Overview) -> list[Plot]:
     """A plot for each topic in which the models differ, of the models that were timed; none if there are fewer than
     two. The cost is seconds, or NFE if the times cannot be compared. Unreliable seconds get no plot."""
-    speeds = {number: row.speed for number, row in enumerate(overview.rows, 1) if row.speed}
-    if len(speeds) < 2:
+    cost_name, costs = _costs(overview)
+    if len(costs) < 2:
         return []
-    if len({speed.conditions for speed in speeds.values()}) == 1:
-        if overview.doubts:
-            return []
-        cost, costs = "seconds a sample", {number: speed.seconds for number, speed in speeds.items()}
-    else:
-        cost = NFE
-        costs = {number: speed.network_calls for number, speed in speeds.items() if speed.network_calls}
-        if len(costs) < 2:
-            return []
     titles = dict(zip(overview.topics, overview.shares_head, strict=True))
-    return [_plot(overview, topic, titles[topic], cost, costs) for topic in titles if _models_differ(overview, topic)]
+    topics = [topic for topic in titles if _models_differ(overview, topic)]
+    return [_plot(overview, topic, titles[topic], cost_name, costs) for topic in topics]
+
+
+def _costs(overview: Overview) -> tuple[str, dict[int, float]]:
+    """Return the name of the cost, and the cost of each model that was timed, by the number of its row.
+
+    The cost is seconds if all models were timed under the same conditions, and NFE otherwise. If any of the seconds are
+    unreliable, no costs are returned.
+    """
+    speeds = {number: row.speed for number, row in enumerate(overview.rows, 1) if row.speed}
+    if len({speed.conditions for speed in speeds.values()}) != 1:
+        return NFE, {number: speed.network_calls for number, speed in speeds.items() if speed.network_calls}
+    if overview.doubts:
+        return "", {}
+    return "seconds a sample", {number: speed.seconds for number, speed in speeds.items()}
 
 
 def _models_differ(overview: Overview, topic: str) -> bool:
     return any(row.kept[topic].percent != WHOLE_SHARE.percent for row in overview.rows if topic in row.kept)
 
 
-def _plot(overview: Overview, topic: str, title: str, cost: str, costs: dict[int, float]) -> Plot:
+def _plot(overview: Overview, topic: str, title: str, cost_name: str, costs: dict[int, float]) -> Plot:
     shares = {}
     for number, row in enumerate(overview.rows, 1):
         kept = WHOLE_SHARE if row is overview.base else row.kept.get(topic)
@@ -86,7 +92,7 @@ def _plot(overview: Overview, topic: str, title: str, cost: str, costs: dict[int
         points.append(Point(number, description, x(costs[number]), y(kept.share), y(kept.high), y(kept.low)))
     x_ticks = without_overlap([(x(tick), f"{tick:g}") for tick in log_ticks(left, right)])
     y_ticks = [(y(tick), f"{100 * tick:g} %") for tick in vertical.ticks]
-    return Plot(title, cost, x_ticks, y_ticks, y(1.0), points)
+    return Plot(title, cost_name, x_ticks, y_ticks, y(1.0), points)
 
 
 def log_ticks(low: float, high: float) -> list[float]:

@@ -77,7 +77,8 @@ class ArtefactTable:
         text = f"{count.affected} of {count.total}"
         if count.in_pairs:
             text += f" (compared: {count.in_pairs.affected} of {count.in_pairs.total})"
-        base_alone = next(iter(self.columns.values())).get(artefact)
+        base_column = next(iter(self.columns.values()))
+        base_alone = base_column.get(artefact)
         if count.in_base is not None and (base_alone is None or base_alone.affected != count.in_base):
             text += f" (base: {count.in_base})"
         return f"{text}: FAILED" if count.failed else text
@@ -124,7 +125,8 @@ class ArtefactTable:
         for label, column in self.columns.items():
             risen = []
             for artefact, count in column.items():
-                if count.stands_out and not (count.failed or count.is_part or self.is_ruin(count)):  # named elsewhere
+                is_named_elsewhere = count.failed or count.is_part or self.is_ruin(count)
+                if count.stands_out and not is_named_elsewhere:
                     risen.append(artefact)
             whose = f" of {label}" if len(self.columns) > 2 else ""
             if risen:
@@ -157,17 +159,22 @@ def is_read_exactly(artefact: str, saved: SavedResult) -> bool:
 
 def _unpaired_counts(saved: SavedResult) -> dict[str, ModelCount]:
     """The counts that need no partner, by description, as far as the result has their statistics."""
-    rows = [row for row in saved.items if row.get("look") and row["frames"] != "0"]
+    rows = [row for row in saved.items if row.get("look") and row["frames"] != "0"]  # readable, and with a thumbnail
     if not rows:
         return {}
-    samples, counts = Samples(rows, rows), {}
+    samples = Samples(rows, rows)  # without a base, each sample is its own partner
+    counts = {}
     for name, has_artefact in find_artefacts(samples, student=False).items():
         detector = detectors()[name]
-        if detector.paired or detector.in_base or (detector.needs and not samples.has(detector.needs)):
+        if detector.paired or detector.in_base:  # it only has a meaning in a comparison
+            continue
+        if detector.needs and not samples.has(detector.needs):  # an older result lacks its column
             continue
         if name in saved.inapplicable_artefacts or is_read_exactly(name, saved):
             continue
         affected = list(compress(rows, has_artefact))
-        prompts, files = [row["id"] for row in affected], [row["file"] for row in affected]
-        counts[FAULTS[name].says] = ModelCount(name, len(affected), len(saved.items), prompts, files)
+        prompts = [row["id"] for row in affected]
+        files = [row["file"] for row in affected]
+        description = FAULTS[name].says
+        counts[description] = ModelCount(name, len(affected), len(saved.items), prompts, files)
     return counts
