@@ -1,11 +1,15 @@
-"""The reports of one result, or of several results side by side. Start at results_page.py.
+"""The reports of a benchmark's results: of one model, or of several models side by side. Start at results_page.py.
 
-results_page.py       report.html; featured_samples.py chooses its first samples, and tradeoff_plot.py draws its plot
-markdown.py           report.md; contact_sheet.py draws its picture
-terminal.py           the table in the terminal
-overview.py           the table of several models
+results_page.py       report.html, and the choice of samples that it shows
+featured_samples.py   the row of samples at the top of a page
+tradeoff_plot.py      the page's plots of what each model keeps against what it costs
+markdown.py           report.md
+contact_sheet.py      the picture in report.md
+terminal.py           the tables in the terminal
+overview.py           the table of several models, which all three formats show
 summary.py            the first sentence of a single result's report
 visible_artefacts.py  the table of each model's artefacts
 paper.py              the paper's numbers, and the metrics that stand in for the paper's
-history.py            results over time; checkpoint_order.py finds the checkpoints among them
+history.py            results over time, as a page and a plot
+checkpoint_order.py   finds the checkpoints of training runs among the models of a history
 """

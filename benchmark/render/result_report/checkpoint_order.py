@@ -1,4 +1,8 @@
-"""Finds the checkpoints of training runs among the names of models, so that a history can show them in order."""
+"""Recognises the checkpoints of training runs by their names, so that history.py can plot them in order of training.
+
+For example, the models wan-step-500 and wan-step-1000 are two checkpoints of the run "wan". Results that are not
+checkpoints are ordered by date instead.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,9 @@ class Checkpoint:
 
 
 def checkpoints_among(names: Sequence[str]) -> dict[str, Checkpoint]:
-    """Return the checkpoints among these models, by name. Each run has at least two, and each was measured once.
+    """Return the checkpoints among these models, by name. `names` has an entry for each result, so a name may repeat.
+
+    A run only counts if it has at least two checkpoints, and each was measured once.
 
     pdmd's own checkpoints are known by their names. If there are none, names that differ only in their numbers are
     taken for another trainer's checkpoints, such as checkpoint-500 and checkpoint-1000. They must make up half of all
@@ -41,6 +47,7 @@ def names_finished_student(name: str, checkpoints: Sequence[Checkpoint]) -> bool
 
 
 def _of_pdmd(names: Sequence[str]) -> dict[str, Checkpoint]:
+    """Return the checkpoints that have pdmd's names, such as RUN-step-500, by name."""
     steps_by_run: dict[str, dict[str, int]] = {}
     for name in names:
         if match := CHECKPOINT.fullmatch(name):
@@ -64,6 +71,7 @@ def _of_pdmd(names: Sequence[str]) -> dict[str, Checkpoint]:
 
 
 def _of_other_trainers(names: Sequence[str]) -> dict[str, Checkpoint]:
+    """Return the checkpoints among names that differ only in their numbers. Their run is called like "checkpoint-#"."""
     by_run: dict[str, list[str]] = {}
     for name in names:
         by_run.setdefault(NUMBER.sub("#", name), []).append(name)

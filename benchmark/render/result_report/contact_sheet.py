@@ -1,4 +1,9 @@
-"""The picture in report.md: a row of frames, or of images, for each of a few prompts, and a list of what they show."""
+"""Draws the picture in a result's report.md: a contact sheet with a row for each of a few prompts.
+
+For a result of clips, a row shows some frames of one clip. For a result of images, a row shows one prompt's images from
+all seeds. The rows are spread evenly from one end of a metric to the other, and a numbered list below the picture says
+what each row shows. report.py calls `write_picture`.
+"""
 
 from __future__ import annotations
 
@@ -21,12 +26,11 @@ FLOW_METRICS = "optical_flow", "optical_flow" + DIS  # the first that a result h
 MAX_ROWS = 8  # clips or prompts in the picture
 SIDE, GAP = 128, 4  # pixels: the height of a row, and the space between two images
 
-Row = tuple[Sequence[np.ndarray], str]  # images, uint8 (h, w, 3), and what they show
+Row = tuple[Sequence[np.ndarray], str]  # a row's images, uint8 (h, w, 3), and its text in the list
 
 
 def write_picture(saved: SavedResult, out: Path) -> list[str]:
-    """Write the picture of a result's report into `out`. Returns the lines of Markdown that show it; none if there is
-    nothing to show."""
+    """Write the picture into the folder `out`. Return the lines of Markdown that show it, or [] if there is none."""
     if not saved.result.has_prompts:
         return []  # a benchmark of unconditional models has a separate report, which shows all models side by side
     file_name, caption, rows = _sheet_of_images(saved) if saved.prompts else _sheet_of_clips(saved)
@@ -93,7 +97,7 @@ def _worst_prompts_first(saved: SavedResult, metric: str) -> list[Mapping[str, s
 
 
 def _first_measured(metrics: Sequence[str], rows: Sequence[Mapping[str, str]]) -> str:
-    """The first of these metrics for which any row has a value; empty if there is none."""
+    """Return the first of these metrics for which any row has a value, or "" if there is none."""
     for metric in metrics:
         if any(row.get(metric) for row in rows):
             return metric
@@ -111,7 +115,7 @@ def _draw(rows: Sequence[Row]) -> np.ndarray:
 
 
 def _cell(image: np.ndarray) -> np.ndarray:
-    """An image, SIDE pixels high, with a white gap to the right."""
+    """Return an image scaled to a height of SIDE pixels, with a white gap to its right."""
     method = cv2.INTER_AREA if len(image) > SIDE else cv2.INTER_NEAREST
     image = cv2.resize(image, (max(1, round(image.shape[1] * SIDE / len(image))), SIDE), interpolation=method)
     return np.pad(image, ((0, 0), (0, GAP), (0, 0)), constant_values=255)

@@ -1,4 +1,9 @@
-"""The row of samples on a page's first screen: as many prompts as fit, each with base and students side by side."""
+"""Chooses the row of samples at the top of an HTML page, which readers see before they scroll.
+
+The row has as many prompts as fit. For each prompt, it shows the sample of the base, which is the model that the others
+are compared with, beside the students' samples. `choose_opening` picks the models and the prompts, and `opening_scenes`
+then loads their samples. A label is the name under which the page shows a model.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +16,7 @@ from ...results.saved import SavedResult
 from ...results.schema import is_undistilled
 from ..formats.embedded_media import Shown
 
-ORDINARY = "Near the median"  # the heading of ordinary samples; "typical" names a row of the flow
+ORDINARY = "Near the median"  # the heading of ordinary samples. Not "typical", which names a mean of the flow
 ROW_ASPECT = 7.4  # the greatest width of the row's samples together, over their height
 MAX_PROMPTS = 4
 MAX_MODELS = 6
@@ -20,7 +25,7 @@ MAX_IMAGES = 4  # of one model for one prompt; they share the room of one sample
 
 @dataclass(frozen=True)
 class Scene:
-    """A prompt, the `reason` why it is shown, and its samples by the model's label."""
+    """One prompt in the row: the `reason` why it is shown, its text, and its samples by the model's label."""
 
     reason: str
     prompt: str
@@ -34,7 +39,7 @@ class Scene:
 
 @dataclass(frozen=True)
 class Opening:
-    """What a page opens with: the `labels` of the models, and by prompt id the `reasons` to show each prompt."""
+    """The plan of the row: the `labels` of the models to show, and the `reasons` to show each prompt, by prompt id."""
 
     labels: Sequence[str]
     reasons: Mapping[str, str]
@@ -43,8 +48,12 @@ class Opening:
 def choose_opening(
     saved: Mapping[str, SavedResult], ordinary: Sequence[str], evidence: Mapping[str, str], failed: str
 ) -> Opening:
-    """Choose the prompts that open a page: any `evidence` against the model labelled `failed`, and then the first
-    `ordinary` prompts. Without ordinary prompts, the base's first prompts are shown."""
+    """Choose the models and the prompts of the row. `saved` has the results by label, with the base first.
+
+    The row begins with the `evidence`, which maps the id of a prompt that shows a fault of the model labelled `failed`
+    to a description of that fault. The `ordinary` prompt ids fill the row up to MAX_PROMPTS. If there are no ordinary
+    prompts, the base's first prompts fill it.
+    """
     labels = _labels_to_show(saved, failed)
     has_several_students = len(labels) > 2
     reasons = {}
@@ -60,8 +69,11 @@ def choose_opening(
 def opening_scenes(
     saved: Mapping[str, SavedResult], opening: Opening, show: Callable[[str, str], Sequence[Shown]]
 ) -> list[Scene]:
-    """The scenes that fit into the row. `show` returns the samples for a label and an id. A model whose files are gone,
-    as a baseline's are, is left out."""
+    """Return a scene for each prompt of the `opening`, as far as they fit into the row.
+
+    `show(label, prompt id)` loads a model's samples of a prompt. A model whose files are gone, as those of a stored
+    baseline are, is left out.
+    """
     scenes: list[Scene] = []
     for prompt_id, reason in opening.reasons.items():
         samples = {}
@@ -81,7 +93,7 @@ def opening_scenes(
 
 
 def _matching_samples(by_label: Mapping[str, Sequence[Shown]]) -> dict[str, list[Shown]]:
-    """One clip or equally many images of each model, from the seeds that most models have."""
+    """Return one clip of each model, or equally many images of each. Seeds that more models have are preferred."""
     all_samples = list(chain.from_iterable(by_label.values()))
     models_by_seed = Counter(sample.seed for sample in all_samples)
     has_clips = any(sample.strip for sample in all_samples)  # only a clip has a strip of frames
@@ -93,7 +105,10 @@ def _matching_samples(by_label: Mapping[str, Sequence[Shown]]) -> dict[str, list
 
 
 def _labels_to_show(saved: Mapping[str, SavedResult], failed: str) -> list[str]:
-    """The base, the student that `failed`, and the next students. Undistilled baselines only stand in for students."""
+    """Return the labels of up to MAX_MODELS models: the base, the student that `failed`, and then the other students.
+
+    Undistilled baselines, which are teachers sampled with few steps, are only shown if there is no student.
+    """
     base, *others = saved
     students = [label for label in others if not is_undistilled(saved[label].result)]
     students.sort(key=lambda label: label != failed)

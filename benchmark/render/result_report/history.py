@@ -1,7 +1,11 @@
-"""Results of one suite over time, as a page and a plot with a curve for each metric.
+"""Shows how the results of a suite develop over time, as history.html and history.png with a curve for each metric.
 
-Results are ordered by their checkpoint's step or by date, and accepted baselines are marked. A baseline also records
-the baselines that it replaced, so these appear too.
+`histories` reads results into `Point`s and orders them, by date or by the step of their checkpoint. `curves` turns the
+points into a `Curve` of `Dot`s for each metric, and `write` draws these. The page also shows one prompt's samples
+through time.
+
+A baseline is a result that the user has accepted as the reference for comparisons. Baselines are marked in the plots. A
+baseline also records the metrics of the baselines that it replaced, so these appear as points too.
 """
 
 from __future__ import annotations
@@ -34,7 +38,8 @@ if TYPE_CHECKING:
 MAX_DATES, MAX_NAMES = 6, 16  # labels under a plot; names are slanted, so more of them fit
 MAX_LABEL_LENGTH = 22
 CURVE_DETAILS = "size", "frames", "fps"  # details on which two values of a metric have to agree
-MIN_PROMPT_SHARE = 0.9  # of the larger result's prompts, for one curve; another tool's files may lack some
+#: A line joins two results if the smaller has this share of the larger's prompts. Other tools' files may lack a few.
+MIN_PROMPT_SHARE = 0.9
 MAX_SHOWN_RESULTS = 8  # results whose samples a page shows
 HEIGHT, PADDING = 150, 8  # of a curve, in pixels, and the space above and below it
 ACCEPTED_COLOUR, LINE_COLOUR = "#1a7f37", "#2f6feb"
@@ -42,9 +47,14 @@ ACCEPTED_COLOUR, LINE_COLOUR = "#1a7f37", "#2f6feb"
 
 @dataclass(frozen=True)
 class Point:
-    """One result in time. `path` is None for a baseline that was replaced. `reason` says why it was `accepted`.
+    """One result in a history.
 
-    A history with checkpoints is not ordered `by_date`. Its other models, such as the teacher, have no `checkpoint`.
+    created     the date and time, in ISO format
+    commit      the start of the commit of pdmd that made it
+    path        its result.json; None for a baseline that was replaced
+    accepted    whether it is or was a baseline, and `reason` is what the user said about accepting it
+    by_date     whether its history is ordered by date. A history with checkpoints is not
+    checkpoint  its place in a training run; None for other models, such as the teacher
     """
 
     model: str
@@ -74,8 +84,11 @@ class Point:
         return self.day if self.by_date else self.model
 
     def continues(self, before: Point, metric: str) -> bool:
-        """Whether two values of a metric lie on one curve. Another estimator, frame size or set of prompts begins a new
-        one, and a model beside a run's checkpoints stands alone."""
+        """Return whether a line should join this point's value of a metric to the value of the point `before`.
+
+        The line breaks where the estimator, the format of the frames or the number of prompts changes. In a history
+        with checkpoints, lines only join the checkpoints of one run.
+        """
         is_same_run = self.run is not None and self.run == before.run
         if not (self.by_date or is_same_run):
             return False
@@ -86,7 +99,7 @@ class Point:
 
 
 def summary(replaced: Result) -> list[dict[str, Any]]:
-    """The metrics of a replaced baseline, as its successor's history stores them."""
+    """Return the metrics of a baseline that is being replaced, in the short form in which its successor stores them."""
     rows = []
     for metric in replaced.metrics:
         details = {key: metric.details[key] for key in CURVE_DETAILS if key in metric.details}
@@ -95,9 +108,10 @@ def summary(replaced: Result) -> list[dict[str, Any]]:
 
 
 def histories(paths: Iterable[Path]) -> dict[str, list[Point]]:
-    """The points in time of all results in these folders, by suite, in order.
+    """Read all results in these folders, and return their points in order, by suite.
 
-    Raises UserError if there is no result, and for one that is damaged.
+    A result that stopped early is left out with a warning. Raises UserError if there is no result, or if one is
+    damaged.
     """
     by_suite: dict[str, dict[tuple[str, str], Point]] = {}
     for path in paths:
@@ -121,8 +135,10 @@ def histories(paths: Iterable[Path]) -> dict[str, list[Point]]:
 
 
 def _merged(first: Point, second: Point) -> Point:
-    """Merge two points of the same result, in either order. The merged point has the path of the original result, where
-    the samples are, and the mark and reason of the baseline."""
+    """Merge two points of the same result, such as the original and the baseline that was made from it.
+
+    The merged point has the path of the original, where the samples are, and the mark and reason of the baseline.
+    """
     baseline = second if second.accepted and not first.accepted else first
     # Prefer a point that has a file, and then one that is not a baseline.
     original = min(first, second, key=lambda point: (point.path is None, point.accepted))
@@ -130,7 +146,7 @@ def _merged(first: Point, second: Point) -> Point:
 
 
 def _points(loaded: Result, file: Path) -> Iterator[Point]:
-    """The points of a result file: the baselines that it replaced, if it stores their metrics, and then the result."""
+    """Yield the points of a result: the baselines that it replaced, if it stores their metrics, and then itself."""
 
     def point(model: object, origin: Mapping[str, Any], metrics: Iterable[Metric]) -> Point:
         commit = str((origin.get("git") or {}).get("commit", ""))[:8]
@@ -151,8 +167,11 @@ def _points(loaded: Result, file: Path) -> Iterator[Point]:
 
 
 def in_order(points: Sequence[Point]) -> list[Point]:
-    """Order the points by date, unless they include checkpoints. Then other models come first, each run's checkpoints
-    follow by their steps, and finished students come last."""
+    """Return the points in the order of the time axis, which is usually by date.
+
+    If they include checkpoints, the other models come first, then each run's checkpoints by their steps, and finished
+    students come last.
+    """
     by_date = sorted(points, key=lambda point: point.created)
     checkpoints = checkpoints_among([point.model for point in by_date])
     if not checkpoints:
@@ -187,7 +206,8 @@ def places(points: Sequence[Point]) -> list[float]:
 
 @dataclass(frozen=True)
 class Dot:
-    """A value on a curve. `number` is its place on the axis. If `joined`, a line connects it to the previous dot."""
+    """One point's value on a curve. `number` is its position on the time axis, as `places` returns it. If it is
+    `joined`, a line connects it to the previous dot."""
 
     point: Point
     number: float
@@ -214,12 +234,12 @@ class Curve:
         return self.dots[0].metric.unit
 
     def height(self, value: float) -> float:
-        """Where a value stands on the page, in pixels from the top."""
+        """Return where a value stands in the page's chart, in pixels from the top."""
         return round(PADDING + (HEIGHT - 2 * PADDING) * (1 - self.axis.at(value) / 100), 2)
 
 
 def curves(points: Sequence[Point]) -> list[Curve]:
-    """A curve for each metric that any of the points has; fidelity first."""
+    """Return a curve for each metric that any of the points has, with the prompt accuracy (`fidelity`) first."""
     names = dict.fromkeys(chain.from_iterable(point.metrics for point in points))
     all_curves = []
     for name in sorted(names, key=lambda name: name != "fidelity"):
@@ -234,8 +254,11 @@ def curves(points: Sequence[Point]) -> list[Curve]:
 
 
 def write(by_suite: Mapping[str, Sequence[Point]], out: Path, prompt: str | None = None) -> list[Path]:
-    """Write history.html and, with matplotlib, history.png into `out`; returns their paths. Samples are those of
-    `prompt`, or of the one that changed most. Raises UserError if no result has the prompt."""
+    """Write history.html into `out`, and history.png if matplotlib is installed. Return the paths of these files.
+
+    The page shows the samples of the prompt with the id `prompt`, by default of the prompt that changed most. Raises
+    UserError if no result has that prompt.
+    """
     sections = [(suite, points, curves(points), samples(points, out, prompt)) for suite, points in by_suite.items()]
     galleries = [suite_gallery for _, _, _, suite_gallery in sections if suite_gallery]
     if prompt and not galleries:
@@ -264,7 +287,11 @@ def _prompt_ids(by_suite: Mapping[str, Sequence[Point]]) -> list[str]:
 
 
 def samples(points: Sequence[Point], folder: Path, prompt: str | None) -> dict[str, Any] | None:
-    """What the template needs to show a prompt's samples through time; None if they are not on this machine."""
+    """Return the template's variables that show one prompt's samples through time, for a page in `folder`.
+
+    Without a `prompt`, the prompt whose value changed most is shown. Return None if no result has that prompt's samples
+    on this machine.
+    """
     results = _results_to_show(points)
     if not results:
         return None
@@ -308,7 +335,8 @@ def _change_over_time(means: Means, names: Sequence[str], prompt_id: str) -> flo
 
 
 def _ticks(points: Sequence[Point]) -> dict[float, str]:
-    """The axis labels by position. The last point always has a label, and earlier points where there is room."""
+    """Return the labels of the time axis, by position. The last point always has one, and earlier points if there is
+    room."""
     ticks: dict[float, str] = {}
     gap = len(points) / (MAX_DATES if points[0].by_date else MAX_NAMES)
     for place, point in reversed(list(zip(places(points), points, strict=True))):
@@ -323,7 +351,7 @@ def _shortened(label: str) -> str:
 
 
 def plot(points: Mapping[str, Sequence[Point]], path: Path) -> None:
-    """Plot the curves of all suites into one image file."""
+    """Plot the curves of all suites into one image file, in two columns. `points` are by suite."""
     from matplotlib.figure import Figure
 
     charts = []

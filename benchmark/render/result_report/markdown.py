@@ -1,4 +1,11 @@
-"""report.md, of one result or of several results on the same prompts."""
+"""Writes the text of report.md, for one result or for several results on the same prompts.
+
+report.py calls `markdown` for one result, and `joint` for several. Most helpers return a list of lines, which is empty
+if there is nothing to say. The HTML page reuses `facts`, `note` and `next_command`.
+
+A label is the name under which a report shows a model. Of several results, the first is the base, which the others are
+compared with.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +39,7 @@ NOTES = {
 
 
 def number(metric: Metric | None) -> str:
-    """A value with its interval, such as "0.163 (0.151 to 0.176)"; a dash for None."""
+    """Return the cell of a metric: its mean and interval, such as "0.163 (0.151 to 0.176)", or a dash for None."""
     if metric is None:
         return "–"
     text = f"{metric.value:.4g}"
@@ -44,8 +51,10 @@ def number(metric: Metric | None) -> str:
 
 
 def table(results: Sequence[Result], labels: Sequence[str] = ()) -> str:
-    """A row for each result and a column for each metric, prompt accuracy first, with 95 % intervals. `labels` replace
-    the names of the models."""
+    """Return a table with a row for each result and a column for each metric, with 95 % intervals.
+
+    The prompt accuracy (`fidelity`) comes first. `labels`, if given, replace the names of the models.
+    """
     units: dict[str, str] = {}
     for result in results:
         units |= {metric.name: metric.unit for metric in result.metrics}
@@ -61,7 +70,7 @@ def table(results: Sequence[Result], labels: Sequence[str] = ()) -> str:
 
 
 def _folded_artefacts(artefacts: ArtefactTable) -> list[str]:
-    """The lines of the table of artefacts; none if no sample has an artefact."""
+    """Return the table of visible artefacts as a collapsed section, or [] if no sample has an artefact."""
     rows = []
     for artefact in artefacts.artefacts:
         rows.append([escape(artefact), *(artefacts.cell(label, artefact) for label in artefacts.columns)])
@@ -72,7 +81,7 @@ def _folded_artefacts(artefacts: ArtefactTable) -> list[str]:
 
 
 def markdown(saved: SavedResult, picture: Sequence[str]) -> str:
-    """The report of one result. `picture` has the lines of Markdown that show its picture."""
+    """Return the report of one result. `picture` has the lines of Markdown that show its picture (contact_sheet.py)."""
     result = saved.result
     artefacts = unpaired_table({saved.name: saved})
     lines = [f"# {escape(result.suite)}: {escape(result.model)}", ""]
@@ -91,11 +100,12 @@ def markdown(saved: SavedResult, picture: Sequence[str]) -> str:
 
 
 def _section(heading: str, lines: Sequence[str]) -> list[str]:
+    """Return these lines under a heading, or [] if there are no lines."""
     return ["", f"## {heading}", "", *lines] if lines else []
 
 
 def _quirks(result: Result) -> list[str]:
-    """What the metrics have noticed about the samples, as a quotation."""
+    """Return what the metrics have noticed about the samples, as a block quotation."""
     lines = []
     for metric in result.metrics:
         lines += [f"> {escape(quirk)}" for quirk in metric.details.get("quirks", [])]
@@ -103,6 +113,7 @@ def _quirks(result: Result) -> list[str]:
 
 
 def _missing_metrics(result: Result) -> list[str]:
+    """Return a table of the metrics that were not measured, with the reason and the command that would measure each."""
     rows = []
     for missing in result.missing:
         rows.append([escape(title(missing.metric)), escape(missing.reason), code(missing.command).replace("|", "\\|")])
@@ -110,6 +121,7 @@ def _missing_metrics(result: Result) -> list[str]:
 
 
 def _problems(result: Result) -> list[str]:
+    """Return a list item for each sample that has problems."""
     lines = []
     for sample, problems in result.problems.items():
         reasons = "; ".join(sorted(set(problems.values())))
@@ -122,12 +134,12 @@ def _legend_of_intervals(result: Result) -> str:
 
 
 def _how_to_read(result: Result) -> list[str]:
-    """The note on the suite's numbers, and which of the paper's metrics the result lacks."""
+    """Return the note on the suite's numbers, and a note on the paper's metrics that the result lacks."""
     return _paragraphs([note(result.suite), not_run(result)])
 
 
 def _paragraphs(texts: Iterable[str]) -> list[str]:
-    """The lines of a paragraph for each text that is not empty."""
+    """Return each text that is not empty as an escaped paragraph."""
     lines = []
     for text in texts:
         if text:
@@ -136,7 +148,7 @@ def _paragraphs(texts: Iterable[str]) -> list[str]:
 
 
 def metric_details(metric: Metric, result: Result) -> str:
-    """What a reader may want to know about one metric, as a list item."""
+    """Return a list item about one metric: its better direction, count, estimator, kind of interval and details."""
     details = []
     for name, value in metric.details.items():
         if value not in ([], None):
@@ -156,8 +168,11 @@ def metric_details(metric: Metric, result: Result) -> str:
 
 
 def joint(saved: Mapping[str, SavedResult], folder: Path, overview: Overview | None) -> str:
-    """The report of several results, by label: their `overview`, all their metrics, and links to their own reports. It
-    goes into `folder`."""
+    """Return the report of several results, given by label, for a report.md in `folder`.
+
+    It begins with the `overview`, which is the table of all models with their verdicts, if there is one. All metrics
+    follow, and then links to each result's separate report.
+    """
     results = [entry.result for entry in saved.values()]
     lines = [f"# {escape(results[0].suite)}", ""]
     paragraphs = [table(results, list(saved)), _legend_of_intervals(results[0])]
@@ -180,7 +195,8 @@ def joint(saved: Mapping[str, SavedResult], folder: Path, overview: Overview | N
 
 
 def _overview(overview: Overview) -> list[str]:
-    """The answers, the table of all models with its notes, its artefacts, and how the further metrics changed."""
+    """Return the lines of an overview: a headline for each student, the table of all models with its notes, the
+    artefacts, and how each model's further metrics changed."""
     lines = []
     for answer in overview.answers:
         lines += [f"**{escape(answer.headline)}**", ""]
@@ -199,8 +215,10 @@ def _overview(overview: Overview) -> list[str]:
 
 
 def next_command(saved: Sequence[SavedResult], folder: Path) -> str:
-    """The command that compares the first two of these results, the base first, from a report's `folder`. Empty if
-    there are no two that can be compared."""
+    """Return the `pdmd compare` command for the first two of these results, to be run in the report's `folder`.
+
+    Return "" if there are no two results that can be compared.
+    """
     folders = list(dict.fromkeys(entry.path.parent for entry in saved if entry.items))  # a sets.json has no samples
     if len(folders) < 2:
         return ""
@@ -210,7 +228,7 @@ def next_command(saved: Sequence[SavedResult], folder: Path) -> str:
 
 
 def facts(result: Result) -> dict[str, str]:
-    """How a result was made, in words, by topic."""
+    """Return the entries of the section "How this result was made", as plain text by topic, such as "seeds"."""
     generation, origin = result.generation, result.provenance
     suite, prompts = generation.get("suite", {}), generation.get("prompts", {})
     if first_frames := generation.get("first_frames", {}).get("sha256"):
@@ -233,11 +251,13 @@ def facts(result: Result) -> dict[str, str]:
 
 
 def note(suite: str) -> str:
-    """The note about a suite's numbers; motion-i2v shares the motion suite's note."""
+    """Return the note about a suite's numbers, or "" if it has none. The suite motion-i2v shares the note of motion."""
     return NOTES.get(suite.split("-")[0], "")
 
 
 def _plain(value: object) -> str:
+    """Return a JSON value as text without quotes or brackets. For example, {"steps": 4, "shift": None} becomes "steps
+    4, shift none"."""
     if isinstance(value, dict):
         return ", ".join(f"{key} {_plain(item)}" for key, item in value.items())
     if isinstance(value, (list, tuple)):

@@ -1,7 +1,12 @@
-"""The table of several models: what each costs, the suite's metrics, what it keeps of the base, and its verdict.
+"""The table that compares several models, with the sentences above and below it.
 
-report.py fills it. Markdown and the page show all of it. The terminal leaves out the legend, and the
-columns that it has no room for.
+The first row is the base, usually the teacher, and every other model is compared with it. A row shows what the model
+costs, its main metrics, the share of the base that it keeps in each topic, and its verdict. A topic is a property such
+as "motion" or "diversity", which one of several metrics measures. The verdict comes from the gates, which limit how
+much a model may lose in each metric.
+
+`overview_of` in report.py fills an `Overview`. Markdown and the HTML page show all of it. The terminal leaves out the
+legend, and the columns that it has no room for.
 """
 
 from __future__ import annotations
@@ -24,8 +29,8 @@ from .summary import blank_note
 from .visible_artefacts import ArtefactTable
 
 BASE = "base"  # in place of the base's verdict
-ABSENT = "–"
-STATUS_ORDER = *WORST_FIRST, ""  # a model has no status if the gates do not fit
+ABSENT = "–"  # a cell without a value
+STATUS_ORDER = *WORST_FIRST, ""  # a model has the status "" if the gates do not fit its result
 NFE, SECONDS, SPEEDUP = "NFE", "seconds", "speed-up"
 #: The topics whose metrics follow the paper's in the table.
 FURTHER_TOPICS = "text", "camera", "prompt accuracy"
@@ -38,7 +43,7 @@ DISTANCE_LEGEND = "0 means that DINOv2 cannot tell the two models apart, and no 
 
 
 def distance_text(distance: Estimate, interval: str = " ({})") -> str:
-    """Such as "37 (18 to 56)". `interval` is the format of the interval."""
+    """Return a distance with its interval, such as "37 (18 to 56)". `interval` is the format string of the interval."""
     return f"{distance.value:z.0f}" + interval.format(f"{distance.low:z.0f} to {distance.high:z.0f}")
 
 
@@ -52,10 +57,21 @@ class Answer:
 
 @dataclass(frozen=True)
 class ModelRow:
-    """One model against the base. `kept` is by topic, such as "motion". A row that `has_answer` has the reason for its
-    verdict above the table. `details` say what else the cells cannot. `changes` has a line for each metric without a
-    share. `to_base` has the value and the interval in each column of --same-seed, by its head. `evidence` has the
-    prompt that best shows what its headline is about, with the reason."""
+    """One model's row in the table, with what the report says about that model.
+
+    label             the name under which the report shows the model
+    verdict           the text in the column "verdict"
+    speedup           how much faster it is than the base
+    kept              its value as a share of the base's, by topic
+    details           what else there is to say about it, for a line below the table
+    changes           a line on the change of each metric that has no share in the table
+    distance          the distance between its samples and the base's, in DINOv2's embeddings
+    fails_on_quality  whether it fails on quality, which makes its gains doubtful (see `has_false_gain`)
+    status            the verdict for code; empty for the base, and if the gates do not fit its result
+    to_base           with --same-seed, the value and the interval in each further column, by the column's head
+    has_answer        whether an `Answer` above the table gives the reason for its verdict
+    evidence          the id of the prompt that best shows what that answer is about -> the reason to show it
+    """
 
     label: str
     saved: SavedResult
@@ -66,7 +82,7 @@ class ModelRow:
     changes: Sequence[str] = ()
     distance: Estimate | None = None
     fails_on_quality: bool = False
-    status: str = ""  # the verdict for code; empty for the base, and if the gates do not fit
+    status: str = ""
     to_base: Mapping[str, tuple[str, str]] = field(default_factory=dict)
     has_answer: bool = False
     evidence: Mapping[str, str] = field(default_factory=dict)
@@ -82,7 +98,7 @@ class ModelRow:
         return [f"{self.label}: {line}" for line in lines]
 
     def has_false_gain(self, topic: str) -> bool:
-        """Whether the model fails on quality, and exceeds its base in a topic that artefacts inflate."""
+        """Return whether the model fails on quality, and yet exceeds the base in a topic that artefacts inflate."""
         is_higher = topic in self.kept and round(self.kept[topic].share, 2) > 1
         return self.fails_on_quality and topic.endswith(RAISED_BY_ARTEFACTS) and is_higher
 
@@ -91,7 +107,8 @@ class ModelRow:
         return self.saved.result.speed
 
     def value_cell(self, name: str, interval: str = "") -> str:
-        """The mean of a metric, or ABSENT if this model has none. `interval` is the format of its interval."""
+        """Return the mean of a metric, or ABSENT if this model lacks it. `interval` is the format string of the
+        interval, such as " ({})"; the default shows no interval."""
         metric = self.saved.result.metric(name)
         if metric is None:
             return ABSENT
@@ -102,7 +119,7 @@ class ModelRow:
         return text.replace("\xa0", " ")
 
     def cost_cells(self) -> list[str]:
-        """The NFE, the seconds and the speed-up. A question mark follows a figure that is unreliable."""
+        """Return the cells of the NFE, the seconds and the speed-up. A question mark follows an unreliable figure."""
         if self.speed is None:
             return [ABSENT] * 3
         seconds = rounded(self.speed.seconds)
@@ -118,19 +135,31 @@ class ModelRow:
 
 @dataclass(frozen=True)
 class Overview:
-    """A row for each model, the base first. Reports begin with the `answers`, one for each student. The
-    `notes` on undistilled baselines follow the table, and so does the `advice`. The `script_lines` have the words
-    that scripts look for, so only a pipe gets them."""
+    """The table of several models. `head` and `cells` give its text.
+
+    Each property whose name ends in `_head` lists the heads of one group of columns, and is empty if the table does not
+    need that group.
+
+    rows          a row for each model, the base first
+    answers       the sentences that the report begins with, an entry for each student
+    artefacts     the counts of visible artefacts
+    side_by_side  the results by label, in which the samples have the base's ids
+    notes         lines below the table, such as how the students compare with a teacher that takes as few steps
+    advice        what to do next, below the notes
+    gates         the file of the user's gates, if they gave the verdicts
+    script_lines  lines with the words that users' scripts search for, which are not printed to a terminal
+    intervals     sentences for the legend, on the confidence level and the tails of the intervals
+    """
 
     rows: Sequence[ModelRow]
     answers: Sequence[Answer]
     artefacts: ArtefactTable
-    side_by_side: Mapping[str, SavedResult]  # the results by label, with the base's ids for their samples
+    side_by_side: Mapping[str, SavedResult]
     notes: Sequence[str] = ()
     advice: Sequence[str] = ()
-    gates: str = ""  # the file of the user's gates, if they gave the verdicts
+    gates: str = ""
     script_lines: Sequence[str] = ()
-    intervals: Sequence[str] = ()  # sentences on their level and their tails
+    intervals: Sequence[str] = ()
 
     @property
     def base(self) -> ModelRow:
@@ -138,7 +167,7 @@ class Overview:
 
     @property
     def topics(self) -> list[str]:
-        """The topics of which any model has a share."""
+        """The topics in which any model has a share of the base."""
         return _each_once(row.kept for row in self.rows)
 
     @property
@@ -148,8 +177,11 @@ class Overview:
 
     @property
     def metrics(self) -> dict[str, str]:
-        """The column heads by metric name: the paper's metrics or their stand-ins, as far as the base has them, then
-        the metrics of FURTHER_TOPICS, and the user's own metrics."""
+        """The heads of the columns with the metrics' means, by metric name.
+
+        The paper's metrics come first, as far as the base has them or a metric that stands in for them. Then come the
+        metrics of FURTHER_TOPICS, and the user's own metrics. Without any of these, the base's first metric is shown.
+        """
         result = self.base.saved.result
         heads: dict[str, str] = {}
         for paper_metric, stand_ins in STAND_INS.items():
@@ -183,7 +215,8 @@ class Overview:
 
     @property
     def prompts_head(self) -> list[str]:
-        """The means are over different prompts if a model has stopped early."""
+        """The number of prompts gets a column if a model has stopped early, as the means are then over different
+        prompts."""
         return ["prompts"] if any(row.saved.result.stopped_early for row in self.rows) else []
 
     @property
@@ -192,8 +225,11 @@ class Overview:
         return ["model", *self.prompts_head, *self.cost_head, *self.metrics.values(), *against_base, "verdict"]
 
     def cells(self, row: ModelRow, interval: str = " ({})", mean_interval: str = "") -> list[str]:
-        """A row's text under `head`. `interval` is the format of an interval after its share, and `mean_interval`
-        after a metric's mean."""
+        """Return the text of a row, with a cell for each column of `head`.
+
+        `mean_interval` is the format string of the interval after a metric's mean, and `interval` that of all other
+        intervals. An empty format leaves the interval out.
+        """
         cells = [row.label]
         if self.prompts_head:
             cells.append(str(row.saved.result.expected))
@@ -218,12 +254,12 @@ class Overview:
 
     @property
     def remarks(self) -> list[str]:
-        """A line below the table for each model that needs one."""
+        """A line with the `details` of each model that has any, for below the table."""
         return [f"{row.label}: {'; '.join(row.details)}" for row in self.rows if row.details]
 
     @property
     def caveats(self) -> list[str]:
-        """The blank, noisy and frozen samples, and what else makes a model's means doubtful."""
+        """Lines that name the blank, noisy and frozen samples, and whatever else makes a model's means doubtful."""
         lines = self.artefacts.ruined_lines()
         for row in self.rows:
             lines += row.caveats
@@ -231,19 +267,19 @@ class Overview:
 
     @property
     def featured(self) -> ModelRow | None:
-        """The first of the worst students whose loss a sample shows."""
+        """The student whose `evidence` opens the page: of those that have any, the first with the worst verdict."""
         students = [row for row in self.rows if row.has_answer and row.status and row.evidence]
         return min(students, key=lambda row: STATUS_ORDER.index(row.status), default=None)
 
     @property
     def worst_first(self) -> dict[str, SavedResult]:
-        """The results of `side_by_side`: the base, and then the others by their verdicts."""
+        """The results of `side_by_side` in another order: the base, and then the others from worst to best verdict."""
         others = sorted(self.rows[1:], key=lambda row: STATUS_ORDER.index(row.status))
         return {row.label: self.side_by_side[row.label] for row in (self.base, *others)}
 
     @property
     def tally(self) -> str:
-        """Such as "FAILED: turbo. Passed: a, b, c and 2 more.", for a page without room for all answers."""
+        """All verdicts in one line, for a page without room for all answers, such as "FAILED: turbo. Passed: a, b." """
         sentences = []
         for status in STATUS_ORDER:
             labels = [row.label for row in self.rows if row.has_answer and row.status == status]
@@ -254,6 +290,7 @@ class Overview:
 
     @property
     def footnotes(self) -> list[str]:
+        """The explanation of the star, if any cell has one."""
         for row in self.rows:
             if any(map(row.has_false_gain, row.kept)):
                 return [FALSE_GAIN_LEGEND]
@@ -261,12 +298,12 @@ class Overview:
 
     @property
     def doubts(self) -> list[str]:
-        """Why some of the times are unreliable."""
+        """The reasons why some of the models' times are unreliable, each once."""
         return list(dict.fromkeys(row.speed.doubt for row in self.rows if row.speed and row.speed.doubt))
 
     @property
     def legend(self) -> list[str]:
-        """How to read the table, and which of its times are unreliable."""
+        """The paragraphs that explain the table: its footnotes, its columns, and which of its times are unreliable."""
         paragraphs = [*self.footnotes, " ".join(self._column_explanations())]
         if self.doubts:
             reasons = " and ".join(self.doubts)

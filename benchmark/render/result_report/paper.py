@@ -1,4 +1,10 @@
-"""The paper's four metrics: its numbers, how ours differ, and what stands in for a metric that did not run."""
+"""Relates a result to the Phased DMD paper: the paper's numbers, and notes on its metrics that did not run.
+
+The paper has four metrics: optical flow, dynamic degree, DINOv3 similarity and LPIPS. Each needs a network whose
+weights the user may not have downloaded. A metric without weights then stands in. For example, OpenCV's DIS replaces
+the network RAFT for optical flow, and the metric's name ends in _dis. Reports use the sentences here to say so, and to
+tell the user how to get the paper's metrics.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +24,7 @@ SGTS, PHASED = "DMD with SGTS", "Phased DMD"
 
 @dataclass(frozen=True)
 class PaperRow:
-    """A method on a base model, with its values by metric."""
+    """A row of one of the paper's tables: a method applied to a base model, with its values by metric."""
 
     base: str
     method: str
@@ -26,6 +32,7 @@ class PaperRow:
 
 
 def _paper_rows(metrics: tuple[str, str], *rows: tuple[str, str, float, float]) -> tuple[PaperRow, ...]:
+    """Return a table of the paper. Each row is a base model, a method, and the values of the two `metrics`."""
     table = []
     for base, method, *values in rows:
         table.append(PaperRow(base, method, dict(zip(metrics, values, strict=True))))
@@ -86,7 +93,10 @@ CHOICES_OF_DIS = {
 
 
 def paper_rows(result: Result) -> tuple[PaperRow, ...]:
-    """The paper's rows for a result that has one of its metrics, on the suite's prompts for published models."""
+    """Return the paper's table to show beside a result, or () if it does not apply.
+
+    It applies if the result has one of the paper's metrics, and used the suite's own prompts for real models.
+    """
     prompts = result.generation.get("prompts", {})
     # The domain "open" is that of real models, as opposed to the test worlds. A user's file of prompts has version 0.
     on_suite_prompts = prompts.get("domain") == "open" and prompts.get("version")
@@ -96,8 +106,10 @@ def paper_rows(result: Result) -> tuple[PaperRow, ...]:
 
 
 def not_run(result: Result) -> str:
-    """Which of the paper's metrics did not run for lack of weights, what stands in for them, and how to get the
-    weights. Empty if all of them ran, as far as the suite has them."""
+    """Return sentences on which of the paper's metrics did not run, what stands in, and how to get the weights.
+
+    Return "" if all of the paper's metrics in this suite ran.
+    """
     lacking = _lacking(result)
     if not lacking:
         return ""
@@ -110,7 +122,7 @@ def not_run(result: Result) -> str:
 
 
 def not_run_in_brief(result: Result) -> str:
-    """A remark on which of the paper's metrics did not run, and why. Empty if all of them ran."""
+    """Return a short remark on which of the paper's metrics did not run, and why. Return "" if all of them ran."""
     lacking = _lacking(result)
     if not lacking:
         return ""
@@ -121,12 +133,14 @@ def not_run_in_brief(result: Result) -> str:
 
 
 def _did_not_run(metrics: Sequence[str]) -> str:
+    """Return a clause without its article, such as "paper's optical flow by RAFT did not run"."""
     by_raft = " by RAFT" if "raft" in _networks(metrics) else ""
     return f"paper's {' and '.join(map(title, metrics))}{by_raft} did not run"
 
 
 def _choice_of_dis(result: Result) -> tuple[str, str] | None:
-    """What has chosen DIS for a result, and how to undo that; None if only RAFT's weights were missing."""
+    """Return why DIS was chosen instead of RAFT, and how to undo that choice. Return None if DIS was not chosen, as
+    when it only stood in because RAFT's weights were missing."""
     causes = causes_of(result)
     if not causes.chose_flow or "raft" not in _networks(_lacking(result)):
         return None
@@ -134,7 +148,7 @@ def _choice_of_dis(result: Result) -> tuple[str, str] | None:
 
 
 def how_to_run(result: Result) -> str:
-    """A sentence on how to get the paper's metrics that did not run; empty if all of them ran."""
+    """Return advice on how to get the paper's metrics that did not run, or "" if all of them ran."""
     networks = _networks(_lacking(result))
     if not networks:
         return ""
@@ -147,7 +161,7 @@ def how_to_run(result: Result) -> str:
 
 
 def _flops_of_raft(result: Result) -> float:
-    """RAFT's operations for the clips that DIS has measured; 0 if the result does not state their format."""
+    """Return how many operations RAFT would need for the clips that DIS has measured, or 0 if that is not known."""
     flow = result.metric(FLOW + DIS)
     if flow is None:
         return 0.0
@@ -161,12 +175,13 @@ def _flops_of_raft(result: Result) -> float:
 
 
 def _lacking(result: Result) -> list[str]:
-    """The paper's metrics that did not run for lack of weights."""
+    """Return the paper's metrics that did not run, because their weights are missing or DIS measured them instead."""
     no_weights = causes_of(result).no_weights
     return [name for name in STAND_INS if result.metric(name + DIS) or name in no_weights]
 
 
 def _networks(metrics: Sequence[str]) -> list[str]:
+    """Return the names of the networks that these metrics need, each once."""
     return list(dict.fromkeys(str(spec(name).network) for name in metrics))
 
 

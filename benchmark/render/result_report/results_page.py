@@ -1,4 +1,12 @@
-"""report.html, of one result or of several results on the same prompts."""
+"""Builds report.html, the page of one result or of several results on the same prompts.
+
+`results_page` collects the variables of templates/results.html.j2. A page has room for only a few samples, so most of
+this file chooses the prompts to show: ordinary ones, extreme ones, and those with artefacts. `gallery` then loads their
+samples. The pages of a comparison and of a history use `gallery` too.
+
+A label is the name under which the page shows a model. Of several results, the first is the base, which the others are
+compared with.
+"""
 
 from __future__ import annotations
 
@@ -34,11 +42,11 @@ from .visible_artefacts import ArtefactTable, unpaired_table
 
 CLIPS_PER_HEADING = 4  # clips under each heading
 MAX_PROMPTS = 42  # whose images a page shows
-ORDINARY_IMAGES = 2  # prompts that a page of several models shows first
-SHOWN_GROUPS = 6  # of samples without prompts
+ORDINARY_IMAGES = 2  # the prompts near the median that a page of several models' images shows first
+SHOWN_GROUPS = 6  # an unconditional model's samples are split into groups, which take the place of prompts
 MAX_SEEDS = 16  # images of one prompt
 
-#: Means by label of the result, metric and prompt id.
+#: The mean of each prompt's samples, as means[label][metric][prompt id].
 Means = Mapping[str, Mapping[str, Mapping[str, float]]]
 
 
@@ -51,8 +59,10 @@ class PromptGroup:
 
 
 def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overview | None = None) -> str:
-    """The page of results on the same prompts, by the label that each gets. It goes into `folder`, and begins with
-    their `overview`."""
+    """Return the HTML page of these results, given by label, for a report.html in `folder`.
+
+    The page begins with the `overview`, which is the table of all models with their verdicts, if there is one.
+    """
     results = {label: entry.result for label, entry in saved.items()}
     first = next(iter(results.values()))
     paper = paper_rows(first)
@@ -141,7 +151,7 @@ def _groups_to_show(
 
 
 def _opening(saved: Mapping[str, SavedResult], ordinary: Sequence[str], overview: Overview | None) -> Opening:
-    """What the page opens with. Of several models, the worst come first."""
+    """Choose the row of samples at the top of the page. Of several models, those with the worst verdicts come first."""
     ordered = overview.worst_first if overview else saved
     if overview and overview.featured:
         return choose_opening(ordered, ordinary, overview.featured.evidence, overview.featured.label)
@@ -149,13 +159,15 @@ def _opening(saved: Mapping[str, SavedResult], ordinary: Sequence[str], overview
 
 
 def shown_values(saved: SavedResult, metric: str) -> Values:
-    """A metric's values by prompt. There are none for samples without prompts, because a group's pseudo-value means
-    nothing alone."""
+    """Return the values of a metric that a page may show for single prompts.
+
+    An unconditional model has none. Its rows hold the jackknife's pseudo-values, which mean nothing alone.
+    """
     return values(saved, metric) if saved.result.has_prompts else Values({}, {}, {}, {}, {})
 
 
 def first_samples(saved: SavedResult) -> list[PromptGroup]:
-    """The first groups of a result without prompts; none if its samples are not images."""
+    """Choose the first few groups of an unconditional model's samples. Return [] if there are no files to show."""
     ids = [key for key, rows in saved.by_prompt.items() if rows[0]["file"]]
     return [PromptGroup("The first images of some groups", ids[:SHOWN_GROUPS])] if ids else []
 
@@ -167,8 +179,11 @@ def all_are_images(saved: Mapping[str, SavedResult]) -> bool:
 
 
 def ordinary_prompts(saved: Mapping[str, SavedResult], by_label: Means, artefacts: ArtefactTable) -> list[str]:
-    """The prompts by `nearest_to_median` in the suite's first metric, such as its flow; empty if there is none. A page
-    opens with one clip of a prompt, so that clip's own value counts. Prompts with a ruined sample come last."""
+    """Return the prompt ids for the top of a page, the most ordinary first, or [] if no metric can rank them.
+
+    The order is that of `nearest_to_median` in the suite's main metric, such as the flow. Prompts with a ruined sample,
+    which is blank, noisy or frozen, come last.
+    """
     name = _first_with_values(by_label, chain.from_iterable(TOPICS.values()))
     if name is None:
         return []
@@ -187,8 +202,12 @@ def ordinary_prompts(saved: Mapping[str, SavedResult], by_label: Means, artefact
 
 
 def nearest_to_median(by_label: Means, name: str) -> list[str]:
-    """The prompts that all models have, sorted by the distance of each student's change from its median change. With
-    one model, its values replace the changes. The base's lowest quarter comes last: a slow clip hides a change."""
+    """Return the ids of the prompts that all models have, from the most to the least ordinary in the metric `name`.
+
+    A prompt is ordinary if each student's change from the base is close to that student's median change. With a single
+    model, a prompt is ordinary if its value is close to the median. The quarter of the prompts with the base's lowest
+    values comes last, because a slow clip hides a change.
+    """
     ids = list(mean_over_models(by_label, name))
     rows = []
     for by_metric in by_label.values():
@@ -209,8 +228,17 @@ def gallery(
     groups: Sequence[PromptGroup],
     opening: Opening | None = None,
 ) -> dict[str, Any]:
-    """What a template needs to show the `opening` and these groups of prompts on a page in `folder`.
-    Without a folder, the page is self-contained."""
+    """Load the samples of these `groups` of prompts and of the `opening`, and return them as a template's variables.
+
+    The page will be in `folder`. Without a folder, the page is self-contained. The variables are:
+
+    linked  whether the page links to its samples instead of embedding them
+    still   whether all samples are images
+    wheel   the legend of the colours that show motion
+    scenes  the row of samples at the top of the page
+    groups  for each group, its heading and a block for each of its prompts
+    shown   the number of prompts in the groups
+    """
     prompt_ids = dict.fromkeys(chain.from_iterable(group.ids for group in groups))
     opening_ids = list(opening.reasons) if opening else []
     samples = {}  # the rows of items.csv, by label and prompt id
@@ -228,6 +256,7 @@ def gallery(
         return [media.show(saved[label].home, row, estimator) for row in samples[label, prompt_id][:MAX_SEEDS]]
 
     def block(prompt_id: str) -> dict[str, Any]:
+        """Return a prompt's text, and an exhibit for each model: its values, its samples, and how many are hidden."""
         texts, exhibits = [], []
         for label, entry in saved.items():
             rows = samples[label, prompt_id]
@@ -261,8 +290,10 @@ def _values_of_prompt(
 
 
 def by_diversity(by_label: Means, texts: Mapping[str, str]) -> list[PromptGroup]:
-    """Prompts from worst to best, by the first metric that sorts them; at most MAX_PROMPTS, evenly spaced. With
-    several models, the prompts with a median change come first."""
+    """Choose up to MAX_PROMPTS prompts for a page of images, evenly spaced from the worst to the best.
+
+    With several models, a few prompts with a median change come first. `texts` has all prompts, by id.
+    """
     sorting_metrics = [name for name, metric_spec in METRICS.items() if metric_spec.ends]  # words for worst and best
     sort_metric = _first_with_values(by_label, sorting_metrics)
     if sort_metric is None:
@@ -283,8 +314,10 @@ def by_diversity(by_label: Means, texts: Mapping[str, str]) -> list[PromptGroup]
 
 
 def by_motion(by_label: Means, texts: Mapping[str, str], artefacts: Mapping[str, Sequence[str]]) -> list[PromptGroup]:
-    """The most informative clips, each once: ordinary clips, then those with visible `artefacts`, those on which the
-    models differ most, the worst by each guard metric, and those with the most and the least motion."""
+    """Choose the prompts for a page of clips: ordinary clips first, then those with artefacts, and then the extremes.
+
+    `texts` has all prompts by id, and `artefacts` has the ids of the affected prompts by the artefact's description.
+    """
     names = list(next(iter(by_label.values())))  # every model has the same metrics here
     flow_metric = _first_with_values(by_label, [name for name in names if name.startswith("optical_flow")])
     with_artefacts = set(chain.from_iterable(artefacts.values()))
@@ -328,7 +361,10 @@ def _extreme_clips(
 
 
 def each_once(candidates: Iterable[tuple[str, Sequence[str]]], limit: int) -> list[PromptGroup]:
-    """A group for each heading, with its first `limit` prompts that no earlier group has."""
+    """Turn headings with their prompt ids into groups in which no prompt appears twice.
+
+    Each heading gets its first `limit` prompts that no earlier group has. A heading without such prompts is dropped.
+    """
     groups = []
     seen: set[str] = set()
     for heading, ids in candidates:
@@ -340,7 +376,7 @@ def each_once(candidates: Iterable[tuple[str, Sequence[str]]], limit: int) -> li
 
 
 def mean_over_models(by_label: Means, name: str) -> dict[str, float]:
-    """A metric's mean over models, for each prompt that has it from all of them."""
+    """Return a metric's mean over the models, by prompt id. A prompt is left out unless every model has its value."""
     models = [by_metric.get(name, {}) for by_metric in by_label.values()]
     means = {}
     for prompt_id in models[0]:

@@ -1,4 +1,7 @@
-"""The sentence that the report of a single result begins with. For two results, see render/verdict/headline.py."""
+"""Writes the sentence that the report of a single result begins with: the model's speed and its main metrics.
+
+For the sentence on two results, see render/verdict/headline.py.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ EARLY_STOP = "an early stop biases the figures; for a table or a baseline, repea
 
 
 def summary(result: Result) -> str:
-    """Such as "4 NFE and 0.06 s a sample; optical flow 0.31, dynamic degree 62.0 %, prompt accuracy 0.91"."""
+    """Return a result in one sentence, such as "4 NFE and 0.06 s a sample; optical flow 0.31, prompt accuracy 0.91"."""
     values = ", ".join(_in_words(metric) for metric in _main_metrics(result))
     stopped = f"stopped after {result.round}" if result.stopped_early else ""
     speed = str(result.speed) if result.speed else ""
@@ -34,16 +37,17 @@ def _main_metrics(result: Result) -> list[Metric]:
 
 
 def blank_note(metric: Metric) -> str:
-    """How many of the clips that a dynamic degree counts are blank; empty if none is."""
+    """Return a warning if a dynamic degree counts blank or noisy clips as moving, and "" otherwise."""
     blank, dynamic = metric.details.get("blank_dynamic_clips"), metric.details.get("dynamic_clips")
     return f"{blank} of {dynamic} dynamic clips are blank or noise" if blank else ""
 
 
 def _in_words(metric: Metric) -> str:
+    """Return a metric's title and mean, such as "optical flow 0.310", with its `blank_note` if it has one."""
     note = blank_note(metric)
     return f"{title(metric.name)} {figure(metric.value, metric.unit)}" + (f" (but {note})" if note else "")
 
 
 def counted(count: int, units: str) -> str:
-    """Such as "8 prompts" or "1 prompt"."""
+    """Return a count with its plural noun `units` in the right number, such as "8 prompts" or "1 prompt"."""
     return f"{count} {units.removesuffix('s') if count == 1 else units}"

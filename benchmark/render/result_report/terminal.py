@@ -1,4 +1,12 @@
-"""Results in the terminal: a small table of one result or of several, and which samples are not in it."""
+"""Prints a benchmark's results in the terminal. `show_results` is the entrance.
+
+A single result gets a small table of its metrics, followed by the samples that are not part of the means. Several
+models get their `Overview` (overview.py): a verdict for each student, and one table that compares all models with the
+first, the base.
+
+A terminal is narrow and short, so columns and remarks are dropped until the output fits. Output to a pipe or a file,
+such as a CI log, is complete.
+"""
 
 from __future__ import annotations
 
@@ -29,8 +37,8 @@ from .paper import how_to_run, not_run
 from .summary import blank_note, counted, summary
 from .visible_artefacts import unpaired_table
 
-MAX_NAMED_SAMPLES = 3  # of those without a value
-MAX_LINES = 14  # for one student, at 80 columns
+MAX_NAMED_SAMPLES = 3  # how many of the samples without a value are listed by name
+MAX_LINES = 14  # the height of the overview of a base and one student, at 80 columns
 COLUMN_GAP = 2  # characters
 MAX_WRAPPED_REMARKS = 2  # if there are more, each is cut to one line, so that the table stays on the screen
 ONLY_REPORTS = "This command only reports. To fail a CI job, use pdmd compare."
@@ -43,7 +51,8 @@ def show_answers(answers: Sequence[str]) -> None:
 
 
 def show_result(result: Result, path: Path) -> None:
-    """Print a result; `path` is its result.json."""
+    """Print one result's table of metrics, and then its artefacts, left-out samples and speed. `path` is its
+    result.json."""
     table = Table(box=box.SIMPLE, padding=(0, 1, 0, 0), title_justify="left")
     for name in ("metric", "mean", "95 % interval", f"n of {result.planned}"):
         table.add_column(name, overflow="fold", justify="left" if name == "metric" else "right")
@@ -65,8 +74,11 @@ def show_result(result: Result, path: Path) -> None:
 
 
 def show_results(paths: Sequence[Path], overview: Overview | None, out: Path, advice: str = "") -> None:
-    """Print what a benchmark has measured: the table of several models, or else each result. What is missing and the
-    `advice` follow, and where the reports are."""
+    """Print what a benchmark has measured: the `overview` of several models, or else each result by itself.
+
+    `paths` are the result.json files, and `out` is the folder of the joint report. The output also says which of the
+    paper's metrics are missing, gives the `advice`, and names the reports.
+    """
     results = [load(path) for path in paths]
     if overview:
         hints = [advice] if advice else []
@@ -86,9 +98,11 @@ def show_results(paths: Sequence[Path], overview: Overview | None, out: Path, ad
 def show_overview(
     overview: Overview, console: Console | None = None, hints: Sequence[str] = (), report: Path | None = None
 ) -> None:
-    """Print the verdicts with their remarks, the table of several models, the advice, and the path of the `report`. A
-    terminal shows the first of the `hints` only if there is no advice. With one student, it shows only the remarks that
-    fit into MAX_LINES; the report has the rest."""
+    """Print the verdicts with their remarks, the table of several models, the advice, and the path of the `report`.
+
+    `hints` are further advice of less importance. With one student, a terminal shows only the remarks that fit into
+    MAX_LINES, since the report has the rest.
+    """
     console = console or Console()
     remarks = [list(answer.remarks) for answer in overview.answers]
     notes = _notes(overview)
@@ -101,6 +115,7 @@ def show_overview(
         notes += [Text(visible(line)) for line in overview.script_lines]
 
     def screen(dropped: int) -> Group:
+        """Lay out the output with the remarks and notes that are left, after `dropped` of them were removed."""
         parts = _verdicts(overview, remarks)
         parts += [*_captioned_table(overview, console), *notes, *map(with_commands, advice)]
         if report:
@@ -138,14 +153,18 @@ def _report_line(report: Path, dropped: int) -> Text:
 
 
 def _height(screen: Group, console: Console) -> int:
-    """The lines that a terminal of at least 80 columns needs. It breaks long commands and paths itself."""
+    """Return how many lines the output takes in this terminal, which is assumed to have at least 80 columns.
+
+    Long commands and paths are not wrapped, but the terminal breaks them, so they count as several lines.
+    """
     width = max(80, console.width)
     lines = Segment.split_lines(console.render(screen, console.options.update_width(width)))
     return sum(math.ceil(Segment.get_line_length(line) / width) or 1 for line in lines)
 
 
 def _captioned_table(overview: Overview, console: Console) -> list[RenderableType]:
-    """The table between its caption and its footnotes."""
+    """Return the table of models between its caption and its footnotes. The marks ? and * are only explained if a
+    visible cell has them."""
     base = overview.base.saved.result
     columns = _columns_for(console, overview)
     cells = list(chain.from_iterable(columns.values()))
@@ -156,7 +175,7 @@ def _captioned_table(overview: Overview, console: Console) -> list[RenderableTyp
 
 
 def _notes(overview: Overview) -> list[Text]:
-    """The lines below the table, the most important first."""
+    """Return the lines below the table, the most important first."""
     notes = [Text(visible(line), "yellow") for line in overview.caveats]
     one_line_each = len(overview.remarks) > MAX_WRAPPED_REMARKS
     for remark in overview.remarks:
@@ -167,7 +186,8 @@ def _notes(overview: Overview) -> list[Text]:
 
 
 def _columns_for(console: Console, overview: Overview) -> dict[str, list[str]]:
-    """The cells by head. A terminal gets the columns that fit."""
+    """Return the table's columns, as lists of cells by head. A narrow terminal first loses the intervals, and then
+    whole columns."""
     columns = _columns(overview)
     if console.is_terminal:
         if _table_width(_widths(columns)) > console.width:
@@ -186,7 +206,7 @@ def _overview_table(columns: Mapping[str, list[str]]) -> Table:
 
 
 def _columns(overview: Overview, interval: str = " ({})") -> dict[str, list[str]]:
-    """The cells by head. `interval` is the format of an interval after its value."""
+    """Return all columns, as lists of cells by head. `interval` is the format string of an interval after its value."""
     rows = [overview.cells(row, interval) for row in overview.rows]
     columns = {}
     for head, *cells in zip(overview.head, *rows, strict=True):
@@ -195,8 +215,11 @@ def _columns(overview: Overview, interval: str = " ({})") -> dict[str, list[str]
 
 
 def _least_needed_first(overview: Overview, columns: Mapping[str, list[str]]) -> list[str]:
-    """The heads of the columns that a narrow terminal may leave out. The share that the suite asks about stays
-    longest, apart from sharpness, which has no other column."""
+    """Return the heads of the columns that a narrow terminal may drop, in the order of dropping them.
+
+    The first share of the base is the one that the suite asks about, so it stays longer than the other shares. Only the
+    share of sharpness outlasts it, because sharpness has no other column.
+    """
     accuracy, sharpness = "prompt accuracy", "sharpness kept"
     shares = [head for head in overview.shares_head if head != sharpness]
     main_share, other_shares = shares[:1], shares[1:]
@@ -210,7 +233,7 @@ def _least_needed_first(overview: Overview, columns: Mapping[str, list[str]]) ->
 
 
 def _widths(columns: Mapping[str, list[str]]) -> dict[str, int]:
-    """The width of each column if its head is wrapped."""
+    """Return the width that each column needs if its head is wrapped between words, by head."""
     return {head: max(map(cell_len, [*head.split(), *cells])) for head, cells in columns.items()}
 
 
@@ -219,8 +242,11 @@ def _table_width(widths: Mapping[str, int]) -> int:
 
 
 def _fitted(columns: Mapping[str, list[str]], width: int, optional: Sequence[str]) -> dict[str, list[str]]:
-    """The cells by head, for a terminal of this width. Heads are wrapped. The `optional` columns are dropped in their
-    order until the table fits; if it still does not, the models' names are folded."""
+    """Return the columns that fit into a terminal of this `width`, by their wrapped heads.
+
+    The `optional` columns are dropped in their order until the table fits. If it is still too wide, the models' names
+    are wrapped too.
+    """
     widths = _widths(columns)
     excess = _table_width(widths) - width
     for head in optional:
@@ -234,8 +260,11 @@ def _fitted(columns: Mapping[str, list[str]], width: int, optional: Sequence[str
 
 
 def left_out(result: Result, path: Path) -> Iterator[str]:
-    """The samples that lack a value, with the reason; one line each for the first few, and a line that says where the
-    others are listed. The table counts the prompts without any sample."""
+    """Yield lines on the samples that are not part of a result's means. `path` is its result.json.
+
+    The first few samples without a value get a line each, with the reason. One more line says where the others are
+    listed, and another counts the samples of other sizes or frame rates.
+    """
     reasons = {}
     other_format_count = 0
     for sample, problems in result.problems.items():

@@ -1,4 +1,11 @@
-"""The plot of what each model keeps against what it costs. Positions are in percent of the plot, from its top left."""
+"""Computes the plots of quality against cost on the page of several models.
+
+There is a plot for each topic, such as motion or diversity. Its x axis is the cost of a sample, in seconds or in
+network evaluations (NFE). Its y axis is the share that a model keeps of the base's value; the base is the model that
+the others are compared with.
+
+templates/overview.html.j2 draws the plots. Positions are in percent of the plot, from its top left.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +24,7 @@ MAX_TICKS = 7  # on the axis of costs
 
 @dataclass(frozen=True)
 class Point:
-    """A model, by the `number` of its row in the table. Its interval runs from `top` to `bottom`."""
+    """One model in a plot. `number` is its row in the table, from 1, and its interval runs from `top` to `bottom`."""
 
     number: int
     description: str
@@ -29,8 +36,13 @@ class Point:
 
 @dataclass(frozen=True)
 class Plot:
-    """One topic against `cost`, on a logarithmic axis. Ticks are a position and its text; `points` run from left to
-    right, and the base keeps everything at `base_y`."""
+    """The plot of one topic.
+
+    cost              the name of the x axis, which is logarithmic
+    x_ticks, y_ticks  the position and the text of each tick
+    base_y            the position of the horizontal line at 100 % of the base
+    points            the models, from left to right
+    """
 
     title: str
     cost: str
@@ -41,8 +53,7 @@ class Plot:
 
 
 def plots(overview: Overview) -> list[Plot]:
-    """A plot for each topic in which the models differ, of the models that were timed; none if there are fewer than
-    two. The cost is seconds, or NFE if the times cannot be compared. Unreliable seconds get no plot."""
+    """Return a plot for each topic in which the models differ. There are no plots unless two models have a cost."""
     cost_name, costs = _costs(overview)
     if len(costs) < 2:
         return []
@@ -66,10 +77,12 @@ def _costs(overview: Overview) -> tuple[str, dict[int, float]]:
 
 
 def _models_differ(overview: Overview, topic: str) -> bool:
+    """Return whether any model's share of the base in this topic, as rounded for the table, is not 100 %."""
     return any(row.kept[topic].percent != WHOLE_SHARE.percent for row in overview.rows if topic in row.kept)
 
 
 def _plot(overview: Overview, topic: str, title: str, cost_name: str, costs: dict[int, float]) -> Plot:
+    """Return the plot of one topic. It leaves out a model whose gain in the topic may only come from its artefacts."""
     shares = {}
     for number, row in enumerate(overview.rows, 1):
         kept = WHOLE_SHARE if row is overview.base else row.kept.get(topic)
@@ -96,7 +109,10 @@ def _plot(overview: Overview, topic: str, title: str, cost_name: str, costs: dic
 
 
 def log_ticks(low: float, high: float) -> list[float]:
-    """Round values between two positive numbers, as many as fit on a logarithmic axis."""
+    """Return round values between two positive numbers, for a logarithmic axis.
+
+    It tries ever fewer ticks for each power of ten, until at most MAX_TICKS remain or only the powers are left.
+    """
     powers = range(math.floor(math.log10(low)), math.ceil(math.log10(high)) + 1)
     for digits in (1, 1.5, 2, 3, 4, 5, 7), (1, 2, 5), (1,):
         candidates = [digit * 10.0**power for power in powers for digit in digits]

@@ -1,6 +1,11 @@
-"""How many samples of each model have each visible artefact: a folded table for reports, and lines for a terminal.
+"""The table that counts how many samples of each model have each visible artefact, such as flicker or a frozen clip.
 
-A count is no alarm, because sound models have artefacts too. Only a comparison can fail it.
+Reports show the table folded, and the terminal shows a line or two from it. `unpaired_table` fills it from results
+alone. A comparison adds more (comparison_report/artefact_table.py): it pairs each sample with its partner, which is the
+sample for the same prompt from the base, the model that the others are compared with.
+
+A count alone is no alarm, because sound models have artefacts too. Only a comparison can fail it. But samples that are
+ruined, that is, blank, pure noise or frozen, are named outside the table.
 """
 
 from __future__ import annotations
@@ -19,10 +24,21 @@ NOT_COUNTED = "–"
 
 @dataclass(frozen=True)
 class ModelCount:
-    """`affected` of one model's `total` samples have the artefact `name`. `prompts` are their ids, and `files` their
-    display names. A comparison adds the count `in_base`, whether the rise `stands_out`, and whether it `failed`.
-    `in_pairs` is the comparison's own count, if it left out some affected samples. `is_part` is true if the artefact is
-    judged only as part of a joint count."""
+    """How many samples of one model have one artefact.
+
+    name        the artefact's key in artefacts/faults.py
+    affected    the number of samples that have it, out of `total`
+    prompts     the prompt ids of these samples
+    files       the names under which these samples are listed
+
+    Only a comparison with the base sets the other fields:
+
+    in_base     the base's count in that comparison
+    stands_out  whether the rise over the base stands out
+    failed      whether the count has failed the comparison
+    in_pairs    the comparison's own count, if it left out some of the affected samples
+    is_part     whether the artefact is only judged together with others, in a joint count
+    """
 
     name: str
     affected: int
@@ -42,8 +58,11 @@ class ModelCount:
 
 @dataclass(frozen=True)
 class ArtefactTable:
-    """`columns` has the counts by the model's label, the base first, and by the artefact's description, such as "stand
-    still". `what` is "clips" or "images"."""
+    """A table with a column for each model, the base first, and a row for each artefact.
+
+    what     the word for the samples: "clips" or "images"
+    columns  the counts by the model's label, and then by the artefact's description, such as "stand still"
+    """
 
     what: str
     columns: Mapping[str, Mapping[str, ModelCount]]
@@ -69,8 +88,11 @@ class ArtefactTable:
         )
 
     def cell(self, label: str, artefact: str) -> str:
-        """Such as "31 of 220". The base's count follows if this model's comparison has another count than the base's
-        column, because it has fewer prompts or the artefact is relative to a partner."""
+        """Return the text of a cell, such as "31 of 220" or "31 of 220 (base: 4): FAILED".
+
+        The base's count is added if this model's comparison found another count than the base's column shows. That
+        happens if the comparison has fewer prompts, or if the artefact is detected relative to a partner.
+        """
         count = self.columns[label].get(artefact)
         if count is None:
             return NOT_COUNTED
@@ -84,12 +106,16 @@ class ArtefactTable:
         return f"{text}: FAILED" if count.failed else text
 
     def is_ruin(self, count: ModelCount) -> bool:
-        """Whether these samples are ruined. Clips that stand still are not, if the base has about as many."""
+        """Return whether this is a count of ruined samples: blank, pure noise or frozen.
+
+        A sound clip may stand still too, so among several models such clips only count if their rise stands out.
+        """
         if not count.prompts or count.name not in TOTAL_FAILURES:
             return False
         return detectors()[count.name].unambiguous or count.stands_out or len(self.columns) == 1
 
     def ruined_prompts(self) -> set[str]:
+        """Return the ids of the prompts for which any model has a ruined sample."""
         prompts: set[str] = set()
         for column in self.columns.values():
             for count in filter(self.is_ruin, column.values()):
@@ -97,7 +123,7 @@ class ArtefactTable:
         return prompts
 
     def ruined_lines(self) -> list[str]:
-        """The names of the ruined samples, such as "Clips of dmd that show nothing: cat.mp4, dog.mp4"."""
+        """Return lines that name the ruined samples, such as "Clips of dmd that show nothing: cat.mp4, dog.mp4"."""
         lines = []
         for label, column in self.columns.items():
             samples = self.what.capitalize() + (f" of {label}" if len(self.columns) > 1 else "")
@@ -107,12 +133,15 @@ class ArtefactTable:
         return lines
 
     def in_one_line(self) -> str:
-        """A single model's counts, such as "Visible artefacts: 2 of 20 clips stand still; 3 flicker". Of
-        several models, the line only names the rises that stand out but do not fail."""
+        """Return the table in one line, such as "Visible artefacts: 2 of 20 clips stand still; 3 flicker".
+
+        For several models, the line only names the rises that stand out but do not fail.
+        """
         clauses = self._counts_in_words() if len(self.columns) == 1 else self._rises_in_words()
         return f"Visible artefacts: {'; '.join(clauses)}" if clauses else "Visible artefacts"
 
     def _counts_in_words(self) -> list[str]:
+        """Return a clause for each artefact of a single model. Only the first clause says out of how many samples."""
         (column,) = self.columns.values()
         clauses: list[str] = []
         for artefact in self.artefacts:
@@ -121,6 +150,7 @@ class ArtefactTable:
         return clauses
 
     def _rises_in_words(self) -> list[str]:
+        """Return a clause for each model whose artefacts have risen, such as "more clips of dmd flicker"."""
         clauses = []
         for label, column in self.columns.items():
             risen = []
@@ -134,8 +164,11 @@ class ArtefactTable:
         return clauses
 
     def prompts_to_show(self) -> dict[str, list[str]]:
-        """The prompts that deserve a look, by artefact. Among several models, these are the prompts with ruined samples
-        or with an artefact that stands out."""
+        """Return the ids of the prompts that a page should show, by the artefact's description.
+
+        For a single model, these are all affected prompts. For several models, they are the prompts with ruined samples
+        or with an artefact that stands out.
+        """
         prompts: dict[str, list[str]] = {artefact: [] for artefact in self.artefacts}
         for column in self.columns.values():
             for artefact, count in column.items():
@@ -145,20 +178,26 @@ class ArtefactTable:
 
 
 def unpaired_table(by_label: Mapping[str, SavedResult]) -> ArtefactTable:
-    """The table of the artefacts that each result shows without a base to compare with."""
+    """Return the table of the artefacts that can be detected in each result alone, without comparing it with a base."""
     first = next(iter(by_label.values()))
     what = "clips" if any(row["frames"] not in ("0", "1") for row in first.items) else "images"
     return ArtefactTable(what, {label: _unpaired_counts(saved) for label, saved in by_label.items()})
 
 
 def is_read_exactly(artefact: str, saved: SavedResult) -> bool:
-    """Whether a test world's reader says exactly what this artefact only guesses from thumbnails: whether samples show
-    their own prompts. Many of a world's prompts look alike."""
+    """Return whether this artefact need not be counted, because the result has an exact measure of the same thing.
+
+    The artefacts "twin" and "stranger" guess from thumbnails whether samples show their prompts. In a built-in test
+    world many prompts look alike, and the metric `fidelity` answers that question exactly.
+    """
     return artefact in ("twin", "stranger") and saved.result.metric("fidelity") is not None
 
 
 def _unpaired_counts(saved: SavedResult) -> dict[str, ModelCount]:
-    """The counts that need no partner, by description, as far as the result has their statistics."""
+    """Return one result's counts of the artefacts that need no partner, by description.
+
+    An artefact is skipped if the result lacks the statistics to detect it.
+    """
     rows = [row for row in saved.items if row.get("look") and row["frames"] != "0"]  # readable, and with a thumbnail
     if not rows:
         return {}
