@@ -71,8 +71,10 @@ def compare(
     from .judging.comparison import Comparison
     from .render.comparison_report.comparison_page import shown
 
-    sides, gates_file = (as_path("base", base), as_path("student", student)), optional(as_path, "gates", gates)
-    same_noise, settings = as_flag("same_noise", same_noise), _settings("pdmd.compare", settings, COMPARISON_SETTINGS)
+    sides = as_path("base", base), as_path("student", student)
+    gates_file = optional(as_path, "gates", gates)
+    same_noise = as_flag("same_noise", same_noise)
+    settings = _settings("pdmd.compare", settings, COMPARISON_SETTINGS)
     with restoring_bars():
         comparison = as_pairs_or_sets(*sides, gates_file if gates else None, same_noise, **settings)
         return shown(comparison) if isinstance(comparison, Comparison) else comparison
@@ -123,22 +125,28 @@ def results(folder: Folder, **settings: Any) -> DataFrame:
     from .results.saved import saved_in
     from .results.values import sample_frame
 
-    path, settings = as_path("folder", folder), _settings("pdmd.results", settings, ("gates", "same_noise"))
-    saved = saved_in(path)
-    if saved and settings.get("metrics"):
+    path = as_path("folder", folder)
+    settings = _settings("pdmd.results", settings, ("gates", "same_noise"))
+    result_files = saved_in(path)
+    if not result_files:
+        result_files = _measure_folder(path, settings)
+    elif settings.get("metrics"):
         from .compare.steps import checked_metrics
 
-        checked_metrics(settings["metrics"], *saved)
-    if not saved:
-        from .compare.pair.sides import pair
-        from .compare.steps import results_of
-        from .judging.gate_files import read_gates
+        checked_metrics(settings["metrics"], *result_files)
+    return sample_frame(result_files, path)
 
-        if isinstance(settings.get("gates"), Path):
-            settings["gates"] = read_gates(settings["gates"])
-        with restoring_bars():
-            saved = results_of(pair([path], **settings))
-    return sample_frame(saved, path)
+
+def _measure_folder(folder: Path, settings: dict[str, Any]) -> list[Path]:
+    """Measure a folder of videos or images, and return the paths of the result.json files."""
+    from .compare.pair.sides import pair
+    from .compare.steps import results_of
+    from .judging.gate_files import read_gates
+
+    if isinstance(settings.get("gates"), Path):
+        settings["gates"] = read_gates(settings["gates"])
+    with restoring_bars():
+        return results_of(pair([folder], **settings))
 
 
 def _settings(function: str, settings: dict[str, Any], further: Iterable[str]) -> dict[str, Any]:
@@ -150,7 +158,9 @@ def _settings(function: str, settings: dict[str, Any], further: Iterable[str]) -
     internal = "models media reports needed gated same_seed stored_base gates until_decided flow_chooser".split()
     of_request = [field.name for field in fields(Request) if field.name not in internal]
     values = checked(function, settings, [*of_request, *FOLDER_SETTINGS, *further])
-    return values | ({"suite": as_text("suite", values["suite"])} if "suite" in values else {})
+    if "suite" in values:
+        return values | {"suite": as_text("suite", values["suite"])}
+    return values
 
 
 @ordinary_modes()
@@ -163,10 +173,10 @@ def optical_flow(clip: Clip, device: str = "cpu", weights: Folder | None = None,
     from .scoring.flow_pass import mean_flow
     from .scoring.python_inputs import measure_clip
 
-    raft = _network("raft", device, weights, fetch)
+    load_raft = _network_loader("raft", device, weights, fetch)
 
     def flow_of(frames: Frames, _: Fraction | None) -> float:
-        return mean_flow(frames, raft())
+        return mean_flow(frames, load_raft())
 
     with _measuring("optical_flow"):
         return measure_clip(clip, flow_of, moving=True)
@@ -198,13 +208,14 @@ def dynamic_degree(
     from .scoring.flow_pass import dynamic_verdict
     from .scoring.python_inputs import measure_clip
 
-    raft, stated_fps = _network("raft", device, weights, fetch), _as_fps(fps)
+    load_raft = _network_loader("raft", device, weights, fetch)
+    stated_fps = _as_fps(fps)
 
     def is_dynamic(frames: Frames, file_fps: Fraction | None) -> bool:
         frame_rate = as_fraction(stated_fps) if stated_fps else file_fps
         if frame_rate is None:
             raise UserError("dynamic_degree: the clip has no frame rate; pass fps=")
-        return dynamic_verdict(frames, frame_rate, raft(), stop_early=True).dynamic
+        return dynamic_verdict(frames, frame_rate, load_raft(), stop_early=True).dynamic
 
     with _measuring("dynamic_degree"):
         return measure_clip(clip, is_dynamic, moving=True)
@@ -225,10 +236,10 @@ def dinov3_similarity(
     from .scoring.python_inputs import middle_frames
 
     _check_one_batch("dinov3_similarity", device)
-    dinov3 = _network("dinov3", device, weights, fetch)
+    load_dinov3 = _network_loader("dinov3", device, weights, fetch)
     with _measuring("dinov3_similarity"):
         pixels = middle_frames(images)
-        return dinov3_similarity(SeedsView("", pixels, dinov3()))
+        return dinov3_similarity(SeedsView("", pixels, load_dinov3()))
 
 
 @ordinary_modes()
@@ -244,10 +255,10 @@ def lpips(images: Iterable[Clip], device: str = "cpu", weights: Folder | None = 
     from .scoring.python_inputs import middle_frames
 
     _check_one_batch("lpips", device)
-    trunk = _network("lpips_trunk", device, weights, fetch)
+    load_trunk = _network_loader("lpips_trunk", device, weights, fetch)
     with _measuring("lpips"):
         pixels = middle_frames(images)
-        return lpips(SeedsView("", pixels, trunk()))
+        return lpips(SeedsView("", pixels, load_trunk()))
 
 
 @ordinary_modes()
@@ -266,10 +277,12 @@ def prompt_match(
     """
     from .scoring.python_inputs import measure_clip
 
-    judge, text, stated_fps = _network("qwen_vl", device, weights, fetch), as_text("prompt", prompt), _as_fps(fps)
+    load_model = _network_loader("qwen_vl", device, weights, fetch)
+    text = as_text("prompt", prompt)
+    stated_fps = _as_fps(fps)
 
     def match_of(frames: Frames, file_fps: Fraction | None) -> float:
-        return judge().shows(text, frames, stated_fps or file_fps)
+        return load_model().shows(text, frames, stated_fps or file_fps)
 
     with _measuring("prompt_match"):
         return measure_clip(clip, match_of)
@@ -284,15 +297,16 @@ def _as_fps(fps: object) -> float | None:
 
 def _check_one_batch(metric: str, second_argument: object) -> None:
     """Raises UserError for a second batch of images, which other libraries' functions of this name take."""
-    is_array, is_picture = getattr(second_argument, "ndim", 0) > 0, hasattr(second_argument, "getpixel")
-    if is_array or is_picture or isinstance(second_argument, list | tuple):
+    is_array = getattr(second_argument, "ndim", 0) > 0
+    is_pil_image = hasattr(second_argument, "getpixel")
+    if is_array or is_pil_image or isinstance(second_argument, list | tuple):
         raise UserError(
             f"{metric} takes one list or batch of two or more images, and averages over all pairs; for two images call "
             f"pdmd.{metric}([first, second])"
         )
 
 
-def _network(name: str, device: object, weights: object, fetch: object) -> Callable[[], Any]:
+def _network_loader(name: str, device: object, weights: object, fetch: object) -> Callable[[], Any]:
     """Convert the arguments that choose a network, and return a function that loads it. Loading takes seconds, so it
     waits until the samples have been read."""
     path = None if isinstance(weights, str) and not weights else optional(as_path, "weights", weights)

@@ -62,17 +62,17 @@ def generate(
         call_model(model.warm_up, generation, generation.samples()[:1])
         check_length(generation, getattr(model, "first_length", 0))
 
-    # What is missing?
+    # Find what is missing. A key is a sample's identity. With --until-decided, a round wants only some planned samples.
     planned = {generation.identity(prompt, seed): (prompt, seed) for prompt, seed in generation.samples()}
-    wanted = {key: sample for key, sample in planned.items() if generation.is_in_round(sample[0])}
+    wanted = {key: (prompt, seed) for key, (prompt, seed) in planned.items() if generation.is_in_round(prompt)}
     check_old = partial(check_old_samples, generation, out, planned, log) if is_function and not continues else None
     samples = resume_on_all_ranks(generation, out, planned, shard, check_old)
     missing = wanted.keys() - samples.keys()
     batches = shard.own_batches(list(planned), missing, generation.batch_size)
 
     # Make it, and save it.
-    total = len(wanted.keys() & {*samples}.union(*batches))
     done = len(wanted.keys() & samples.keys())
+    total = done + sum(len(missing.intersection(batch)) for batch in batches)
     progress(done, total)
     if shard.rank == 0 and batches:
         print_outlook(generation, generation.batch_size * len(batches))
@@ -106,7 +106,10 @@ def generate_batches(
     until the next batch."""
     model: Any = generation.model
     method = model.generate_without_copy if without_copy else model.generate
-    padded = [[*batch, *[batch[-1]] * (generation.batch_size - len(batch))] for batch in batches]
+    padded = []
+    for batch in batches:
+        padding = [batch[-1]] * (generation.batch_size - len(batch))
+        padded.append([*batch, *padding])
     if padded and not is_warm and getattr(model, "stopwatch", None):
         call_model(model.warm_up, generation, padded[0])
     for number, (batch, rows) in enumerate(zip(batches, padded, strict=True)):
@@ -132,12 +135,13 @@ def check_old_samples(
     The engine behind the function may have changed, and a cache that leaks from call to call still gets the very first
     sample right. The calls come in their old order, since a function may have state.
     """
-    name, keys = generation.model.name, list(old)[:REDRAWN_SAMPLES]
+    name = generation.model.name
+    keys = list(old)[:REDRAWN_SAMPLES]
     batches = generate_batches(replace(generation, batch_size=1), [[wanted[key]] for key in keys])
     redrawn = [NewSample(key, *wanted[key], batch[0]) for key, batch in zip(keys, batches, strict=True)]
     with TemporaryDirectory() as folder:  # so that old and new have the same loss from compression
-        again = {new.identity: Path(folder, save_sample(generation, Path(folder), new).file) for new in redrawn}
-        is_unchanged = all(look_alike(again[key], out / old[key].file) for key in keys)
+        new_files = {new.identity: Path(folder, save_sample(generation, Path(folder), new).file) for new in redrawn}
+        is_unchanged = all(look_alike(new_files[key], out / old[key].file) for key in keys)
     if is_unchanged:
         log(f"{name}: reusing {len(old)} samples of an earlier run; to make them again, choose another --out")
         return

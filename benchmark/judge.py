@@ -68,7 +68,8 @@ class Verdict:
 def judge_all(results: Mapping[str, SavedResult], gates: Gates | None = None) -> dict[str, Verdict]:
     """Judge each further result against the first one. Raises UserError if the results cannot be compared."""
     (_, base), *students = results.items()
-    verdicts, own_gates = {}, gates.source if gates else ""
+    own_gates = gates.source if gates else ""
+    verdicts = {}
     for label, student in students:
         aligned = align_saved(base, student, same_noise=False, by_prompt=False)  # their means share one table
         aligned = with_first_baseline(aligned, student, same_noise=False)
@@ -90,7 +91,8 @@ def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None 
     """
     if gates is not NO_GATES:
         gates = with_user_gates(gates or gates_for(aligned.results), aligned.results)
-    level, round = gates.level, aligned.results.student.result.round
+    overall_level = gates.level  # the confidence of all rounds together
+    round = aligned.results.student.result.round
     if round:
         gates = for_round(gates, round)
     if aligned.first is None:
@@ -98,7 +100,7 @@ def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None 
     else:
         comparison = _against_both_baselines(aligned, aligned.first, replace(gates, share=0.5))
     if round:
-        comparison = replace(comparison, level=level)  # that of all rounds together
+        comparison = replace(comparison, level=overall_level)
     if round and comparison.passed and not round.may_pass:
         comparison = replace(comparison, checks=(*comparison.checks, TOO_EARLY))
     if ballots:
@@ -111,14 +113,18 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
     """The checks of all rules. The worst status among them is the comparison's `verdict`."""
     results = aligned.results
     check_gates(gates, results)
-    pairs = judge_pairs(results, gates)
+    pairs = judge_pairs(results, gates)  # looks for damage in each sample, against the base's sample for its prompt
+
+    # The gates on the metrics and on speed.
     by_metric = {values.metric: values for values in aligned.values}
-    fitted = for_small_frames(gates) if results.has_small_frames else gates
-    outcomes = decide(fitted, by_metric, unjudged_gates(gates, results))
-    outcomes = tuple(_without_doubtful_gain(outcome, fitted, aligned) for outcome in outcomes)
+    gates_for_size = for_small_frames(gates) if results.has_small_frames else gates
+    outcomes = decide(gates_for_size, by_metric, unjudged_gates(gates, results))
+    outcomes = tuple(_without_doubtful_gain(outcome, gates_for_size, aligned) for outcome in outcomes)
     changes, inflated = without_merit(changes_of(aligned, outcomes, gates.level), results)
     timing = speedup(results.base.result.speed, results.student.result.speed)
     checks = [outcome.as_check() for outcome in (*outcomes, *decide_speed(gates, timing))]
+
+    # The counts of missing and damaged samples, and of metrics that artefacts may have `inflated`.
     for check in *check_missing(results), *check_artefacts(results, gates), *pairs.checks, *inflated:
         checks.append(check.allowed() if gates.allows(check.name) else check)
     comparison = Comparison(
@@ -166,6 +172,7 @@ def decide(gates: Gates, paired: Mapping[str, PairedValues], unjudged: Mapping[s
             outcome = Outcome(gate.metric, gate.margin, gate.require, NOT_MEASURED, "not both results have it")
         else:
             outcome = decide_gate(gate, paired[gate.metric], (lower_tail, upper_tail), gates.is_early)
+            # A secondary metric only backs up the primary ones. If it shows no loss, it need not hold up the verdict.
             may_be_skipped = has_primary and not (gates.is_early and may_fail_later(outcome))
             if may_be_skipped and is_secondary_without_loss(outcome, paired[gate.metric]):
                 outcome = replace(outcome, counts=False, needed=None)
@@ -183,10 +190,12 @@ def decide_gate(gate: Gate, paired: PairedValues, tails: tuple[float, float], is
     margin = margin_of(gate, paired)
     rows = [replace(row, status=status_of(row.interval, margin)) for row in rows_of(paired, tails)]
     rows.sort(key=lambda row: (WORST_FIRST.index(row.status), -row.loss))
-    row = rows[0]
-    status, reason = row.status, REASONS[row.status] if row.interval else f"fewer than {MIN_PROMPTS} prompts"
+    worst = rows[0]
+    status, reason = worst.status, REASONS[worst.status]
     if gate.require == NON_INFERIOR and status == UNDECIDED and not is_early:
-        status, reason = FAILED, "the loss is not shown to be below the margin" if row.interval else reason
+        status, reason = FAILED, "the loss is not shown to be below the margin"
+    if worst.interval is None:
+        reason = f"fewer than {MIN_PROMPTS} prompts"
     outcome = Outcome(gate.metric, margin, gate.require, status, reason, rows=tuple(rows))
     return with_sensitivity(outcome, paired, tails)
 
@@ -217,12 +226,13 @@ def for_round(gates: Gates, round: Round) -> Gates:
 def _without_doubtful_gain(outcome: Outcome, gates: Gates, aligned: Aligned) -> Outcome:
     """A gain beyond the margin may be a loss if the metric states no direction, so such a gate must hold in both
     directions. Raises UserError if it needs the direction."""
-    name, code = outcome.metric, code_in(aligned.results.student, outcome.metric)
-    if not (code and outcome.rows) or code.states_direction:
+    name = outcome.metric
+    code = code_in(aligned.results.student, name)  # None for pdmd's own metrics
+    if code is None or code.states_direction or not outcome.rows:
         return outcome
     swapped = {values.metric: replace(values, base=values.student, student=values.base) for values in aligned.values}
     status = next(gate.status for gate in decide(gates, {name: swapped[name]}, {}) if gate.metric == name)
-    if WORST_FIRST.index(status) >= WORST_FIRST.index(outcome.status):
+    if WORST_FIRST.index(status) >= WORST_FIRST.index(outcome.status):  # the other direction is no worse
         return outcome
     line = f'{name} = MetricSpec(unit="no unit", direction=..., of_sample={name})'
     question = f'{name} may have risen, so its gate needs the better direction, "higher" or "lower"; write {line}'

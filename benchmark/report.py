@@ -89,14 +89,14 @@ def overview_of(
     """
     base_row, *rows = model_rows(results, verdicts)
     if same_seed:
-        rows = [_with_pairs(row, base_row, same_seed) for row in rows]
+        rows = [_with_same_seed_columns(row, base_row, same_seed) for row in rows]
     overview = overview_with_sentences(base_row, rows, verdicts, command, started)
     if guessed_base:
         warn_of_fast_base(overview)
     return overview
 
 
-def _with_pairs(row: ModelRow, base: ModelRow, rule: Rule) -> ModelRow:
+def _with_same_seed_columns(row: ModelRow, base: ModelRow, rule: Rule) -> ModelRow:
     """A model's row with its means to the base, and with the number of its samples that are still the base's."""
     try:
         checks = check_all(pairs_of_results(base.saved, row.saved).pairs, rule, quiet=True)

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from dataclasses import asdict, replace
 from pathlib import Path
+from typing import Any
 
 from pdmd._compat.earlier_names import also_accepts
 from pdmd.io.files import write_text
@@ -41,26 +42,20 @@ def make_result(folder: SampleFolder, scorer: Scorer, scored: Scored, out: Path,
     check_anything_measured(folder, scorer, scored, out)
     warn_of_failures(folder, scored)
     encoder = scorer.world_encoder(folder)
-    if encoder and out != base:
+    if encoder and out != base:  # in a built-in test world, the distance to the base's samples is one more metric
         distance = world.against_base(scored, folder, encoder, base, scorer.command)
         scored = replace(scored, outcomes=[*scored.outcomes, distance])
 
-    left_out = {**folder.left_out, **({"prompts": folder.lacking} if folder.lacking else {})}
-    of_user = {metric.name: metric.spec for metric in scorer.metrics_for(folder) if metric.user}
-    origin = provenance.record() | {"command": scorer.command}  # versions, machine and commit
-    origin |= {SPEED: asdict(folder.speed)} if folder.speed else {}
-    origin |= scored.estimators
-    origin |= judging_record(scored.metrics, of_user)
-    origin |= {USER_METRICS: {name: record_of(row) for name, row in of_user.items()}} if of_user else {}
-    codes = {metric.name: asdict(metric.user.code) for metric in scorer.metrics_for(folder) if metric.user}
-    origin |= {USER_CODE: codes} if codes else {}
-    origin |= causes_record(scored.missing, left_out, scorer.flow_chooser)
+    left_out = dict(folder.left_out)  # the reason, by file
+    if folder.lacking:  # some prompts have no sample
+        left_out["prompts"] = folder.lacking
+    origin = _provenance_of(folder, scorer, scored)
     return Result(
         schema_version=SCHEMA_VERSION,
         suite=folder.suite,
         model=folder.name,
         generation=folder.record,
-        provenance=origin,
+        provenance=origin | causes_record(scored.missing, left_out, scorer.flow_chooser),
         expected=folder.prompts,
         metrics=scored.metrics,
         missing=scored.missing,
@@ -68,16 +63,32 @@ def make_result(folder: SampleFolder, scorer: Scorer, scored: Scored, out: Path,
     )
 
 
+def _provenance_of(folder: SampleFolder, scorer: Scorer, scored: Scored) -> dict[str, Any]:
+    """Return how a folder was measured: on which machine, by which networks, and with which metrics of the user's."""
+    metrics = scorer.metrics_for(folder)
+    user_specs = {metric.name: metric.spec for metric in metrics if metric.user}
+    origin = provenance.record() | {"command": scorer.command}
+    if folder.speed:
+        origin[SPEED] = asdict(folder.speed)
+    origin |= scored.estimators
+    origin |= judging_record(scored.metrics, user_specs)
+    if user_specs:
+        origin[USER_METRICS] = {name: record_of(spec) for name, spec in user_specs.items()}
+        origin[USER_CODE] = {metric.name: asdict(metric.user.code) for metric in metrics if metric.user}
+    return origin
+
+
 @also_accepts("pdmd.benchmark.compat:write_result")
 def write_result(result: Result, scored: Scored, out: Path) -> None:
     """Write the tables and the embeddings. result.json comes last, so it marks a complete result."""
     write_text(out / "items.csv", items_csv(scored.items))
     if scored.prompts:
-        names = [metric.name for metric in result.metrics if any(metric.name in p.values for p in scored.prompts)]
+        has_prompt_values = {name for prompt in scored.prompts for name in prompt.values}
+        names = [metric.name for metric in result.metrics if metric.name in has_prompt_values]
         write_text(out / "prompts.csv", prompts_csv(scored.prompts, names))
     for file in embeddings.WORLD, embeddings.DINOV3, embeddings.DINOV2:
         embeddings.save(embeddings_of(scored.items, file), out / file)
-    of_samples = {item.sha256: item.signature for item in scored.items if item.signature and item.sha256}
-    signatures.save({**of_samples, **scored.input_signatures}, out / signatures.FILE)
+    sample_signatures = {item.sha256: item.signature for item in scored.items if item.signature and item.sha256}
+    signatures.save({**sample_signatures, **scored.input_signatures}, out / signatures.FILE)
     delete_reports(out)  # they describe an earlier result
     save(result, out / "result.json")

@@ -40,19 +40,21 @@ from .score import score
 
 def run_benchmark(request: Request) -> tuple[list[Path], Overview | None]:
     """Returns the path of each result.json, and the table of all results if several can be compared."""
-    same_seed, start = same_seed_rule(request), time.time()
+    same_seed = same_seed_rule(request)
+    start = time.time()
     gates = read_gates(request.gates) if request.gates else None
     files = make_results(request, request.match_media(), gates)
-    rows = request.table_rows(files)
-    if len(rows) < 2:
+    files_to_compare = request.table_rows(files)
+    if len(files_to_compare) < 2:
         return files, None
 
     delete_reports(request.out)  # they may describe other results
     try:
         with ordinary_modes():
-            results = with_base_first(rows, request.base_file)
+            results = with_base_first(files_to_compare, request.base_file)
             verdicts = judge_all(results, gates)
-            overview = overview_of(results, verdicts, request.command, same_seed, not request.base_file, start)
+            guessed_base = not request.base_file
+            overview = overview_of(results, verdicts, request.command, same_seed, guessed_base, start)
             write_joint_report(results, overview, request.out)
     except UserError as error:
         log(f"no joint report: {error}")

@@ -112,36 +112,39 @@ def score_clip(
     """The values of one clip. It is scored while it is decoded, so only a few frames are in memory. One pass serves the
     flow, the statistics of artefacts, DINOv2 and the pages; each metric that needs all frames gets a further pass."""
     (sample,) = samples
-    of_sample = [metric for metric in metrics if metric.spec.of_sample]
-    passes = 1 + sum(not metric.spec.key_frames for metric in of_sample)
+    sample_metrics = [metric for metric in metrics if metric.spec.of_sample]
+    passes = 1 + len([metric for metric in sample_metrics if not metric.spec.key_frames])
 
     def score_frames(video: Clip) -> Item:
-        clip = Item.of(sample)
+        item = Item.of(sample)
         in_memory = video.whole() if folder.reader else None  # a test world's clips are small
         all_frames = video if in_memory is None else in_memory
-        statistics, kept = ClipStatistics(all_frames, video.fps), KeptFrames(video, scorer)
-        clip.height, clip.width, frames = with_size(kept.watch(FramesWithProgress(statistics, task, passes)))
-        clip.frames = len(video)
-        clip.fps = "" if video.still else str(video.fps or "")  # a clip that stands still fits every frame rate
 
-        score_flow(clip, video, frames, scorer.flow, metrics)
-        for _ in frames:  # the rest, if the flow ended early
+        # The first pass. On their way to the flow, the frames run through `statistics`, and `kept` picks out a few.
+        statistics, kept = ClipStatistics(all_frames, video.fps), KeptFrames(video, scorer)
+        item.height, item.width, frames = with_size(kept.watch(FramesWithProgress(statistics, task, passes)))
+        item.frames = len(video)
+        item.fps = "" if video.still else str(video.fps or "")  # a clip that stands still fits every frame rate
+        score_flow(item, video, frames, scorer.flow, metrics)
+        for _ in frames:  # finish the pass, if the flow ended early
             pass
         kept.keep()
+
+        # The other metrics. Some need only the key frames: the first, the middle and the last.
         text = f"{folder.first_frame(sample)} {sample.prompt}".strip()
-        for metric in of_sample:
+        for metric in sample_metrics:
             seen = statistics.key_frames if metric.spec.key_frames else FramesWithProgress(all_frames, task, passes)
-            view = SampleView(text, seen, video.fps, metric.estimator, clip.facts, video.path, scorer.device)
-            record(clip, metric.name, partial(value_of_sample, metric, view))
+            view = SampleView(text, seen, video.fps, metric.estimator, item.facts, video.path, scorer.device)
+            record(item, metric.name, partial(value_of_sample, metric, view))
         if in_memory is not None:
-            world.score_reading(clip, in_memory, folder, sample, scorer, metrics)
-        clip.statistics, clip.signature = statistics.values(), statistics.signature().as_text()
-        clip.problems = dict(sorted(clip.problems.items()))
-        return clip
+            world.score_reading(item, in_memory, folder, sample, scorer, metrics)
+        item.statistics, item.signature = statistics.values(), statistics.signature().as_text()
+        item.problems = dict(sorted(item.problems.items()))
+        return item
 
     try:
         return PromptScore([folder.read_through(sample, score_frames, moving=True)])
-    except MetricError:
+    except MetricError:  # an error in a user's metric stops the run
         raise
     except UserError as error:
         return PromptScore([Item.unreadable_clip(sample, [m.name for m in metrics], folder.without_folder(error))])
@@ -154,7 +157,8 @@ def score_flow(clip: Item, video: Clip, frames: Iterable[np.ndarray], flow: Flow
     """
     frame_gap = kept_interval(video.fps)  # VBench also needs the flow between frames that are this far apart
     clip.facts = {"interval": frame_gap, "pair_scores": None}
-    size, marks_blank_pairs = (clip.frames, clip.height, clip.width), guesses_on_blank_frames(flow)
+    size = clip.frames, clip.height, clip.width
+    marks_blank_pairs = guesses_on_blank_frames(flow)  # RAFT reports motion even in blank frames
     meters = {}
     for metric in sorted(metrics, key=lambda metric: metric.position):
         if metric.spec.of_flow:
@@ -178,7 +182,8 @@ def score_images(
 ) -> PromptScore:
     """The values of one prompt's images. Of a clip, pdmd's own metrics see the middle frame. If one image is missing,
     the prompt has no value at all."""
-    prompt, pictures = PromptScore([*map(Item.of, samples)]), list[np.ndarray]()
+    prompt = PromptScore([Item.of(sample) for sample in samples])
+    pictures: list[np.ndarray] = []
     for item, sample in zip(prompt.items, samples, strict=True):
         task.advance(1 / len(samples))
         try:
@@ -189,7 +194,8 @@ def score_images(
         pictures.append(picture)
         for metric in metrics:
             if metric.spec.of_sample:
-                seen, file = key_frames if metric.spec.key_frames else picture[None], folder.file_of(sample)
+                seen = key_frames if metric.spec.key_frames else picture[None]
+                file = folder.file_of(sample)
                 view = SampleView(item.prompt, seen, None, metric.estimator, item.facts, file, scorer.device)
                 if metric.user and item.frames > 1:
                     formula = partial(folder.read_through, sample, partial(value_of_clip, metric, view))

@@ -74,13 +74,17 @@ def subset_interval(amounts: np.ndarray, weights: np.ndarray, tails: tuple[float
     """
     power = int(np.clip(math.ceil(math.log2(SUBSETS_IN_A_TAIL / min(tails))), SUBSET_POWER, MAX_SUBSET_POWER))
     sums = _subset_sums(np.stack([_checked(amounts), _checked(weights)], axis=1), power)
-    counts = (amounts != 0) | (weights != 0)
+    is_counted = (amounts != 0) | (weights != 0)
     with np.errstate(divide="ignore", invalid="ignore"):
-        of_subsets, of_prompts = sums[:, 0] / sums[:, 1], amounts[counts] / weights[counts]
-    low, low_factor = _quantile(of_subsets, of_prompts, tails[0])
-    negative_high, high_factor = _quantile(-of_subsets, -of_prompts, tails[1])
+        subset_ratios = sums[:, 0] / sums[:, 1]
+        prompt_ratios = amounts[is_counted] / weights[is_counted]
+    low, low_factor = _quantile(subset_ratios, prompt_ratios, tails[0])
+    negated_high, high_factor = _quantile(-subset_ratios, -prompt_ratios, tails[1])
+    high = -negated_high
+    # The factors are 1, except with very few prompts, where they move the ends outwards. A negative lower end stays as
+    # it is, since it decides nothing.
     low = min(low, low * low_factor)
-    high = max(-negative_high / high_factor, -negative_high * high_factor)
+    high = max(high / high_factor, high * high_factor)
     return Interval(low, high, 1 - sum(tails), "from subsets of the prompts")
 
 
@@ -99,7 +103,7 @@ def _subset_sums(terms: np.ndarray, power: int) -> np.ndarray:
     return sums
 
 
-def _quantile(of_subsets: np.ndarray, of_prompts: np.ndarray, tail: float) -> tuple[float, float]:
+def _quantile(subset_ratios: np.ndarray, prompt_ratios: np.ndarray, tail: float) -> tuple[float, float]:
     """The quantile `tail` of the subsets' values, where an empty subset (NaN) counts as the lowest, and a factor.
 
     No quantile is below the lowest single prompt, which is too high with the probability 2^-n. If that exceeds the
@@ -107,10 +111,10 @@ def _quantile(of_subsets: np.ndarray, of_prompts: np.ndarray, tail: float) -> tu
     chosen so that the spread of real students keeps the false alarms within their limit (reports/gates). A negative
     lower end stays, since it decides nothing.
     """
-    n, lowest = len(of_prompts), float(of_prompts.min())
+    n, lowest = len(prompt_ratios), float(prompt_ratios.min())
     if tail < 0.5**n:
         return lowest, (tail * 2**n) ** (1 / max(2, n - 2))
-    ordered = np.sort(np.where(np.isnan(of_subsets), lowest, of_subsets))
+    ordered = np.sort(np.where(np.isnan(subset_ratios), lowest, subset_ratios))
     return float(ordered[int(tail * len(ordered))]), 1.0
 
 
@@ -125,7 +129,8 @@ def hall_interval(values: ArrayLike, level: float = LEVEL) -> Interval | None:
     plain = t_interval(x, level)
     if plain is None or np.ptp(x) == 0:
         return plain
-    n, s, g = len(x), x.std(ddof=1), ((x - x.mean()) ** 3).mean() / x.std() ** 3
+    n, s = len(x), x.std(ddof=1)
+    g = ((x - x.mean()) ** 3).mean() / x.std() ** 3
     if abs(g) < MIN_SKEWNESS:
         return plain
     y = special.stdtrit(n - 1, [(1 + level) / 2, (1 - level) / 2]) / np.sqrt(n)
@@ -138,7 +143,8 @@ def wilson_interval(count: float, n: int) -> Interval | None:
     if n == 0:
         return None
     below, above = _wilson_arms(count / n, n, float(special.ndtri((1 + LEVEL) / 2)))
-    low, high = (count / n - below if count else 0.0), (count / n + above if count < n else 1.0)
+    low = count / n - below if count else 0.0
+    high = count / n + above if count < n else 1.0
     return Interval(low, high, LEVEL, "Wilson over prompts")
 
 
@@ -200,7 +206,9 @@ def sign_flip(differences: ArrayLike) -> PValue:
     x = x[x != 0]
     if len(x) <= EXACT_LIMIT:
         return PValue(_exact_sign_flip(x), "sign flip, exact")
-    rng, observed, as_extreme = np.random.default_rng(SEED), abs(x.sum()) - TIE * abs(x).sum(), 1
+    rng = np.random.default_rng(SEED)
+    observed = abs(x.sum()) - TIE * abs(x).sum()
+    as_extreme = 1  # the observed signs
     rows = max(4, BLOCK // len(x) // 4 * 4)  # a generator draws 4 bytes at a time: so signs do not depend on the blocks
     for start in range(0, RESAMPLES, rows):
         signs = rng.integers(0, 2, (min(rows, RESAMPLES - start), len(x)), np.int8) * 2 - 1
