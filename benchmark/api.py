@@ -10,8 +10,9 @@
 A clip or image is a file, a tensor, an array, a PIL image, a list of frames, or a pipeline's output. Floats run from 0
 to 1. docs/metrics.md#in-python lists the layouts.
 
-Each function runs in `ordinary_modes`, with its imports: the caller's autocast would change the values, and some
-libraries draw random numbers when they are imported.
+Each function runs in `ordinary_modes`, which sets torch's modes to those of a new process, and afterwards restores the
+caller's modes and random state. The caller's autocast would otherwise change the values. The imports are inside the
+functions too, because some libraries draw random numbers when they are imported.
 """
 
 from __future__ import annotations
@@ -42,11 +43,12 @@ if TYPE_CHECKING:
     from .same_seed.result import SameSeedComparison
     from .unpaired.result import SetComparison
 
-    Folder = str | Path  # or file
-    Clip = Any  # or image, in one of the forms above
+    Folder = str | Path  # the path of a folder or a file
+    Clip = Any  # a clip or an image, in one of the forms above
 
-#: The settings for measuring folders, besides the fields of a Request; and those that only a comparison has.
+#: The settings for measuring folders, besides the fields of a Request.
 FOLDER_SETTINGS = ("suite", "clips", "most_must_pair")
+#: The further settings that only a comparison has.
 COMPARISON_SETTINGS = ("as_sets", "downscale", "needs_pairs", "ballots", "same_seed", "tolerance", "allow")
 
 
@@ -54,12 +56,15 @@ COMPARISON_SETTINGS = ("as_sets", "downscale", "needs_pairs", "ballots", "same_s
 def compare(
     base: Folder, student: Folder, gates: Folder | None = None, same_noise: bool = True, **settings: Any
 ) -> Comparison | SetComparison | SameSeedComparison:
-    """Compare two folders of videos or images, or two saved results.
+    """Compare two folders of videos or images, or two saved results, and return what the `student` has lost.
 
-    Printing the comparison shows the answer in words, and its `verdict` is "passed", "undecided" or "failed". With
-    `same_noise=False`, the two models may have used different seeds. Folders of images whose names have nothing in
-    common are compared as sets, and the verdict is "undecided". With `downscale=True`, samples of different sizes are
-    compared at the smaller size.
+    `base` is the reference, such as the teacher. `gates` is a TOML file that limits the loss in each metric; by default
+    the suite's gates apply. Printing the comparison shows the answer in words, and its `verdict` is "passed",
+    "undecided" or "failed".
+
+    With `same_noise=False`, the two models may have used different seeds. With `downscale=True`, samples of different
+    sizes are compared at the smaller size. Folders of images whose names have nothing in common are compared as sets.
+    No gate judges sets, so their verdict is "undecided" unless files are damaged or nearly all images have an artefact.
 
     Two files, or all pairs with `same_seed=True`, are checked as by `assert_same_sample`, with its `tolerance` and
     `allow`.
@@ -114,7 +119,7 @@ def assert_same_sample(
 
 @ordinary_modes()
 def results(folder: Folder, **settings: Any) -> DataFrame:
-    """Every sample's numbers as a pandas DataFrame: a row per sample, with its prompt, seed, file and each metric.
+    """Return a pandas DataFrame with a row for each sample: its prompt, seed, file and each metric.
 
     A metric of a whole prompt, such as `lpips`, is repeated in the rows of that prompt's samples.
 
@@ -150,7 +155,10 @@ def _measure_folder(folder: Path, settings: dict[str, Any]) -> list[Path]:
 
 
 def _settings(function: str, settings: dict[str, Any], further: Iterable[str]) -> dict[str, Any]:
-    """A function's converted settings. Raises UserError unless they say how to measure, or are among the `further`."""
+    """Check the keyword arguments of the named `function`, and return them converted to their types.
+
+    Raises UserError for a keyword that is neither a setting for measuring nor among the `further` names.
+    """
     if not settings:
         return {}
     from .running.request import Request  # slow to import
@@ -165,7 +173,7 @@ def _settings(function: str, settings: dict[str, Any], further: Iterable[str]) -
 
 @ordinary_modes()
 def optical_flow(clip: Clip, device: str = "cpu", weights: Folder | None = None, fetch: bool = False) -> float:
-    """The mean length of RAFT's optical flow over a clip, in pixels a frame. Higher means more motion.
+    """Return the mean length of RAFT's optical flow over a clip, in pixels a frame. Higher means more motion.
 
     `weights` is a file; by default the cached weights are used, and `fetch` downloads them if they are missing. Raises
     UserError if there are no weights, or if the clip has a single frame.
@@ -184,8 +192,8 @@ def optical_flow(clip: Clip, device: str = "cpu", weights: Folder | None = None,
 
 @ordinary_modes()
 def optical_flow_dis(clip: Clip) -> float:
-    """The mean length of the optical flow by OpenCV's DIS, in pixels a frame. DIS needs no weights, and its values are
-    not comparable with RAFT's."""
+    """Return the mean length of the optical flow by OpenCV's DIS, in pixels a frame. DIS needs no weights, and its
+    values are not comparable with RAFT's."""
     from .features.dis import Dis
     from .scoring.flow_pass import mean_flow
     from .scoring.python_inputs import measure_clip
@@ -198,7 +206,7 @@ def optical_flow_dis(clip: Clip) -> float:
 def dynamic_degree(
     clip: Clip, fps: float | None = None, device: str = "cpu", weights: Folder | None = None, fetch: bool = False
 ) -> bool:
-    """Whether a clip is dynamic by VBench's rule. Frames in memory need `fps`.
+    """Return whether a clip is dynamic by VBench's rule. Frames in memory need `fps`.
 
     `weights` is RAFT's file; by default the cached weights are used, and `fetch` downloads them if they are missing.
     Raises UserError if there are no weights, or if the frame rate is unknown.
@@ -225,7 +233,7 @@ def dynamic_degree(
 def dinov3_similarity(
     images: Iterable[Clip], device: str = "cpu", weights: Folder | None = None, fetch: bool = False
 ) -> float:
-    """The mean cosine similarity of DINOv3's embeddings over all pairs of images. Lower means more diverse.
+    """Return the mean cosine similarity of DINOv3's embeddings over all pairs of images. Lower means more diverse.
     Clips are compared by their middle frames.
 
     `weights` is a file or folder; by default the cached weights are used, and `fetch` downloads them if they are
@@ -244,7 +252,7 @@ def dinov3_similarity(
 
 @ordinary_modes()
 def lpips(images: Iterable[Clip], device: str = "cpu", weights: Folder | None = None, fetch: bool = False) -> float:
-    """The mean LPIPS distance over all pairs of images. Higher means more diverse. Clips are compared by
+    """Return the mean LPIPS distance over all pairs of images. Higher means more diverse. Clips are compared by
     their middle frames.
 
     `weights` is the file of AlexNet or VGG-16, or the name "timm/vgg16.tv_in1k". By default the cached AlexNet is used.
@@ -270,7 +278,7 @@ def prompt_match(
     weights: Folder | None = None,
     fetch: bool = False,
 ) -> float:
-    """The probability, from 0 to 1, with which a vision-language model says that a clip or image shows the prompt.
+    """Return a vision-language model's probability, from 0 to 1, that a clip or image shows the prompt.
 
     `fps` is the frame rate of frames in memory. `weights` is the model's folder; by default the cached model is used,
     and `fetch` downloads it if it is missing. Raises UserError if there are no weights.
@@ -289,14 +297,17 @@ def prompt_match(
 
 
 def _as_fps(fps: object) -> float | None:
-    """A frame rate; None for None and for 0, which libraries report if they do not know it."""
+    """Check and return a frame rate. Return None for None and for 0, which libraries report if they do not know it."""
     rate = optional(as_float, "fps", fps) or None
     check_number("fps", rate, 1e-3, 1e6)
     return rate
 
 
 def _check_one_batch(metric: str, second_argument: object) -> None:
-    """Raises UserError for a second batch of images, which other libraries' functions of this name take."""
+    """Raise UserError if the caller has passed a second batch of images in place of the device.
+
+    That mistake is likely, because other libraries' functions of the same name take two batches.
+    """
     is_array = getattr(second_argument, "ndim", 0) > 0
     is_pil_image = hasattr(second_argument, "getpixel")
     if is_array or is_pil_image or isinstance(second_argument, list | tuple):
@@ -332,11 +343,12 @@ def free_networks() -> None:
 
 @cache
 def _cached_loader(name: str) -> Callable[[str, Path | None, bool], Any]:
-    """A function that loads the network of this name (features/weights.py) and caches the last one that it loaded."""
+    """Return a function that loads the network of this name (features/weights.py), and caches its latest result."""
     return lru_cache(maxsize=1)(partial(_load, name))
 
 
 def _load(name: str, device: str, path: Path | None, fetch: bool) -> Any:
+    """Load a network from the weights at `path`, or from the cached weights. Raises UserError if there are none."""
     from pdmd.teachers.interface import check_device
 
     from .features import load, weights

@@ -1,4 +1,9 @@
-"""The modules, names and arguments that programs for earlier versions of the benchmark use. Today's code uses none."""
+"""Keeps programs working that were written for earlier versions of the benchmark. Today's code uses nothing here.
+
+The tables say where earlier modules and names have moved, and the last line installs an import hook that serves them
+under their old paths (pdmd/_compat/earlier_names.py). The functions accept the arguments of earlier versions, and call
+today's code. The decorator `also_accepts` on today's function hands such calls to them.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +22,7 @@ if TYPE_CHECKING:
     from .scoring.items import Scored
     from .suites import Suite
 
+#: The earlier path of a module -> its path today.
 MOVED_MODULES = {
     "pdmd.benchmark.measuring": "pdmd.benchmark.result",
     "pdmd.benchmark.metric_table": "pdmd.benchmark.metrics.table",
@@ -64,12 +70,12 @@ MOVED_MODULES = {
     "pdmd.benchmark.studies": "pdmd.gpu_test",
     "pdmd.benchmark.studies.gpu": "pdmd.gpu_test",
 }
-#: `result` used to be the file that is results/schema.py now.
+#: The names that earlier programs import from `result`, and that results/schema.py defines today.
 SCHEMA_NAMES = (
     "CORRECT_FILES FailedNetwork HOW_TO_COMPLETE MEND_NETWORK Metric Missing NOT_AVERAGED NoWeights STALE STOPPED "
     "UnusableFiles from_json load_all media_folder"
 )
-#: `metrics` used to be one file. This is where each of its names is now.
+#: The names that earlier programs import from `metrics`, which was one file -> the module in metrics/ that has each.
 FORMULAS = {
     "Dynamic": "dynamic_degree",
     "KEPT_FPS": "dynamic_degree",
@@ -98,6 +104,7 @@ FORMULAS = {
     "word_accuracy": "quality.words_right",
     "words_right": "quality.words_right",
 }
+#: For each module that still exists, the names that have left it -> where each is today, as "module:name".
 MOVED_NAMES = {
     "pdmd.benchmark.compare": {"compare": "pdmd.benchmark.compat:compare"},
     "pdmd.benchmark.result": {
@@ -136,7 +143,7 @@ def compare(
 
 
 def write_result(measured: Result, scored: Scored, reports: bool, folder: Path) -> None:
-    """`measuring.write_result`, which also wrote the reports."""
+    """Write a result and, if `reports` is true, its reports, as the earlier `measuring.write_result` did."""
     from . import report, result
 
     result.write_result(measured, scored, folder)
@@ -153,7 +160,7 @@ def run_suite(
     clips: bool = False,
     **settings: Any,
 ) -> list[Path]:
-    """`run_suite` as version 0.1.0 took its arguments; today it takes a Request."""
+    """Run a benchmark from the arguments that `run_suite` took in version 0.1.0. Today it takes a Request."""
     from dataclasses import replace
 
     from pdmd.media import LOSSLESS

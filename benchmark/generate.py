@@ -50,11 +50,13 @@ def generate(
     continues: bool = False,
     is_warm: bool = False,
 ) -> list[Sample]:
-    """Generate the samples that `out` does not hold yet. Returns the manifest, in the order of the prompts.
+    """Generate the samples that the folder `out` does not hold yet. Return the manifest, in the order of the prompts.
 
-    Each rank generates a share of the batches, and only rank 0 returns all samples. A call that `continues` an earlier
-    round of this process trusts a function's old samples, and a model that `is_warm` needs no warm-up before it is
-    timed. Raises UserError if a file cannot be written.
+    In a distributed run, each rank (`shard`) generates a share of the batches, and only rank 0 returns all samples.
+
+    A model may be a user's Python function, whose old samples are checked before they are reused. That check is skipped
+    if this call `continues` an earlier round of --until-decided in this process. A model that `is_warm` needs no
+    warm-up before it is timed. Raises UserError if a file cannot be written.
     """
     model: Any = generation.model
     is_function = model.identity.get("kind") == FUNCTION
@@ -101,9 +103,11 @@ def generate_batches(
     is_warm: bool = False,
     without_copy: bool = False,
 ) -> Iterator[np.ndarray]:
-    """The pixels of each batch of prompts and seeds, uint8 (n, frames, H, W, 3). A short batch is padded for the model.
-    A model that is being timed warms up first, unless it `is_warm`. `without_copy`, a function's pixels are valid only
-    until the next batch."""
+    """Yield the pixels of each batch of prompts and seeds, as uint8 (n, frames, H, W, 3).
+
+    A short batch is padded for the model. A model that is being timed warms up first, unless it `is_warm`. With
+    `without_copy`, the pixels from a user's function are valid only until the next batch.
+    """
     model: Any = generation.model
     method = model.generate_without_copy if without_copy else model.generate
     padded = []
@@ -130,10 +134,11 @@ def check_old_samples(
     log: Callable[[str], object],
     old: Mapping[str, Sample],
 ) -> None:
-    """Make the first few of a function's old samples again, and set all of them aside if these differ.
+    """Check that a user's function still makes its `old` samples, by making the first few of them again. If these
+    differ, all old samples are set aside.
 
-    The engine behind the function may have changed, and a cache that leaks from call to call still gets the very first
-    sample right. The calls come in their old order, since a function may have state.
+    The engine behind the function may have changed. One sample is not enough, because a cache that leaks from call to
+    call still gets the very first sample right. The calls come in their old order, since a function may have state.
     """
     name = generation.model.name
     keys = list(old)[:REDRAWN_SAMPLES]

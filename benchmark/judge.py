@@ -1,8 +1,10 @@
-"""Step 5, judge: two results become a verdict, which is "passed", "undecided" or "failed".
+"""Step 5, judge: a base's result and a student's result become a verdict, which is "passed", "undecided" or "failed".
 
-`align` (judging/align/) reads both results' CSV files, and pairs each metric's values prompt by prompt. A gate then
-holds the loss in a metric against a margin. The default margins are in gates/SUITE.toml; the flow may lose 20 %.
-Further rules count missing samples and visible artefacts. Every rule returns checks, and the worst is the verdict.
+The base is the reference: the teacher, or a baseline, which is an earlier result that the user has accepted. `align`
+(judging/align/) reads both results' CSV files, and pairs each metric's values prompt by prompt. A gate then tests
+whether the student's loss in a metric stays within a margin. The default margins are in gates/SUITE.toml; for example,
+the flow may lose 20 %. Further rules count missing samples and visible artefacts. Every rule returns checks, and the
+worst check is the verdict.
 
 judging/gates.py lists all rules, with their error rates.
 """
@@ -52,8 +54,11 @@ REASONS = {FAILED: "the loss is shown to exceed the margin", UNDECIDED: "the los
 
 @dataclass(frozen=True)
 class Verdict:
-    """One of several results against their base. If the gates do not fit it, `refusal` says why, and the comparison
-    has no gates. `own_gates` is the file of the user's gates, if there is one."""
+    """The verdict on one of several students against their base.
+
+    If the gates do not fit its result, `refusal` says why, and the `comparison` was made without gates. `own_gates` is
+    the file of the user's gates, if there is one.
+    """
 
     aligned: Aligned
     comparison: Comparison
@@ -83,9 +88,9 @@ def judge_all(results: Mapping[str, SavedResult], gates: Gates | None = None) ->
 def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None = None) -> Comparison:
     """Judge the student by the `gates`, or by the suite's default gates, and count the `ballots` of human voters.
 
-    A user's metric that states a margin adds its gate. If a first baseline is kept, the student is judged against it
-    too, and each of the two comparisons gets half of the false-alarm rate. A student that was sampled in rounds is
-    judged by the rule of its last round.
+    A user's metric that states a margin adds a gate. Small losses can add up over successive baselines, so a student is
+    also judged against the first baseline if that was kept; each comparison then gets half of the false-alarm rate. A
+    student that was sampled in rounds (--until-decided) is judged by the rule of its last round.
 
     Raises UserError if the gates do not fit the results, or if no vote is about their clips.
     """
@@ -110,7 +115,7 @@ def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None 
 
 
 def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
-    """The checks of all rules. The worst status among them is the comparison's `verdict`."""
+    """Apply all rules, and return the comparison with their checks. The worst check is the comparison's `verdict`."""
     results = aligned.results
     check_gates(gates, results)
     pairs = judge_pairs(results, gates)  # looks for damage in each sample, against the base's sample for its prompt
@@ -151,10 +156,10 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
 
 
 def decide(gates: Gates, paired: Mapping[str, PairedValues], unjudged: Mapping[str, str]) -> tuple[Outcome, ...]:
-    """The outcome of every gate, in the file's order.
+    """Return the outcome of every gate, in the order of the gates file.
 
-    `paired` holds the metrics that both results have, and `unjudged` says why a gate without comparable values
-    fails. A gate on any other metric was not measured.
+    `paired` holds the metrics that both results have. `unjudged` has the reason for each gate that fails because it has
+    no comparable values. A gate on any other metric was not measured. For the rows of a gate, see `decide_gate`.
     """
     problems = {metric: values.problem for metric, values in paired.items() if values.problem} | dict(unjudged)
     measured = [gate for gate in gates.gates if gate.metric in paired and gate.metric not in problems]
@@ -181,11 +186,14 @@ def decide(gates: Gates, paired: Mapping[str, PairedValues], unjudged: Mapping[s
 
 
 def decide_gate(gate: Gate, paired: PairedValues, tails: tuple[float, float], is_early: bool) -> Outcome:
-    """A gate has the status of its worst row. A row is a loss from the base to the student, with its interval.
+    """Return the outcome of one gate, which is that of its worst row. A row is a measure of the loss, with its
+    interval.
 
     Most metrics have one row. The flow has two: the loss of its mean, which the fast clips dominate, and the loss in
-    the typical prompt (a geometric mean). Both are shares of the base's flow, like the margin. The intervals are
-    over prompts (judging/paired_tests.py), and `tails` are the chances that the true loss lies below or above them.
+    the typical prompt (a geometric mean). Both are shares of the base's flow, like the margin. The intervals are over
+    prompts (judging/paired_tests.py), and `tails` are the chances that the true loss lies below or above them.
+
+    A non-inferior gate fails instead of staying undecided, unless the round `is_early` and more prompts can follow.
     """
     margin = margin_of(gate, paired)
     rows = [replace(row, status=status_of(row.interval, margin)) for row in rows_of(paired, tails)]
@@ -201,8 +209,8 @@ def decide_gate(gate: Gate, paired: PairedValues, tails: tuple[float, float], is
 
 
 def margin_of(gate: Gate, paired: PairedValues) -> float:
-    """The loss that a gate allows: its margin, or its relative margin of the base's mean if that is less. A base whose
-    mean is 0 has no share to lose."""
+    """Return the loss that a gate allows: its margin, or its relative margin times the base's mean if that is less. A
+    base whose mean is 0 has no share to lose, so the plain margin applies."""
     if gate.relative_margin is None or not len(paired.base):
         return gate.margin
     base = 1.0 if paired.scale.name == Ratio.name else abs(float(paired.base.mean()))  # a ratio is a share already
@@ -210,7 +218,7 @@ def margin_of(gate: Gate, paired: PairedValues) -> float:
 
 
 def status_of(interval: Interval | None, margin: float) -> str:
-    """A loss fails if its interval lies wholly beyond the margin, and passes if it lies wholly within."""
+    """Return FAILED if a loss's interval lies wholly beyond the margin, PASSED if wholly within, and else UNDECIDED."""
     if interval is None:
         return UNDECIDED
     if interval.low > margin + ROUNDING:
@@ -219,13 +227,16 @@ def status_of(interval: Interval | None, margin: float) -> str:
 
 
 def for_round(gates: Gates, round: Round) -> Gates:
-    """The gates with a round's share of the error rates."""
+    """Return the gates for one round of --until-decided, which may use only its share of the error rates."""
     return replace(gates, level=1 - round.error_share * (1 - gates.level), is_early=round.is_early)
 
 
 def _without_doubtful_gain(outcome: Outcome, gates: Gates, aligned: Aligned) -> Outcome:
-    """A gain beyond the margin may be a loss if the metric states no direction, so such a gate must hold in both
-    directions. Raises UserError if it needs the direction."""
+    """Return a gate's outcome, made stricter for a user's metric that does not say whether higher or lower is better.
+
+    A gain in such a metric may really be a loss, so the gate is decided again with the base and the student swapped. If
+    that gives a worse status, the user is asked for the direction: by a UserError if it fails, or else by a warning.
+    """
     name = outcome.metric
     code = code_in(aligned.results.student, name)  # None for pdmd's own metrics
     if code is None or code.states_direction or not outcome.rows:
@@ -243,7 +254,10 @@ def _without_doubtful_gain(outcome: Outcome, gates: Gates, aligned: Aligned) -> 
 
 
 def _against_both_baselines(aligned: Aligned, first: Aligned | str, gates: Gates) -> Comparison:
-    """`first` is the alignment with the first baseline, or the reason why there is none."""
+    """Judge the student against the current baseline and against the first one, and return both in one comparison.
+
+    `first` is the student's alignment with the first baseline, or the reason why the two cannot be compared.
+    """
     comparison = apply_rules(aligned, gates)
     if isinstance(first, str):
         return without_first(comparison, first)

@@ -4,7 +4,8 @@
     write_joint_report   several results: the same two files, which open with the verdicts and one table
     write_comparison     `pdmd compare`: the terminal, a pull-request comment, JUnit XML and JSON
 
-render/ has the words, tables, plots and templates that all of them share.
+render/ has the words, tables, plots and templates that all of them share. Of several results, the first is the base,
+which the others are compared with. A label is the name under which a report shows a model.
 """
 
 from __future__ import annotations
@@ -55,8 +56,11 @@ def write_joint_report(results: Mapping[str, SavedResult], overview: Overview | 
 def write_comparison(
     reporter: Reporter[Any], markdown: Path | None, junit: Path | None, write_json: Callable[[str], None]
 ) -> None:
-    """Print a comparison, and write it in the formats for CI that were asked for. There is a `reporter` for each kind
-    of comparison: of prompts (render/comparison_report/), of samples from the same seed, and of unpaired sets."""
+    """Print a comparison, and write it as Markdown and JUnit XML if their paths are given. `write_json` gets the JSON.
+
+    Each kind of comparison has a `reporter`: prompt by prompt (render/comparison_report/), of samples from the same
+    seed, and of unpaired sets.
+    """
     reporter.show()
     if markdown:
         write_output(markdown, reporter.markdown(), COMPARISON)
@@ -66,7 +70,7 @@ def write_comparison(
 
 
 def write_page(reporter: Reporter[Any], *paths: Path) -> None:
-    """Write a comparison's page to each of the paths, and name the last."""
+    """Write a comparison's HTML page to each of the paths, and print the last path."""
     page = reporter.page()
     for path in paths:
         write_output(path, page, COMPARISON)
@@ -81,11 +85,12 @@ def overview_of(
     guessed_base: bool = False,
     started: float | None = None,
 ) -> Overview:
-    """The table of several results, whose first is the base, with the sentences around it.
+    """Return the table of several results, with the sentences around it. `verdicts` are by label, like `results`.
 
-    `command` is the benchmark that has just made the results, and `started` is when it began. With the rule
-    `same_seed`, the table also compares each sample with the base's. If the base was guessed and looks like the faster
-    model, there is a warning.
+    command       the benchmark that has just made the results, for the advice
+    same_seed     if given, the table also compares each sample with the base's from the same seed, by this rule
+    guessed_base  whether pdmd has guessed the base. It then warns if the base looks like the faster model
+    started       the time at which the benchmark began, as from time.time()
     """
     base_row, *rows = model_rows(results, verdicts)
     if same_seed:
@@ -97,7 +102,8 @@ def overview_of(
 
 
 def _with_same_seed_columns(row: ModelRow, base: ModelRow, rule: Rule) -> ModelRow:
-    """A model's row with its means to the base, and with the number of its samples that are still the base's."""
+    """Return a model's row with the columns of --same-seed: means such as the PSNR against the base's samples, and the
+    number of samples that the `rule` still counts as the same."""
     try:
         checks = check_all(pairs_of_results(base.saved, row.saved).pairs, rule, quiet=True)
     except UserError as error:

@@ -2,11 +2,11 @@
 
     items.csv     a row for each sample, with a column for each metric and each statistic of artefacts
     prompts.csv   a row for each prompt, if the samples are images
-    *.npz         embeddings and signatures
+    *.npz         the samples' embeddings, and their signatures, which are small summaries of the pixels
     result.json   each metric's mean and interval, what is missing and why, and the provenance
 
-results/schema.py has the schema, and `load(path)` reads it. The judge gets nothing but these files, so a result can be
-kept as a baseline without its samples.
+results/schema.py has the schema, and `load(path)` reads it. A comparison (judge.py) gets nothing but these files, so a
+result can be kept as a baseline without its samples.
 """
 
 from __future__ import annotations
@@ -34,10 +34,11 @@ from .scoring.scorer import Scorer
 
 
 def make_result(folder: SampleFolder, scorer: Scorer, scored: Scored, out: Path, base: Path | None = None) -> Result:
-    """The result of a scored folder, which will go into `out`.
+    """Return the result of a scored folder of samples. The result will be saved in `out`.
 
-    `base` is the folder of the base model's result, which must exist already unless it is `out`. Raises UserError if
-    nothing could be measured; items.csv then has the reason for each file.
+    `base` is the folder with the result of the base, the model that the others are compared with. That result must
+    exist already, unless `base` is `out`. Raises UserError if nothing could be measured; items.csv then has the reason
+    for each file.
     """
     check_anything_measured(folder, scorer, scored, out)
     warn_of_failures(folder, scored)
@@ -80,7 +81,7 @@ def _provenance_of(folder: SampleFolder, scorer: Scorer, scored: Scored) -> dict
 
 @also_accepts("pdmd.benchmark.compat:write_result")
 def write_result(result: Result, scored: Scored, out: Path) -> None:
-    """Write the tables and the embeddings. result.json comes last, so it marks a complete result."""
+    """Write a result's files into `out`. result.json comes last, so it marks a complete result."""
     write_text(out / "items.csv", items_csv(scored.items))
     if scored.prompts:
         has_prompt_values = {name for prompt in scored.prompts for name in prompt.values}

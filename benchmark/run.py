@@ -10,6 +10,8 @@
 `pdmd bench` turns its options into a Request, and calls `run_benchmark`. `pdmd compare` (compare/steps.py) pairs the
 files of two folders, and calls `make_results`, `judge` and `write_comparison`. Locks, ranks and rounds are in running/,
 which also loads the metrics' networks, such as RAFT.
+
+The base is the model that the others are compared with. Gates limit how much a model may lose against it.
 """
 
 from __future__ import annotations
@@ -39,7 +41,8 @@ from .score import score
 
 
 def run_benchmark(request: Request) -> tuple[list[Path], Overview | None]:
-    """Returns the path of each result.json, and the table of all results if several can be compared."""
+    """Measure all models of a request, and judge them against the base. Return the path of each result.json, and the
+    table of all models. The table is None unless there are several results that can be compared."""
     same_seed = same_seed_rule(request)
     start = time.time()
     gates = read_gates(request.gates) if request.gates else None
@@ -63,8 +66,12 @@ def run_benchmark(request: Request) -> tuple[list[Path], Overview | None]:
 
 
 def make_results(request: Request, folders: Sequence[SampleFolder], gates: Gates | None = None) -> list[Path]:
-    """Generate the samples of the request's models, and score them and other tools' `folders`. Returns the path of each
-    result.json. The `gates` may choose the estimators; with --until-decided, a model's rounds end at their verdict."""
+    """Generate the samples of the request's models, and score them and the `folders` of other tools' samples. Return
+    the path of each result.json.
+
+    Usually all work is one round. With --until-decided, each round adds prompts until the `gates` give a verdict. The
+    gates may also choose the estimators, such as that of optical flow.
+    """
     with started(request, folders, gates) as session:
         rounds = rounds_until_decided(session, gates) if request.until_decided else [session.all_work]
         for work in rounds:

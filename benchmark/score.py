@@ -14,6 +14,8 @@ gates/SUITE.toml. From outside pdmd, pass --metric FILE.py:NAME.
 
 The scorer (scoring/scorer.py) says which metrics apply to a folder, and holds their networks. A file that cannot be
 read, or a formula's ValueError, becomes a problem of that sample, and the run continues.
+
+A test world, such as `sprites`, is a small built-in domain with a reader, which recognises what a sample shows.
 """
 
 from __future__ import annotations
@@ -55,7 +57,7 @@ Metrics = Sequence[ActiveMetric]
 
 
 def score(folder: SampleFolder, scorer: Scorer, progress: Update = no_progress) -> Scored:
-    """The values of a folder's samples, and each metric's mean over the prompts."""
+    """Return the values of a folder's samples, and each metric's mean over the prompts."""
     progress, embedding_progress = split_progress(progress, scorer.content_encoder is not None)
     metrics = scorer.metrics_for(folder)
     groups = score_groups(folder, scorer.groups(folder), scorer, progress)
@@ -77,15 +79,16 @@ def score(folder: SampleFolder, scorer: Scorer, progress: Update = no_progress) 
 def score_groups(
     folder: SampleFolder, groups: Sequence[Sequence[Sample]], scorer: Scorer, progress: Update
 ) -> list[PromptScore]:
-    """The values of each group, which is one clip or all images of a prompt. Those that are not cached are measured in
-    parallel."""
+    """Return the values of each group of samples, which is one clip or all images of a prompt. Groups that are not in
+    the cache are measured in parallel."""
     return cached_scores(folder, groups, scorer, score_clip if scorer.scores_clips else score_images, progress)
 
 
 def average(
     metric: ActiveMetric, prompts: Sequence[PromptScore], folder: SampleFolder, scorer: Scorer
 ) -> Metric | Missing:
-    """A metric's mean, with its confidence interval. A prompt counts once, however many samples it has."""
+    """Return a metric's mean with its confidence interval, or the reason why no prompt has a value. A prompt counts
+    once, however many samples it has."""
     name, spec = metric.name, metric.spec
     values = [prompt.values[name] for prompt in prompts if name in prompt.values]
     if not values:
@@ -109,8 +112,11 @@ def average(
 def score_clip(
     folder: SampleFolder, scorer: Scorer, metrics: Metrics, samples: Sequence[Sample], task: TaskProgress
 ) -> PromptScore:
-    """The values of one clip. It is scored while it is decoded, so only a few frames are in memory. One pass serves the
-    flow, the statistics of artefacts, DINOv2 and the pages; each metric that needs all frames gets a further pass."""
+    """Return the values of one clip, which is the only entry of `samples`.
+
+    The clip is scored while it is decoded, so only a few frames are in memory. One pass serves the flow, the statistics
+    of artefacts, DINOv2 and the report's pictures. Each metric that needs all frames gets a further pass.
+    """
     (sample,) = samples
     sample_metrics = [metric for metric in metrics if metric.spec.of_sample]
     passes = 1 + len([metric for metric in sample_metrics if not metric.spec.key_frames])
@@ -151,9 +157,10 @@ def score_clip(
 
 
 def score_flow(clip: Item, video: Clip, frames: Iterable[np.ndarray], flow: FlowEstimator, metrics: Metrics) -> None:
-    """Compute a clip's optical flow once, and feed it to a meter for each metric of flow.
+    """Compute a clip's optical flow once, and store the value of each metric of flow in `clip`.
 
-    `flow` is RAFT (features/raft.py). Without RAFT's weights it is DIS, and the metrics' names end in _dis.
+    Each metric has a meter, which is fed the flow of one pair of frames after another. `flow` is RAFT
+    (features/raft.py). Without RAFT's weights it is OpenCV's DIS, and the metrics' names end in _dis.
     """
     frame_gap = kept_interval(video.fps)  # VBench also needs the flow between frames that are this far apart
     clip.facts = {"interval": frame_gap, "pair_scores": None}
@@ -180,8 +187,11 @@ def score_flow(clip: Item, video: Clip, frames: Iterable[np.ndarray], flow: Flow
 def score_images(
     folder: SampleFolder, scorer: Scorer, metrics: Metrics, samples: Sequence[Sample], task: TaskProgress
 ) -> PromptScore:
-    """The values of one prompt's images. Of a clip, pdmd's own metrics see the middle frame. If one image is missing,
-    the prompt has no value at all."""
+    """Return the values of one prompt's images: first each image's values, and then those of the prompt as a whole.
+
+    If a sample is a clip, pdmd's own metrics see its middle frame, and a user's metrics see the whole clip. If one
+    image is missing, the prompt has no value at all.
+    """
     prompt = PromptScore([Item.of(sample) for sample in samples])
     pictures: list[np.ndarray] = []
     for item, sample in zip(prompt.items, samples, strict=True):
@@ -218,6 +228,7 @@ def score_images(
 
 
 def value_of_sample(metric: ActiveMetric, sample: SampleView) -> float:
+    """Return a metric's value for one sample. Raises ValueError if the sample has no value."""
     assert metric.spec.of_sample
     if metric.spec.needs_prompt and not sample.prompt:
         raise ValueError("its prompt is not known")
@@ -226,11 +237,13 @@ def value_of_sample(metric: ActiveMetric, sample: SampleView) -> float:
 
 
 def value_of_clip(metric: ActiveMetric, sample: SampleView, clip: Clip) -> float:
+    """Return the value of a user's metric for a whole clip, in a suite that otherwise scores images."""
     frames = sample.frames if metric.spec.key_frames else clip
     return value_of_sample(metric, replace(sample, frames=frames, fps=clip.fps))
 
 
 def value_of_seeds(metric: ActiveMetric, seeds: SeedsView, items: Sequence[Item]) -> float:
+    """Return a metric's value for all images of one prompt, and keep any DINOv3 embeddings in their `items`."""
     assert metric.spec.of_seeds
     if metric.spec.needs_reader:
         world.check_read(items)

@@ -1,6 +1,8 @@
-"""Confidence intervals and tests over prompts, as pure functions on top of scipy.special.
+"""Confidence intervals and statistical tests over prompts, as pure functions on top of scipy.special.
 
-The unit is the prompt, never a pair of frames or seeds. reports/gates says how often each interval and test is right.
+Scoring uses them for the interval of a metric's mean, and judging for the difference between two models. The unit of
+observation is always the prompt, never a pair of frames or seeds. reports/gates says how often each interval and test
+is right.
 """
 
 from __future__ import annotations
@@ -13,7 +15,7 @@ from numpy.typing import ArrayLike
 from scipy import special  # optimize and stats take longer to import than a comparison takes
 
 LEVEL = 0.95
-RESAMPLES, SEED = 9999, 0
+RESAMPLES, SEED = 9999, 0  # how many random choices of signs `sign_flip` draws, and the seed of all draws here
 EXACT_LIMIT = 21  # up to this many differences all 2^n signs are enumerated; for more, signs are sampled
 TIE = 1e-9  # of the sum of absolute differences: sums this close to the observed one count as equal
 ROUNDING = 1e-9  # differences of values or logarithms of flow that lie this close are equal
@@ -43,7 +45,10 @@ class PValue:
 
 @dataclass(frozen=True)
 class Cells:
-    """Numbers of prompts by two yes-or-no answers: yes to both, only to the first, only to the second, to neither."""
+    """A 2 x 2 table of prompts by two yes-or-no answers, such as whether each of two models' clips is dynamic.
+
+    The fields count the prompts with a yes from both, only from the first, only from the second, and from neither.
+    """
 
     both: int
     first: int
@@ -56,7 +61,7 @@ class Cells:
 
 
 def t_interval(values: ArrayLike, level: float = LEVEL) -> Interval | None:
-    """Student's interval of a mean over prompts; None for fewer than two."""
+    """Return Student's t interval of a mean over prompts, or None for fewer than two values."""
     x = _checked(values)
     if len(x) < 2:
         return None
@@ -65,10 +70,13 @@ def t_interval(values: ArrayLike, level: float = LEVEL) -> Interval | None:
 
 
 def subset_interval(amounts: np.ndarray, weights: np.ndarray, tails: tuple[float, float]) -> Interval:
-    """The interval of sum(amounts) / sum(weights) over prompts (n,). The truth lies below it with the probability
-    `tails[0]`, and above it with `tails[1]`. A prompt whose amount and weight are both 0 does not count.
+    """Return the interval of sum(amounts) / sum(weights), where both arrays have a number for each prompt (n,).
 
-    Its ends are quantiles of that ratio over the subsets of the prompts (Hartigan, JASA 64:1303, 1969). This inverts
+    For example, with each prompt's lost flow as its amount and the base's flow as its weight, the ratio is the share of
+    the flow that was lost. The truth lies below the interval with the probability `tails[0]`, and above it with
+    `tails[1]`. A prompt whose amount and weight are both 0 does not count.
+
+    The ends are quantiles of that ratio over the subsets of the prompts (Hartigan, JASA 64:1303, 1969). This inverts
     the sign-flip test, so it is exact if the prompts scatter symmetrically. Unlike the ends of Student's interval,
     these ends never fall if an amount rises.
     """
@@ -89,7 +97,10 @@ def subset_interval(amounts: np.ndarray, weights: np.ndarray, tails: tuple[float
 
 
 def _subset_sums(terms: np.ndarray, power: int) -> np.ndarray:
-    """The sums of the terms (n,) or (n, k) over all subsets of the n rows, or else over 2^power random subsets."""
+    """Return the sum of each subset of the n rows of `terms`, which is (n,) or (n, k). The result has a row per subset.
+
+    All 2^n subsets are used if n is at most `power`, and otherwise 2^power random ones.
+    """
     if len(terms) <= power:
         sums = np.zeros((1, *terms.shape[1:]))
         for term in terms:
@@ -98,18 +109,19 @@ def _subset_sums(terms: np.ndarray, power: int) -> np.ndarray:
     rng, subsets = np.random.default_rng(SEED), 2**power
     sums = np.zeros((subsets, *terms.shape[1:]))
     for block in np.array_split(terms, math.ceil(len(terms) * subsets / BLOCK)):
+        # One random bit for each row and subset says whether the row belongs to the subset.
         bits = np.unpackbits(np.frombuffer(rng.bytes(len(block) * subsets // 8), np.uint8))
         sums += (block.T @ bits.reshape(len(block), subsets)).T  # a product with the transposed bits is slower
     return sums
 
 
 def _quantile(subset_ratios: np.ndarray, prompt_ratios: np.ndarray, tail: float) -> tuple[float, float]:
-    """The quantile `tail` of the subsets' values, where an empty subset (NaN) counts as the lowest, and a factor.
+    """Return the quantile `tail` of the subsets' ratios, and a factor up to 1 by which the caller widens the interval.
 
-    No quantile is below the lowest single prompt, which is too high with the probability 2^-n. If that exceeds the
-    tail, as with four to seven prompts, the factor is below 1, and moves the end further out. Its root is
-    chosen so that the spread of real students keeps the false alarms within their limit (reports/gates). A negative
-    lower end stays, since it decides nothing.
+    An empty subset (NaN) counts as the lowest. The factor is usually 1. But no quantile can be below the lowest single
+    prompt, and that prompt is above the truth with the probability 2^-n. With four to seven prompts, this can exceed
+    `tail`. The factor is then below 1. Its exponent is chosen so that the spread of real students keeps the false
+    alarms within their limit (reports/gates).
     """
     n, lowest = len(prompt_ratios), float(prompt_ratios.min())
     if tail < 0.5**n:
@@ -119,11 +131,14 @@ def _quantile(subset_ratios: np.ndarray, prompt_ratios: np.ndarray, tail: float)
 
 
 def hall_interval(values: ArrayLike, level: float = LEVEL) -> Interval | None:
-    """Student's interval of a mean over prompts, corrected for skewness; None for fewer than two.
+    """Return Student's t interval of a mean over prompts, corrected for skewness, or None for fewer than two values.
 
-    For values that pile up at one end, such as cosines near 1 or flow near 0. This is the cubic transformation of Hall
-    1992, J. R. Statist. Soc. B 54:221: with U = (mean - mu) / s and g the skewness, U + g U^2 / 3 + g^2 U^3 / 27 + g /
-    6n equals t / sqrt(n) to second order. The limits are its inverse at both quantiles.
+    It suits values that pile up at one end, such as cosines near 1 or flow near 0. It uses the cubic transformation of
+    Hall 1992, J. R. Statist. Soc. B 54:221. With U = (mean - mu) / s and the skewness g, to second order
+
+        U + g U^2 / 3 + g^2 U^3 / 27 + g / (6 n) = t / sqrt(n)
+
+    The limits are this equation solved for mu, at both quantiles of t.
     """
     x = _checked(values)
     plain = t_interval(x, level)
@@ -139,7 +154,7 @@ def hall_interval(values: ArrayLike, level: float = LEVEL) -> Interval | None:
 
 
 def wilson_interval(count: float, n: int) -> Interval | None:
-    """Wilson's 95 % interval of a share count / n; None for n = 0."""
+    """Return Wilson's 95 % interval of the share count / n, or None for n = 0."""
     if n == 0:
         return None
     below, above = _wilson_arms(count / n, n, float(special.ndtri((1 + LEVEL) / 2)))
@@ -149,16 +164,20 @@ def wilson_interval(count: float, n: int) -> Interval | None:
 
 
 def newcombe_interval(cells: Cells, tails: tuple[float, float]) -> Interval:
-    """Newcombe's interval of (share of first) - (share of second) over the same prompts, with `tails` as in
-    `subset_interval`."""
+    """Return Newcombe's interval of the first's share of yeses minus the second's, over the same prompts.
+
+    The truth lies below the interval with the probability `tails[0]`, and above it with `tails[1]`.
+    """
     low, _ = _newcombe(cells, -float(special.ndtri(tails[0])))
     _, high = _newcombe(cells, -float(special.ndtri(tails[1])))
     return Interval(low, high, 1 - sum(tails), "Newcombe over prompts, method 10")
 
 
 def _newcombe(cells: Cells, z: float) -> tuple[float, float]:
-    """Newcombe 1998, Statistics in Medicine 17:2635, method 10: Wilson's limits of both shares at z standard
-    deviations, combined by their correlation phi with continuity correction."""
+    """Return the lower and upper limit at z standard deviations, by Newcombe 1998, Statistics in Medicine 17:2635.
+
+    His method 10 combines Wilson's limits of both shares by their correlation phi, with a continuity correction.
+    """
     n, first, second = cells.n, cells.both + cells.first, cells.both + cells.second
     agreement: float = cells.both * cells.neither - cells.first * cells.second
     if agreement > 0:
@@ -173,30 +192,32 @@ def _newcombe(cells: Cells, z: float) -> tuple[float, float]:
 
 
 def _wilson_arms(share: float, n: int, z: float) -> tuple[float, float]:
-    """How far Wilson's limits at z lie below and above a share (Wilson 1927)."""
+    """Return how far Wilson's limits at z standard deviations lie below and above a share of n (Wilson 1927)."""
     middle = (share + z**2 / (2 * n)) / (1 + z**2 / n)
     half = z / (1 + z**2 / n) * math.sqrt(share * (1 - share) / n + z**2 / (4 * n**2))
     return share - (middle - half), middle + half - share
 
 
 def sign_test(worse: int, better: int) -> float:
-    """The one-sided p-value of at least `worse` worse prompts, if each difference is a coin flip."""
+    """Return the one-sided p-value that at least `worse` prompts get worse, if each change is a coin flip."""
     return float(special.bdtr(better, worse + better, 0.5))
 
 
 def at_most(count: int, n: int, chance: float) -> float:
-    """The probability that at most `count` of n independent samples have what each has with this `chance`."""
+    """Return the binomial probability of at most `count` successes in n trials, each with this `chance`."""
     return float(special.bdtr(count, n, min(max(chance, 0.0), 1.0)))
 
 
 def mcnemar(cells: Cells) -> PValue:
-    """McNemar's exact test that both shares are equal."""
+    """Return the p-value of McNemar's exact test that the first and the second have the same share of yeses."""
     more, fewer = max(cells.first, cells.second), min(cells.first, cells.second)
     return PValue(min(1.0, 2 * sign_test(more, fewer)), "McNemar, exact")
 
 
 def sign_flip(differences: ArrayLike) -> PValue:
-    """Sign-flip permutation test that paired differences are symmetric about zero, on their mean.
+    """Return the p-value of the sign-flip permutation test that paired differences are symmetric about zero.
+
+    The test asks how often random signs give a sum that is as far from zero as the observed sum.
 
     Zeros are left out. The test is exact for up to EXACT_LIMIT differences. For more, signs are drawn, and the observed
     ones count as one draw, so the p-value is never zero. scipy.stats.permutation_test with permutation_type "samples"
@@ -217,17 +238,19 @@ def sign_flip(differences: ArrayLike) -> PValue:
 
 
 def _exact_sign_flip(x: np.ndarray) -> float:
-    """The share of the 2^n choices of signs whose sum is as far from zero as the sum of x.
+    """Return the share of the 2^n choices of signs whose sum is as far from zero as the sum of x.
 
     The sums of both halves are sorted and matched, which needs 2^(n/2) numbers instead of 2^n.
     """
     observed = abs(x.sum()) - TIE * abs(x).sum()
+    # If a subset gets plus signs and the rest minus signs, the sum is twice the subset's sum minus the total.
     left, right = (2 * _subset_sums(half, len(half)) - half.sum() for half in np.array_split(x, 2))
     as_extreme = (len(right) - np.searchsorted(np.sort(right), observed - left)).sum()
     return min(1.0, 2 * int(as_extreme) / 2 ** len(x))  # the sums are symmetric about zero
 
 
 def _checked(values: ArrayLike) -> np.ndarray:
+    """Return the values as a float64 array. Raises ValueError if any is not finite."""
     x = np.asarray(values, dtype=np.float64)
     if not np.isfinite(x).all():
         raise ValueError("some values are not finite")

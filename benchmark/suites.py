@@ -1,5 +1,8 @@
 """Step 1, suites: which prompts are sampled, with which seeds, and which metrics they get.
 
+A suite has prompts for each domain, which is what a model can show: "open" for real models, or the name of a small
+built-in test world, such as "sprites".
+
 To add a suite:
 
 1. Put its prompts into prompts/NAME.jsonl, one {"id": ..., "text": ...} in each line.
