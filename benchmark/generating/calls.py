@@ -17,13 +17,17 @@ from .generation import Generation
 
 def call_model(method: Callable[..., Any], generation: Generation, rows: Sequence[tuple[Prompt, int]]) -> Any:
     """Call a method with the arguments of `Model.generate` for these prompts and seeds."""
-    texts, seeds = texts_of(rows), [seed for _, seed in rows]
+    texts = texts_of(rows)
+    seeds = [seed for _, seed in rows]
     images = [_read_images(prompt.first_frame) for prompt, _ in rows if prompt.first_frame]
-    if images and "images" in signature(method).parameters:
+    if not images:
+        return method(texts, seeds, generation.suite.frames)
+    if "images" in signature(method).parameters:
         return method(texts, seeds, generation.suite.frames, images=images)
-    if images:  # a model that was written for version 0.1.0
-        texts = [Pictured(text, only_image(x, generation.model.name)) for text, x in zip(texts, images, strict=True)]
-    return method(texts, seeds, generation.suite.frames)
+    # A model that was written for version 0.1.0 expects each image to be attached to its text.
+    name = generation.model.name
+    pictured = [Pictured(text, only_image(image, name)) for text, image in zip(texts, images, strict=True)]
+    return method(pictured, seeds, generation.suite.frames)
 
 
 def texts_of(rows: Sequence[tuple[Prompt, int]]) -> list[str]:
@@ -31,6 +35,7 @@ def texts_of(rows: Sequence[tuple[Prompt, int]]) -> list[str]:
 
 
 def _read_images(files: FirstFrame) -> References:
+    """Return a prompt's first frame, uint8 (H, W, 3), or a tuple of images if an edit has several references."""
     images = [read_video(path).frames[0] for path in (files.path, *files.further)]
     return tuple(images) if files.further else images[0]
 

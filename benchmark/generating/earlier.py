@@ -35,14 +35,14 @@ RESULT_FILES = (
 )
 MANIFESTS = ("manifest*.jsonl", "others.jsonl")
 FILES = (*RESULT_FILES, *MANIFESTS, "media")
-#: Ends the name of a teacher whose own name another model of the benchmark has.
+#: It is appended to a teacher's name if another model of the benchmark has the same name.
 TEACHER_SUFFIX = "-teacher"
 
 
 def set_aside(out: Path, patterns: Sequence[str], name: str, what: str) -> None:
     """Move the files in `out` that match the glob `patterns` into a new folder earlier/NAME. `what` describes the files
     in the warning. Raises UserError if they cannot be moved."""
-    entries = _entries(out, patterns)
+    entries = _matching_paths(out, patterns)
     if not entries:
         return
     place = free_place(out / EARLIER / name)
@@ -50,7 +50,7 @@ def set_aside(out: Path, patterns: Sequence[str], name: str, what: str) -> None:
     warn(f"{out} had {what}; see {place}")
 
 
-def _entries(folder: Path, patterns: Sequence[str]) -> list[Path]:
+def _matching_paths(folder: Path, patterns: Sequence[str]) -> list[Path]:
     entries: list[Path] = []
     for pattern in patterns:
         entries += folder.glob(pattern)
@@ -65,10 +65,10 @@ def make_room(out: Path, record: Mapping[str, Any]) -> None:
         previous = record_in(out)
         if previous is None:
             set_aside(out, (RECORD, *MANIFESTS), "files", "lists of samples that are not pdmd's")
-        elif _name_of(previous) != _name_of(record) and _has_samples(out):
+        elif _archive_name(previous) != _archive_name(record) and _has_samples(out):
             _set_samples_aside(out, previous)
         if not _has_samples(out):
-            _bring_back(out, out / EARLIER / _name_of(record))
+            _bring_back(out, out / EARLIER / _archive_name(record))
         if not _has_samples(out):
             _copy_from_other_name(out, record)
     except OSError as error:
@@ -76,6 +76,7 @@ def make_room(out: Path, record: Mapping[str, Any]) -> None:
 
 
 def _has_samples(folder: Path) -> bool:
+    """Return whether the folder's media/ holds anything but hidden files."""
     return any((folder / "media").glob("[!.]*"))
 
 
@@ -89,12 +90,12 @@ def under_other_name(out: Path) -> Path:
 def _copy_from_other_name(out: Path, record: Mapping[str, Any]) -> None:
     """Copy the samples that `record` describes into `out`, if the same model has made them under its other name. The
     result stays behind, because it holds that name. The manifests' checksums expose a copy that was interrupted."""
-    other = under_other_name(out)
-    for folder in other, other / EARLIER / _name_of(record):
+    other_folder = under_other_name(out)
+    for folder in (other_folder, other_folder / EARLIER / _archive_name(record)):
         previous = record_in(folder)
-        if previous and _name_of(previous) == _name_of(record) and _has_samples(folder):
+        if previous and _archive_name(previous) == _archive_name(record) and _has_samples(folder):
             (out / "media").mkdir(parents=True, exist_ok=True)
-            for file in _entries(folder, (RECORD, *MANIFESTS)):
+            for file in _matching_paths(folder, (RECORD, *MANIFESTS)):
                 shutil.copyfile(file, out / file.name)
             for sample in (folder / "media").glob("[!.]*"):
                 shutil.copyfile(sample, out / "media" / sample.name)
@@ -108,9 +109,9 @@ def warn_of_other_libraries(out: Path) -> None:
         recorded = dict(parse_json((out / "result.json").read_bytes())["provenance"]["packages"])
     except (OSError, ValueError, KeyError, TypeError):  # a run that was killed has no result yet
         return
-    others = [f"{name} {recorded[name]}" for name in SAMPLING if recorded.get(name) not in (None, version_of(name))]
-    if others:
-        warn(f"{out} has samples from {', '.join(others)}, which are reused; to make them anew, give another --out")
+    changed = [f"{name} {recorded[name]}" for name in SAMPLING if recorded.get(name) not in (None, version_of(name))]
+    if changed:
+        warn(f"{out} has samples from {', '.join(changed)}, which are reused; to make them anew, give another --out")
 
 
 def recorded_schedule(out: Path, record: Mapping[str, Any]) -> dict[str, Any]:
@@ -119,7 +120,7 @@ def recorded_schedule(out: Path, record: Mapping[str, Any]) -> dict[str, Any]:
     previous = record_in(out)
     if previous is None or SCHEDULE not in previous:
         return {}
-    is_same = _name_of(previous) == _name_of(record) and previous["media"] == record["media"]
+    is_same = _archive_name(previous) == _archive_name(record) and previous["media"] == record["media"]
     return {SCHEDULE: previous[SCHEDULE]} if is_same else {}
 
 
@@ -127,44 +128,54 @@ def record_in(folder: Path) -> Mapping[str, Any] | None:
     """The folder's generation.json; None if it is missing or damaged, so that the samples' model is unknown."""
     try:
         record = parse_json((folder / RECORD).read_bytes())
-        _name_of(record)
+        _archive_name(record)  # raises if a part of the record is missing or has the wrong type
     except (OSError, ValueError, KeyError, TypeError, AttributeError):
         return None
     return record
 
 
-def _name_of(record: Mapping[str, Any]) -> str:
-    """The folder name SAMPLER-HASH. The hash covers the model, its settings and the prompt file, but not --limit."""
+def _archive_name(record: Mapping[str, Any]) -> str:
+    """Return SAMPLER-HASH, the name of the folder in earlier/ for the samples that a record describes.
+
+    Two records with the same name describe the same series of samples. The hash covers the model, its settings and the
+    prompt file, but not --limit.
+    """
     model = {key: value for key, value in without_path(record["model"]).items() if key not in ("name", "domain", PIN)}
     media = {key: record["media"].get(key) for key in ("fps", "video", "batch_size")}
     if autocast := record.get("computed", {}).get("autocast"):
         media["autocast"] = autocast
     first_frames = list(record.get("first_frames", {}).get("of", {}).values())
-    prompts = record["prompts"].get("sha256"), first_frames[:1]
+    prompts = record["prompts"].get("sha256"), first_frames[:1]  # the number of first frames depends on --limit
     sampler = re.sub(r"\W+", "-", str(model.get("sampler") or model.get("kind")))
-    return f"{sampler}-{json_sha256([model, media, prompts], sort_keys=True)[:8]}"
+    checksum = json_sha256([model, media, prompts], sort_keys=True)
+    return f"{sampler}-{checksum[:8]}"
 
 
 def _set_samples_aside(out: Path, record: Mapping[str, Any]) -> None:
-    place = free_place(out / EARLIER / _name_of(record), may_go=lambda place: not (place / "media").exists())
-    _move(out, place)
+    """Move the samples in `out`, which `record` describes, into earlier/ with their result, and warn the user."""
+    place = free_place(out / EARLIER / _archive_name(record), may_go=lambda place: not (place / "media").exists())
+    _move_samples_and_result(out, place)
     warn(f"{out} had the samples of another model, sampler, precision, batch size or prompts; they are now in {place}")
 
 
 def _bring_back(out: Path, place: Path) -> None:
+    """Move the samples and the result that were set aside in `place` back into `out`, if there are any."""
     if place.is_dir():
-        _move(place, out)
+        _move_samples_and_result(place, out)
         if not any(place.iterdir()):
             place.rmdir()
 
 
-def _move(folder: Path, to: Path) -> None:
-    """Move a folder's samples and result. The samples move last, and both folders have the record until then, so
-    that the next run completes a move that was interrupted."""
+def _move_samples_and_result(folder: Path, to: Path) -> None:
+    """Move a folder's samples and its result into the folder `to`.
+
+    The samples move last, and both folders have the record until then. So if the move is interrupted, the next run can
+    complete it.
+    """
     to.mkdir(parents=True, exist_ok=True)
     if (folder / RECORD).is_file():
         shutil.copyfile(folder / RECORD, to / RECORD)
-    move_aside({entry: to / entry.name for entry in _entries(folder, FILES)})
+    move_aside({entry: to / entry.name for entry in _matching_paths(folder, FILES)})
     (folder / RECORD).unlink(missing_ok=True)
 
 

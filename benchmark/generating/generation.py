@@ -36,14 +36,16 @@ class Generation:
     model: Model
     batch_size: int = BATCH_SIZE
     codec: Codec = CODEC
-    round_ids: frozenset[str] | None = None  # in a benchmark of several rounds: the prompts of the rounds so far
+    round_ids: frozenset[str] | None = None
 
     def samples(self) -> list[tuple[Prompt, int]]:
         """The prompt and the seed of each sample, in order. Further seeds come last, so earlier batches stay whole."""
         samples = []
         for prompt in self.prompts.prompts:
             samples += [(prompt, seed) for seed in self.suite.seeds_of(prompt)]
-        return sorted(samples, key=lambda sample: sample[1] // SEED_BLOCK) if self.suite.seed_stride else samples
+        if not self.suite.seed_stride:  # `Suite.with_seeds` sets it
+            return samples
+        return sorted(samples, key=lambda sample: sample[1] // SEED_BLOCK)  # each repeat of the seeds has a block
 
     def is_in_round(self, prompt: Prompt) -> bool:
         return self.round_ids is None or prompt.id in self.round_ids
@@ -55,7 +57,7 @@ class Generation:
         content = [model, float(self.model.fps), *inputs]
         if prompt.first_frame:
             content.append(prompt.first_frame.sha256)
-        if autocast := autocast_dtypes():  # the caller's, under which the model is sampled
+        if autocast := autocast_dtypes():  # the caller's torch.autocast also applies to the model
             content.append(autocast)
         return json_sha256(content, sort_keys=True)
 
@@ -65,6 +67,8 @@ class Generation:
         computed = {key: model.identity.get(key, default) for key, default in DEFAULT_COMPUTE.items()}
         if autocast := autocast_dtypes():
             computed["autocast"] = autocast
+        model_record = {"name": model.name, "domain": model.domain, **model.identity}
+        model_record |= pin_record(getattr(model, "pin", ""))  # its commit on the hub
         record: dict[str, Any] = {
             "suite": {
                 "name": suite.name,
@@ -72,8 +76,7 @@ class Generation:
                 "seeds": list(suite.seeds),
                 "own_noise": True,  # no two prompts share a seed
             },
-            "model": {"name": model.name, "domain": model.domain, **model.identity}
-            | pin_record(getattr(model, "pin", "")),
+            "model": model_record,
             "computed": computed,
             "prompts": prompts_record(self.prompts),
             "media": {
@@ -86,11 +89,12 @@ class Generation:
         }
         if self.round_ids is not None:
             record["prompts"] |= {"n": len(self.round_ids), PLANNED: len(self.prompts.prompts)}
-        return record | first_frames_record(self.prompts) | _origins(model)
+        return record | first_frames_record(self.prompts) | _noise_and_teacher(model)
 
 
-def _origins(model: Any) -> dict[str, Any]:
-    """What a comparison needs to know of a model's noise, and of a student's teacher."""
+def _noise_and_teacher(model: Any) -> dict[str, Any]:
+    """Return the record's entries on how a model draws its noise, and on a student's teacher. Comparisons need them. An
+    entry is left out if the model does not state it."""
     record = {"noise": model.noise_order} if hasattr(model, "noise_order") else {}
     if teacher := getattr(model, "distilled_from", None):
         record["teacher"] = {key: teacher.get(key) for key in ("name", "sha256", "fine_tune", "network_calls")}

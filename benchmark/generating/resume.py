@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -31,7 +31,8 @@ from .shard import Shard
 
 #: The mean difference in grey levels that `look_alike` allows, because another kernel rounds differently.
 MAX_REDRAW_DIFFERENCE = 4
-MANIFEST_SHARDS, OTHER_SAMPLES = "manifest-[0-9]*.jsonl", "others.jsonl"
+RANK_MANIFESTS = "manifest-[0-9]*.jsonl"
+OTHER_SAMPLES = "others.jsonl"
 
 
 def resume_on_all_ranks(
@@ -63,7 +64,11 @@ def resume(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt,
     write_record(out, record | recorded_schedule(out, record))
     for half_written in (out / "media").glob(PART):
         half_written.unlink()
-    old = merge_manifests(out, wanted, lambda row: is_file(out, row.file) and digest(out / row.file) == row.sha256)
+
+    def is_intact(sample: Sample) -> bool:
+        return is_file(out, sample.file) and digest(out / sample.file) == sample.sha256
+
+    old = merge_manifests(out, wanted, is_intact)
     if old:
         warn_of_other_libraries(out)
     return old
@@ -105,19 +110,42 @@ def merge_manifests(
     All other samples move to others.jsonl until a run asks for them, unless a wanted sample has taken their file. A
     killed run may have left any of these files, with an unfinished last line.
     """
-    manifest, others, shards = out / "manifest.jsonl", out / OTHER_SAMPLES, sorted(out.glob(MANIFEST_SHARDS))
-    files = [path for path in (others, manifest, *shards) if path.is_file()]
-    rows = (sample for path in files for sample in read_manifest(path, torn_tail=True))
-    known = {sample.identity: sample for sample in rows if sample.identity}
-    samples = {key: known[key] for key in wanted if key in known and is_intact(known[key])}
-    written = {sample.file for sample in samples.values()}
-    rest = {sample.file: sample for key, sample in known.items() if key not in wanted and sample.file not in written}
-    if rest or others.is_file():
-        write_text(others, "".join(map(line, rest.values())))
-    write_text(manifest, "".join(map(line, samples.values())))
-    for shard in shards:
-        shard.unlink()
+    manifest = out / "manifest.jsonl"
+    others = out / OTHER_SAMPLES
+    rank_manifests = sorted(out.glob(RANK_MANIFESTS))
+    listed = _samples_by_identity([others, manifest, *rank_manifests])
+
+    samples = {key: listed[key] for key in wanted if key in listed and is_intact(listed[key])}
+    wanted_files = {sample.file for sample in samples.values()}
+    unwanted_by_file = {}
+    for key, sample in listed.items():
+        if key not in wanted and sample.file not in wanted_files:
+            unwanted_by_file[sample.file] = sample
+
+    if unwanted_by_file or others.is_file():
+        _write_manifest(others, unwanted_by_file.values())
+    _write_manifest(manifest, samples.values())
+    for rank_manifest in rank_manifests:
+        rank_manifest.unlink()
     return samples
+
+
+def _samples_by_identity(manifests: Sequence[Path]) -> dict[str, Sample]:
+    """Read those of the manifests that exist. If several lines have the same identity, the last line counts.
+
+    A killed run may have left any of these files, with an unfinished last line.
+    """
+    existing = [path for path in manifests if path.is_file()]
+    samples = {}
+    for path in existing:
+        for sample in read_manifest(path, torn_tail=True):
+            if sample.identity:
+                samples[sample.identity] = sample
+    return samples
+
+
+def _write_manifest(path: Path, samples: Iterable[Sample]) -> None:
+    write_text(path, "".join(map(line, samples)))
 
 
 def check_same_model(generation: Generation, out: Path, rank: int) -> None:
@@ -136,8 +164,12 @@ def check_same_model(generation: Generation, out: Path, rank: int) -> None:
 
 
 def look_alike(file: Path, other: Path) -> bool:
-    a, b = read_video(file).frames, read_video(other).frames
-    return a.shape == b.shape and (np.maximum(a, b) - np.minimum(a, b)).mean() <= MAX_REDRAW_DIFFERENCE
+    """Return whether two files have the same shape, and nearly the same pixels on average."""
+    first, second = read_video(file).frames, read_video(other).frames
+    if first.shape != second.shape:
+        return False
+    difference = np.maximum(first, second) - np.minimum(first, second)  # uint8 has no negative values
+    return bool(difference.mean() <= MAX_REDRAW_DIFFERENCE)
 
 
 def _adopt_earlier_samples(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt, int]]) -> None:
@@ -145,26 +177,35 @@ def _adopt_earlier_samples(generation: Generation, out: Path, wanted: Mapping[st
     model's configuration. The samples are adopted only if they have the size and length that the model makes now."""
     model: Any = generation.model
     samples = _listed_samples(out)
-    was_released = CONFIGURATION in model.identity and hasattr(model, "earlier_identities")
-    if not was_released or all(sample.identity in wanted for sample in samples):
+    had_other_identities = CONFIGURATION in model.identity and hasattr(model, "earlier_identities")
+    if not had_other_identities or all(sample.identity in wanted for sample in samples):
         return
-    now_called = {}
-    for keys in ({}, *model.earlier_identities()):
-        identity = model.identity | keys
-        without_configuration = {key: value for key, value in identity.items() if key != CONFIGURATION}
-        for now, (prompt, seed) in wanted.items():
-            now_called[generation.identity(prompt, seed, identity)] = now
-            now_called[generation.identity(prompt, seed, without_configuration)] = now
-    earlier = [sample for sample in samples if sample.identity in now_called]
-    if not earlier:
+    new_identities = _new_identities_by_old(generation, wanted)
+    outdated = [sample for sample in samples if sample.identity in new_identities]
+    if not outdated:
         return
     try:
-        if read_video(out / earlier[0].file).frames.shape[:3] != _shape(generation):
+        if read_video(out / outdated[0].file).frames.shape[:3] != _sample_shape(generation):
             return
-    except UserError:  # it is made again
+    except UserError:  # the file is unreadable, so the samples are made again
         return
-    adopted = [replace(sample, identity=now_called.get(str(sample.identity), sample.identity)) for sample in samples]
-    write_text(out / "manifest.jsonl", "".join(map(line, adopted)))
+    adopted = []
+    for sample in samples:
+        adopted.append(replace(sample, identity=new_identities.get(str(sample.identity), sample.identity)))
+    _write_manifest(out / "manifest.jsonl", adopted)
+
+
+def _new_identities_by_old(generation: Generation, wanted: Mapping[str, tuple[Prompt, int]]) -> dict[str, str]:
+    """Map each identity that an earlier version of pdmd may have given a wanted sample to today's identity."""
+    model: Any = generation.model
+    new_identities = {}
+    for earlier_values in ({}, *model.earlier_identities()):
+        model_identity = model.identity | earlier_values
+        without_configuration = {key: value for key, value in model_identity.items() if key != CONFIGURATION}
+        for new_identity, (prompt, seed) in wanted.items():
+            new_identities[generation.identity(prompt, seed, model_identity)] = new_identity
+            new_identities[generation.identity(prompt, seed, without_configuration)] = new_identity
+    return new_identities
 
 
 def _listed_samples(out: Path) -> list[Sample]:
@@ -172,7 +213,7 @@ def _listed_samples(out: Path) -> list[Sample]:
     return read_manifest(manifest, torn_tail=True) if manifest.is_file() else []
 
 
-def _shape(generation: Generation) -> tuple[int, ...]:
-    """The frames, height and width of the samples of one of pdmd's own models."""
+def _sample_shape(generation: Generation) -> tuple[int, ...]:
+    """Return the frames, height and width of the samples. The model must be of one of pdmd's own classes."""
     model: Any = generation.model
     return generation.suite.frames or model.frames, *model.teacher.size

@@ -53,15 +53,16 @@ def own_shard(generates: bool = True, device: str = "cpu") -> Shard:
                     os.environ["CUDA_VISIBLE_DEVICES"] = ""
                 return _connected_shard()
         warn(f"{failure}, so only rank 0 measures; to measure alone at once, unset WORLD_SIZE")
-    return Shard(int(os.environ["RANK"]))
+    return Shard(int(os.environ["RANK"]))  # not connected: its count is 1, so any rank but 0 has nothing to do
 
 
 def _connected_shard() -> Shard:
+    """Join the other ranks, unless this process has joined them already, and return its shard."""
     from pdmd.distributed import processes  # imports torch
 
     if processes.world_size() == 1:
         processes.meet(BARRIER_TIMEOUT)
-    return Shard(processes.rank(), processes.world_size(), partial(_from_all_ranks, None), _from_all_ranks)
+    return Shard(processes.rank(), processes.world_size(), wait=partial(_from_all_ranks, None), gather=_from_all_ranks)
 
 
 def _from_all_ranks(value: Any) -> list[Any]:

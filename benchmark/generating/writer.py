@@ -42,8 +42,10 @@ class NewSample:
 
 def save_sample(generation: Generation, out: Path, new: NewSample, rank: int = 0) -> Sample:
     """Write a sample's file, and its line in this rank's manifest. Raises UserError if either cannot be written."""
-    prompt, is_image = new.prompt, len(new.video) == 1
-    file = f"media/{prompt.id}-{new.seed}{'.png' if is_image else generation.codec.suffix}"
+    prompt = new.prompt
+    is_image = len(new.video) == 1
+    suffix = ".png" if is_image else generation.codec.suffix
+    file = f"media/{prompt.id}-{new.seed}{suffix}"
     with keeping_earlier(out / file) as path:
         if is_image:
             write_png(path, new.video[0])
@@ -65,15 +67,17 @@ class SampleWriter:
         self.generation, self.rank = generation, rank
         self.out = out.absolute()  # a function may change the working directory during its call
         self.saved: dict[str, Sample] = {}
-        self._thread, self._stop = ThreadPoolExecutor(1), Event()
-        self._pending: Future[None] | None = None
+        self._thread = ThreadPoolExecutor(1)
+        self._stop = Event()
+        self._pending: Future[None] | None = None  # the writing of the latest batch
         self._buffers: dict[int, np.ndarray] = {}  # by a sample's place in its batch
-        self._model_started, self._is_overlapping = _clocks(), False
+        self._model_started = _clocks()  # when the model began its present batch
+        self._is_overlapping = False  # whether the model continues while a batch is written
 
     def save(self, batch: Sequence[NewSample]) -> None:
         """Take the batch that the model has just made, and return as soon as the model may continue. Raises the error
         of a failed write, which may be that of the batch before."""
-        if not self._is_overlapping:  # from then on, the CPU time would include the encoder's
+        if not self._is_overlapping:  # once they overlap, the measured CPU time would include the encoder's
             self._is_overlapping = _can_run_meanwhile(self.generation.model, self._cpu_share())
         self._wait()
         if self._is_overlapping and _is_function(self.generation.model):  # its next call may draw into the same array
@@ -92,7 +96,7 @@ class SampleWriter:
         except Exception as failed_write:
             if error is None:
                 raise
-            if failed_write is not error:
+            if failed_write is not error:  # the block's own error goes on, so this one is only a warning
                 warn(first_line(failed_write))
         finally:
             self._stop.set()
@@ -111,12 +115,14 @@ class SampleWriter:
                 self.saved[new.identity] = save_sample(self.generation, self.out, new, self.rank)
 
     def _wait(self) -> None:
+        """Wait until the latest batch is written, and raise its error if the writing has failed."""
         if self._pending:
             self._pending.result()
 
     def _cpu_share(self) -> float:
         """The share of the time in which the CPU was busy while the model made its last batch."""
-        (wall_before, cpu_before), (wall, cpu) = self._model_started, _clocks()
+        wall_before, cpu_before = self._model_started
+        wall, cpu = _clocks()
         return (cpu - cpu_before) / max(wall - wall_before, 1e-9)
 
 
