@@ -1,9 +1,9 @@
-"""The details of generate.py.
+"""The details of generate.py, which makes a model write a file for each prompt and seed. Open generation.py first.
 
-generation.py  what determines a model's samples, and its record in generation.json
-calls.py       calls a model with a batch
-writer.py      writes the samples' files, while the model makes the next batch
-resume.py      which samples of a folder are still valid, and the manifests that list them
-earlier.py     keeps the samples that another model has left under the same name
-shard.py       the share of one process under torchrun
+generation.py  everything that determines a model's samples, and its record in generation.json
+calls.py       calls a model with a batch of prompts, seeds and first frames
+writer.py      writes the samples' files while the model makes the next batch
+resume.py      finds the samples of a folder that are still valid, and maintains the manifests that list them
+earlier.py     moves aside the samples that another model has left under the same name, and restores them later
+shard.py       divides the work among the processes of torchrun
 """

@@ -1,4 +1,8 @@
-"""Calls a model with a batch of prompts, seeds and first frames."""
+"""Calls a model with a batch of prompts, seeds and first frames, on behalf of generate.py.
+
+A batch is a list of `rows`, each with a prompt and a seed. A prompt's first frame is the image that an image-to-video
+model starts from, or the image that an editing model edits.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,8 @@ from .generation import Generation
 
 
 def call_model(method: Callable[..., Any], generation: Generation, rows: Sequence[tuple[Prompt, int]]) -> Any:
-    """Call a method with the arguments of `Model.generate` for these prompts and seeds."""
+    """Call a model's `method` for these prompts and seeds, and return its result. The method takes the arguments of
+    `Model.generate`, as `warm_up` does too."""
     texts = texts_of(rows)
     seeds = [seed for _, seed in rows]
     images = [_read_images(prompt.first_frame) for prompt, _ in rows if prompt.first_frame]
@@ -41,14 +46,18 @@ def _read_images(files: FirstFrame) -> References:
 
 
 def check_length(generation: Generation, frames: int) -> None:
-    """Raises UserError if the suite needs clips, and a model of unknown length has made an image."""
+    """Raise UserError if the suite needs clips, but the model has made a sample whose number of `frames` is 1.
+
+    This concerns only a model that does not state its length (`model.frames` is 0). Other models are checked before
+    they are sampled.
+    """
     model, suite = generation.model, generation.suite
     if suite.frames is None and frames == 1 and model.frames == 0:
         raise OptionError(f"model {model.name} makes single images, but suite {suite.name} needs clips")
 
 
 def print_outlook(generation: Generation, count: int) -> None:
-    """Say how long `count` samples will take, if that is long and can be estimated."""
+    """Print how long `count` samples will take, if that is long and can be estimated."""
     from pdmd.memory.sampling import outlook  # imports torch
 
     if text := outlook(generation.model, count, generation.suite.frames):

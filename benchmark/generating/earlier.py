@@ -1,10 +1,14 @@
-"""Moves earlier samples aside when a result folder is reused for another model, sampler or prompt file.
+"""Protects what is already in a model's result folder, `out`, when a benchmark writes into that folder again.
 
-Samples can take hours, so they are kept in earlier/SAMPLER-HASH/ with their result, and restored when that model is run
-again. Baselines, and user files that are named like result files, also move into earlier/, but are never restored.
+Samples can take hours, so they are never thrown away. If the folder holds the samples of another model, sampler or
+prompt file, `make_room` moves them into out/earlier/SAMPLER-HASH/, together with their result. They are restored when
+that model is run again. The file generation.json, called the record, tells which model has made a folder's samples.
 
-A teacher's folder is NAME-teacher if its student is called NAME too, and NAME beside that student's checkpoints. Jobs
-read both names, so the samples are copied from one folder to the other.
+`make_room_for_result` also moves two other things into earlier/, which are never restored: a baseline (a result that
+the user has accepted for later comparisons), and any files of the user's that are named like those of a result.
+
+A teacher's folder can have two names. It is NAME-teacher if its student is called NAME too, and NAME if the teacher is
+measured beside that student's checkpoints. Jobs read both names, so samples are copied from one folder to the other.
 """
 
 from __future__ import annotations
@@ -58,9 +62,11 @@ def _matching_paths(folder: Path, patterns: Sequence[str]) -> list[Path]:
 
 
 def make_room(out: Path, record: Mapping[str, Any]) -> None:
-    """Prepare `out` for the samples that `record`, the new generation.json, describes: move other samples aside, and
-    restore matching samples from earlier/ or from the teacher's other folder. Raises UserError if files cannot be
-    moved."""
+    """Prepare `out` for the samples that `record`, the new generation.json, describes.
+
+    Other samples are moved aside. Matching samples are restored from earlier/, or else copied from the teacher's other
+    folder. Raises UserError if files cannot be moved.
+    """
     try:
         previous = record_in(out)
         if previous is None:
@@ -88,8 +94,11 @@ def under_other_name(out: Path) -> Path:
 
 
 def _copy_from_other_name(out: Path, record: Mapping[str, Any]) -> None:
-    """Copy the samples that `record` describes into `out`, if the same model has made them under its other name. The
-    result stays behind, because it holds that name. The manifests' checksums expose a copy that was interrupted."""
+    """Copy the samples that `record` describes into `out`, if the same model has made them under its other name.
+
+    The result is not copied, because it contains that other name. If the copying is interrupted, the checksums in the
+    manifests expose the incomplete files.
+    """
     other_folder = under_other_name(out)
     for folder in (other_folder, other_folder / EARLIER / _archive_name(record)):
         previous = record_in(folder)
@@ -115,8 +124,10 @@ def warn_of_other_libraries(out: Path) -> None:
 
 
 def recorded_schedule(out: Path, record: Mapping[str, Any]) -> dict[str, Any]:
-    """The SCHEDULE entry of the folder's generation.json if that file describes the same samples as the new `record`;
-    otherwise empty."""
+    """Return {SCHEDULE: ...} from the folder's generation.json, so that reused samples keep their recorded schedule.
+
+    The dict is empty if that file has no schedule, or describes other samples than the new `record`.
+    """
     previous = record_in(out)
     if previous is None or SCHEDULE not in previous:
         return {}
@@ -125,7 +136,7 @@ def recorded_schedule(out: Path, record: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def record_in(folder: Path) -> Mapping[str, Any] | None:
-    """The folder's generation.json; None if it is missing or damaged, so that the samples' model is unknown."""
+    """Return the folder's generation.json, or None if it is missing or damaged. The samples' model is then unknown."""
     try:
         record = parse_json((folder / RECORD).read_bytes())
         _archive_name(record)  # raises if a part of the record is missing or has the wrong type
@@ -189,7 +200,7 @@ def make_room_for_result(out: Path) -> None:
 
 
 def earlier_result(out: Path) -> Result | None:
-    """The result that a folder holds; None if it holds no readable one."""
+    """Return the result that a folder holds, or None if it holds no readable result."""
     try:
         return load(out / "result.json")
     except UserError:

@@ -1,4 +1,9 @@
-"""What determines a model's samples: each sample's identity hash, and the record in generation.json."""
+"""Describes everything that determines a model's samples: the suite, the prompts, the model and the file format.
+
+generate.py takes such a Generation and makes its samples. Two things are derived from it here. A sample's identity is a
+hash by which a later run recognises the sample, and reuses its file. The record is the content of generation.json,
+which says how the samples of a folder were made.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +34,11 @@ DEFAULT_COMPUTE = {"device": "cpu", "dtype": "float32"}
 
 @dataclass(frozen=True)
 class Generation:
-    """Everything that determines the samples of one model: a sample for each prompt and each of its seeds."""
+    """Everything that determines the samples of one model. There is a sample for each prompt and each of its seeds.
+
+    With --until-decided, a benchmark samples its prompts in several rounds. `round_ids` then has the ids of the prompts
+    of all rounds so far. It is None if all prompts are sampled at once.
+    """
 
     suite: Suite
     prompts: PromptSet
@@ -39,7 +48,11 @@ class Generation:
     round_ids: frozenset[str] | None = None
 
     def samples(self) -> list[tuple[Prompt, int]]:
-        """The prompt and the seed of each sample, in order. Further seeds come last, so earlier batches stay whole."""
+        """Return the prompt and the seed of each sample, in the order in which they are cut into batches.
+
+        The usual order is prompt by prompt. The further seeds that --seeds adds come after all of the suite's own
+        seeds, so that the batches of an earlier run with fewer seeds stay the same.
+        """
         samples = []
         for prompt in self.prompts.prompts:
             samples += [(prompt, seed) for seed in self.suite.seeds_of(prompt)]
@@ -51,7 +64,11 @@ class Generation:
         return self.round_ids is None or prompt.id in self.round_ids
 
     def identity(self, prompt: Prompt, seed: int, earlier: Mapping[str, Any] | None = None) -> str:
-        """The hash of everything that determines a sample. `earlier` is the model's identity in an earlier version."""
+        """Return the hash of everything that determines a sample.
+
+        To get the hash that an earlier version of pdmd gave the sample, pass that version's identity of the model as
+        `earlier`.
+        """
         model = without_path(earlier or self.model.identity)
         inputs = [prompt.id, prompt.text, seed, self.suite.frames, self.batch_size, codec_record(self.codec)]
         content = [model, float(self.model.fps), *inputs]
@@ -62,7 +79,7 @@ class Generation:
         return json_sha256(content, sort_keys=True)
 
     def record(self) -> dict[str, Any]:
-        """The content of generation.json."""
+        """Return the content of generation.json."""
         suite, model = self.suite, self.model
         computed = {key: model.identity.get(key, default) for key, default in DEFAULT_COMPUTE.items()}
         if autocast := autocast_dtypes():

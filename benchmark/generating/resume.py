@@ -1,9 +1,15 @@
-"""Lets a run continue after any sample: which files of a folder are still valid, and the manifests that list them.
+"""Lets a run resume after any sample. It finds the files of a folder that are still valid, and keeps them listed.
 
-manifest-K.jsonl    while rank K works: a line for each sample whose file is complete
-manifest.jsonl      all samples; written before the first is generated and after the last
-others.jsonl        samples that this run does not ask for: a run of fewer prompts does not lose the rest
-earlier/            what other models of this name have left
+generate.py calls `resume_on_all_ranks` before it makes the first sample, and `finish_on_all_ranks` after the last.
+Samples are known by their identity, the hash of everything that determines them. Throughout this file, `wanted` maps
+the identity of each sample that the run asks for to its prompt and seed, and `out` is the model's folder.
+
+A manifest has a line for each sample, with its identity, its file and the file's checksum. The folder holds:
+
+manifest-K.jsonl    while rank K works: the samples whose files this rank has completed
+manifest.jsonl      all wanted samples; written before the first is generated and after the last
+others.jsonl        the samples that this run does not ask for, so that a run of fewer prompts does not lose them
+earlier/            what other models of the same name have left (earlier.py)
 """
 
 from __future__ import annotations
@@ -42,8 +48,11 @@ def resume_on_all_ranks(
     shard: Shard,
     check_old: Callable[[dict[str, Sample]], None] | None,
 ) -> dict[str, Sample]:
-    """The `wanted` samples that a folder already holds, by their identities. Rank 0 prepares the folder and passes its
-    old samples to `check_old`, while the other ranks wait."""
+    """Return the `wanted` samples that a folder already holds, by identity. All ranks must call this.
+
+    Rank 0 prepares the folder while the other ranks wait. It passes the old samples to `check_old`, which may set them
+    aside.
+    """
     if shard.rank == 0:
         old = resume(generation, out, wanted)
         if old and check_old:
@@ -104,11 +113,11 @@ def finish_on_all_ranks(
 def merge_manifests(
     out: Path, wanted: Mapping[str, object], is_intact: Callable[[Sample], bool] = lambda sample: True
 ) -> dict[str, Sample]:
-    """Merge the manifest and its shards into manifest.jsonl, and return the intact samples with the `wanted`
-    identities, in that order.
+    """Merge all manifests of a folder, and return the wanted samples that are intact, by identity.
 
-    All other samples move to others.jsonl until a run asks for them, unless a wanted sample has taken their file. A
-    killed run may have left any of these files, with an unfinished last line.
+    These samples are written to manifest.jsonl in the order of `wanted`, and the ranks' manifests are deleted. Samples
+    that are not wanted move to others.jsonl until a run asks for them. Such a sample is dropped if a wanted sample has
+    overwritten its file.
     """
     manifest = out / "manifest.jsonl"
     others = out / OTHER_SAMPLES
@@ -149,7 +158,8 @@ def _write_manifest(path: Path, samples: Iterable[Sample]) -> None:
 
 
 def check_same_model(generation: Generation, out: Path, rank: int) -> None:
-    """Raises UserError unless this rank has the model that rank 0 has recorded. Rank 0 would reject its samples."""
+    """Raise UserError unless this rank has the model that rank 0 has recorded in generation.json. Rank 0 would reject
+    the samples of any other model."""
     record = out / RECORD
     if not record.is_file():
         raise UserError(f"rank {rank} does not see {record}: the processes do not share one folder")
@@ -173,8 +183,11 @@ def look_alike(file: Path, other: Path) -> bool:
 
 
 def _adopt_earlier_samples(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt, int]]) -> None:
-    """Update the identities of samples from earlier versions of pdmd, which hashed other model files or left out the
-    model's configuration. The samples are adopted only if they have the size and length that the model makes now."""
+    """Give today's identities to the samples that an earlier version of pdmd has made, so that they are reused.
+
+    Earlier versions hashed other files of the model, or left out the model's configuration. The samples are adopted
+    only if the first of them has the size and length that the model makes today.
+    """
     model: Any = generation.model
     samples = _listed_samples(out)
     had_other_identities = CONFIGURATION in model.identity and hasattr(model, "earlier_identities")

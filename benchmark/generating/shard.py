@@ -1,4 +1,8 @@
-"""The share of a benchmark that one process does under torchrun."""
+"""Divides a benchmark among the processes (ranks) that torchrun has started.
+
+A Shard is one process's place among them. The commands get it from `own_shard`, and hand it to the steps of the
+benchmark. Without torchrun the shard is ALONE, so the same code serves one process and many.
+"""
 
 from __future__ import annotations
 
@@ -16,8 +20,11 @@ BARRIER_TIMEOUT = timedelta(days=30)  # other ranks may have hours of clips left
 
 @dataclass(frozen=True)
 class Shard:
-    """Rank `rank` of `count` processes. `wait` is a barrier: it returns once all ranks have called it. `gather` takes a
-    value from every rank, and returns the list of them all."""
+    """Process number `rank` of `count` processes that work together.
+
+    `wait` is a barrier: it returns once all ranks have called it. `gather` takes a value from every rank, and returns
+    the list of all these values in the order of the ranks.
+    """
 
     rank: int = 0
     count: int = 1
@@ -25,7 +32,11 @@ class Shard:
     gather: Callable[[Any], list[Any]] = lambda value: [value]
 
     def own_batches(self, keys: list[str], missing: set[str], size: int) -> list[list[str]]:
-        """This rank's share of the batches that have a `missing` sample. A batch is a fixed slice of all `keys`."""
+        """Return this rank's share of the batches that have a `missing` sample. The ranks take such batches in turn.
+
+        `keys` are the identities of all samples, and a batch is a fixed slice of `size` keys. For example, with the
+        keys a to f and a size of 2, if only b and e are missing, rank 0 of 2 gets [a, b] and rank 1 gets [e, f].
+        """
         batches = [keys[start : start + size] for start in range(0, len(keys), size)]
         unfinished = [batch for batch in batches if missing.intersection(batch)]
         return unfinished[self.rank :: self.count]
@@ -35,9 +46,15 @@ ALONE = Shard()
 
 
 def own_shard(generates: bool = True, device: str = "cpu") -> Shard:
-    """This process's shard under torchrun, or all the work without torchrun. If nothing is generated, rank 0 works
-    alone unless all ranks call this, since torchrun's variables may be inherited from a cluster's shell or a training
-    job. `device` is where the metrics run. Raises UserError if the ranks cannot connect."""
+    """Return this process's shard under torchrun, or ALONE without torchrun.
+
+    A benchmark that `generates` samples always connects its ranks, and raises UserError if they cannot connect. A
+    benchmark that only scores files is more careful, because torchrun's variables may just be inherited from a
+    cluster's shell or a training job. Its ranks connect if all of them call this function; otherwise rank 0 works
+    alone.
+
+    `device` is where the metrics run.
+    """
     if os.environ.get("WORLD_SIZE", "1") == "1":
         return ALONE
     if generates:
@@ -66,8 +83,8 @@ def _connected_shard() -> Shard:
 
 
 def _from_all_ranks(value: Any) -> list[Any]:
-    """The values of all ranks. They travel on the CPU, where a rank may wait for BARRIER_TIMEOUT. Raises UserError if
-    another rank has ended."""
+    """Return the values of all ranks. They travel on the CPU, where a rank may wait for BARRIER_TIMEOUT. Raises
+    UserError if another rank has ended."""
     from pdmd.distributed import processes
 
     try:

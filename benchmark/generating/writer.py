@@ -1,4 +1,9 @@
-"""Writes samples in a thread, so that a model can make the next batch while the last one is encoded."""
+"""Writes samples to files in a thread, so that a model can make the next batch while the last batch is encoded.
+
+generate.py hands each batch to a SampleWriter. Writing overlaps with sampling only if the model leaves the CPU free;
+otherwise the model waits for each write. A "function" in this file is a model that the user has given as a Python
+function, of which pdmd does not know where it computes.
+"""
 
 from __future__ import annotations
 
@@ -31,8 +36,11 @@ MAX_IDLE_CPU_SHARE = 0.25
 
 @dataclass(frozen=True)
 class NewSample:
-    """A sample that has no file yet. `video` is uint8 (frames, H, W, 3). Its `identity` depends on autocast, which only
-    the model's thread knows."""
+    """A sample that has no file yet. `video` is uint8 (frames, H, W, 3).
+
+    `identity` is the hash of everything that determines the sample. It is passed along because it depends on autocast,
+    which only the model's thread knows.
+    """
 
     identity: str
     prompt: Prompt
@@ -57,10 +65,10 @@ def save_sample(generation: Generation, out: Path, new: NewSample, rank: int = 0
 
 
 class SampleWriter:
-    """Saves a model's batches in order. Its queue holds one batch, and `saved` has the finished samples by identity.
+    """Saves a model's batches in order, one at a time. `saved` has the finished samples by identity.
 
-    The end of its `with` block waits for the last batch, also after an error or Ctrl-C, since samples are expensive. A
-    second Ctrl-C waits only for the file that is being written.
+    Use it in a `with` block. The end of the block waits for the last batch, even after an error or Ctrl-C, since
+    samples are expensive. After a second Ctrl-C it waits only for the file that is being written.
     """
 
     def __init__(self, generation: Generation, out: Path, rank: int) -> None:
@@ -75,8 +83,10 @@ class SampleWriter:
         self._is_overlapping = False  # whether the model continues while a batch is written
 
     def save(self, batch: Sequence[NewSample]) -> None:
-        """Take the batch that the model has just made, and return as soon as the model may continue. Raises the error
-        of a failed write, which may be that of the batch before."""
+        """Take the batch that the model has just made, and return as soon as the model may continue.
+
+        Raises the error of a failed write, which may belong to the previous batch.
+        """
         if not self._is_overlapping:  # once they overlap, the measured CPU time would include the encoder's
             self._is_overlapping = _can_run_meanwhile(self.generation.model, self._cpu_share())
         self._wait()
@@ -103,7 +113,8 @@ class SampleWriter:
             self._thread.shutdown()
 
     def _copied(self, new: NewSample, place: int) -> NewSample:
-        """Copy a sample into the previous batch's buffer. Filling new memory takes several times as long."""
+        """Return the sample with its pixels copied into the buffer for this `place` in a batch. The buffers are reused,
+        because filling new memory takes several times as long."""
         if place not in self._buffers or self._buffers[place].shape != new.video.shape:
             self._buffers[place] = np.empty_like(new.video)
         np.copyto(self._buffers[place], new.video)
@@ -120,14 +131,14 @@ class SampleWriter:
             self._pending.result()
 
     def _cpu_share(self) -> float:
-        """The share of the time in which the CPU was busy while the model made its last batch."""
+        """Return the share of the time in which the CPU was busy while the model made its last batch."""
         wall_before, cpu_before = self._model_started
         wall, cpu = _clocks()
         return (cpu - cpu_before) / max(wall - wall_before, 1e-9)
 
 
 def _clocks() -> tuple[float, float]:
-    """The wall clock, and the CPU seconds of this process and of its finished children."""
+    """Return the wall clock, and the CPU time of this process and of its finished children, both in seconds."""
     times = os.times()
     return time.perf_counter(), time.process_time() + times.children_user + times.children_system
 
@@ -137,8 +148,11 @@ def _is_function(model: Any) -> bool:
 
 
 def _can_run_meanwhile(model: Any, cpu_share: float) -> bool:
-    """Whether a model may make a batch while the last one is written. A model that computes on the CPU may not: the
-    encoder would slow it down, and its recorded speed would be wrong."""
+    """Return whether a model may make a batch while the last batch is written.
+
+    A model that computes on the CPU may not, because the encoder would slow it down, and its recorded speed would be
+    wrong. A function whose device is the CPU may really compute elsewhere, which shows in its low `cpu_share`.
+    """
     if not hasattr(model, "stopwatch"):  # of a class that pdmd does not know, so it may reuse its array
         return False
     if model.device.type != "cpu":
