@@ -15,14 +15,15 @@ from .scorer import GPU_BYTES, Scorer
 
 def absent_metrics(folder: SampleFolder, scorer: Scorer) -> list[Missing]:
     """The metrics that need a test world's reader outside such a world, and those whose weights are absent."""
-    wanted, missing = scorer.wanted_metrics(folder), []
+    wanted = scorer.wanted_metrics(folder)
+    missing = []
     for name in scorer.suite.metrics:
         if scorer.table[name].of_reading and name not in wanted:
-            reason = f"this version cannot check {folder.domain!r} prompts"
-            unknown = "the prompts of these files are not known"
-            missing.append(Missing(name, unknown if folder.domain == NO_PROMPTS else reason, "none"))
+            missing.append(_without_reader(name, folder))
+
+    # A later comparison needs DINOv2 for the metric "content". In a test world, DINOv2 runs only on request.
     if not domain_of(folder.domain).is_world or "dinov2" in scorer.failures:
-        wanted.append(CONTENT[0])  # a comparison needs its network
+        wanted.append(CONTENT[0])
     for name in wanted:
         network = scorer.table[name].network
         if network and network not in scorer.networks:
@@ -30,15 +31,26 @@ def absent_metrics(folder: SampleFolder, scorer: Scorer) -> list[Missing]:
     return missing
 
 
+def _without_reader(metric: str, folder: SampleFolder) -> Missing:
+    """Explain the absence of a metric that needs a reader to check samples against their prompts."""
+    if folder.domain == NO_PROMPTS:
+        return Missing(metric, "the prompts of these files are not known", "none")
+    return Missing(metric, f"this version cannot check {folder.domain!r} prompts", "none")
+
+
 def _without_network(metric: str, network: str, folder: SampleFolder, scorer: Scorer) -> Missing:
+    """Explain the absence of a metric whose network is not loaded. Usually the network's weights are missing."""
     if scorer.table[metric].of_seeds and not folder.has_seeds:
         return Missing(metric, "a single image has no pair", "none: make several images of each prompt, or see --names")
     if network in scorer.failures:
         return FailedNetwork(metric, provenance.without_folders(str(scorer.failures[network])), MEND_NETWORK)
-    reason, command = weights.absence(network), f"{weights.fetch_command(network)} && {scorer.command}"
-    if network == "qwen_vl" and "--device cuda" not in scorer.command:
-        command += " --device cuda"
-    if network == "qwen_vl" and weights.find(network, {}):
-        reason = f"it needs a GPU of {GPU_BYTES / 1e9:.0f} GB, or --weights {network}=FOLDER for another device"
-        return Missing(metric, reason, provenance.without_home(command))
+
+    reason = weights.absence(network)
+    command = f"{weights.fetch_command(network)} && {scorer.command}"
+    if network == "qwen_vl":  # by default, the vision-language model runs only on a large GPU
+        if "--device cuda" not in scorer.command:
+            command += " --device cuda"
+        if weights.find(network, {}):
+            reason = f"it needs a GPU of {GPU_BYTES / 1e9:.0f} GB, or --weights {network}=FOLDER for another device"
+            return Missing(metric, reason, provenance.without_home(command))
     return NoWeights(metric, reason, provenance.without_home(command))

@@ -53,21 +53,39 @@ class Structure:
 def structure(frame: np.ndarray) -> Structure:
     """The structure of a frame, uint8 (H, W, 3)."""
     width = BLUR if min(frame.shape[:2]) >= MIN_SIDE else BLUR // 2
-    points = slice(width // 4, None, width // 2)
-    sigma = width / (2 * np.sqrt(np.pi))  # leaves as much noise as the mean of a square of that width
-    kernel = cv2.getGaussianKernel(round(8 * sigma + 1) | 1, sigma, cv2.CV_32F)  # as long as in cv2.GaussianBlur
-    no_blur = np.ones(1, np.float32)
-    blurred_down = cv2.sepFilter2D(frame, cv2.CV_32F, no_blur, kernel)[points]
-    blurred = cv2.sepFilter2D(blurred_down, -1, kernel, no_blur)[:, points]  # across, only in the rows that are kept
-    grain = MAD * float(np.median(np.abs(frame[points, points] - blurred)))
-    grain_tolerance = DEVIATIONS * min(grain, MAX_GRAIN) / width
+    spacing = width // 2
+    points = slice(width // 4, None, spacing)
+    blurred = _blurred_at(frame, points, width)
+
+    grain = MAD * float(np.median(np.abs(frame[points, points] - blurred)))  # a robust standard deviation
+    grain_tolerance = DEVIATIONS * min(grain, MAX_GRAIN) / width  # the blur divides the grain by its width
 
     rows, columns = blurred.shape[:2]
     background = np.einsum("ij,jkc,kl->ilc", _smoothing(rows), blurred, _smoothing(columns), optimize=True)
-    across, down = np.abs(np.diff(blurred, axis=1))[1:], np.abs(np.diff(blurred, axis=0))[:, 1:]
-    flat = np.maximum(across, down).max(axis=-1) < FLAT_STEP + grain_tolerance / 2
-    flat_share = float(flat.mean()) if flat.size else 1.0
-    return Structure(np.ascontiguousarray(blurred - background), CONTRAST + grain_tolerance, flat_share, width // 2)
+    return Structure(
+        detail=np.ascontiguousarray(blurred - background),
+        tolerance=CONTRAST + grain_tolerance,
+        flat_share=_flat_share(blurred, FLAT_STEP + grain_tolerance / 2),
+        spacing=spacing,
+    )
+
+
+def _blurred_at(frame: np.ndarray, points: slice, width: int) -> np.ndarray:
+    """Blur a frame over about `width` pixels, and return its rows and columns at `points`, float32 (h, w, 3)."""
+    sigma = width / (2 * np.sqrt(np.pi))  # leaves as much noise as the mean of a square of that width
+    kernel_size = round(8 * sigma + 1) | 1  # odd, and as long as in cv2.GaussianBlur
+    kernel = cv2.getGaussianKernel(kernel_size, sigma, cv2.CV_32F)
+    no_blur = np.ones(1, np.float32)
+    blurred_down = cv2.sepFilter2D(frame, cv2.CV_32F, no_blur, kernel)[points]
+    return cv2.sepFilter2D(blurred_down, -1, kernel, no_blur)[:, points]  # across, only in the rows that are kept
+
+
+def _flat_share(blurred: np.ndarray, max_step: float) -> float:
+    """Return the share of points that differ by less than `max_step` from their left and their upper neighbour."""
+    across = np.abs(np.diff(blurred, axis=1))[1:]
+    down = np.abs(np.diff(blurred, axis=0))[:, 1:]
+    is_flat = np.maximum(across, down).max(axis=-1) < max_step
+    return float(is_flat.mean()) if is_flat.size else 1.0
 
 
 @lru_cache(4)
@@ -92,12 +110,15 @@ def explains_nothing(flow: np.ndarray, before: Structure, after: Structure) -> b
     lengths = magnitude(flow)
     if lengths.mean() < max(LARGE_PIXELS, LARGE_SHARE * before.spacing * min(rows, columns)):
         return False
-    steps = flow / before.spacing
-    ends = steps + places(rows, columns)
+
+    steps = flow / before.spacing  # in points of the grid
+    ends = steps + places(rows, columns)  # x and y to which each point moves
     inside = ((ends >= 0) & (ends <= (columns - 1, rows - 1))).all(axis=-1)
     change = ((after.detail - before.detail) ** 2).sum(axis=-1)
     residual = ((warp(after.detail, steps, cv2.INTER_LINEAR) - before.detail) ** 2).sum(axis=-1)
-    return bool((lengths * np.where(inside, residual, change)).sum() > UNEXPLAINED * (lengths * change).sum())
+    unexplained = np.where(inside, residual, change)  # a flow that leaves the frame explains none of the change
+    # Each point is weighted by the length of its flow.
+    return bool((lengths * unexplained).sum() > UNEXPLAINED * (lengths * change).sum())
 
 
 class BlankPairs:

@@ -78,6 +78,7 @@ class ScoreCache:
     ) -> None:
         self.in_memory, self.by_path = in_memory, by_path
         reader_versions = [STATISTICS_VERSION, *(provenance.packages()[name] for name in DECODERS)]
+        # The part of the key that all scores of this cache share.
         self.basis = json.dumps([estimators, versions or {}, seeds, reader_versions], sort_keys=True)
 
     def place(self, media: SampleFolder, samples: Sequence[Sample]) -> CacheFile | None:
@@ -92,8 +93,8 @@ class ScoreCache:
         except (OSError, UserError):
             return None
         sizes = [(sample.seed, media.sizes[sample.file]) for sample in samples if sample.file in media.sizes]
-        places = [str(path.resolve()) for path in paths] if self.by_path else []
-        return self.named([media.suite, media.domain, media.clips, files, *sizes, *places], states)
+        full_paths = [str(path.resolve()) for path in paths] if self.by_path else []
+        return self.named([media.suite, media.domain, media.clips, files, *sizes, *full_paths], states)
 
     def named(self, facts: Sequence[Any], states: Mapping[Path, tuple[int, ...]]) -> CacheFile:
         """The cache file for the score that depends on these facts."""
@@ -113,33 +114,39 @@ class ScoreCache:
         A new score is cached if all its files could be read and no network has failed. Any problem that it
         reports then lies in the files' content, and would occur again.
         """
-
-        def score(i: int, task: TaskProgress) -> PromptScore:
-            new_score = score_group(groups[i], task)
-            if all(item.frames for item in new_score.items) and not _may_improve(new_score):
-                self._write(cache_files[i], {**vars(new_score), "items": [row_of(item) for item in new_score.items]})
-            return new_score
-
         cache_files = [self.place(media, samples) for samples in groups]
-        scores = {}
-        for i, cache_file in enumerate(cache_files):
-            stored = self._read(cache_file)
-            restored = _restored(groups[i], stored) if stored else None
-            if restored:
-                scores[i] = restored
-        uncached, cached_count = [i for i in range(len(groups)) if i not in scores], len(scores)
+        scores: dict[int, PromptScore] = {}  # by the index of the group
+        for index, cache_file in enumerate(cache_files):
+            if row := self._read(cache_file):
+                scores[index] = _restored(groups[index], row)
+        cached_count = len(scores)
+        uncached = [index for index in range(len(groups)) if index not in scores]
+
+        def measure_and_cache(index: int, task: TaskProgress) -> PromptScore:
+            score = score_group(groups[index], task)
+            if _can_be_cached(score):
+                self._write(cache_files[index], {**vars(score), "items": [row_of(item) for item in score.items]})
+            return score
+
         measured = in_parallel(
-            uncached, score, lambda done, total: progress(cached_count + done, cached_count + total), workers
+            uncached,
+            measure_and_cache,
+            lambda done, total: progress(cached_count + done, cached_count + total),
+            workers,
         )
-        scores |= zip(uncached, measured, strict=True)
-        return [scores[i] for i in range(len(groups))]
+        scores.update(zip(uncached, measured, strict=True))
+        return [scores[index] for index in range(len(groups))]
 
     def _read(self, cache_file: CacheFile | None) -> dict[str, Any] | None:
+        """Return a cached row from memory, or else from its file; None if there is no such row."""
         if cache_file is None or self.in_memory is None:
             return read(cache_file)
-        if cache_file.key not in self.in_memory and (row := read(cache_file)):
-            self.in_memory[cache_file.key] = row
-        return deepcopy(self.in_memory.get(cache_file.key))  # a scorer adds to the score that is made of it
+        if cache_file.key not in self.in_memory:
+            row = read(cache_file)
+            if row:
+                self.in_memory[cache_file.key] = row
+        # The score that is restored from a row shares the row's dicts, and scoring adds to them.
+        return deepcopy(self.in_memory.get(cache_file.key))
 
     def _write(self, cache_file: CacheFile | None, row: dict[str, Any]) -> None:
         write(cache_file, row)
@@ -147,20 +154,31 @@ class ScoreCache:
             self.in_memory[cache_file.key] = json.loads(json.dumps(row))
 
 
-def _may_improve(score: PromptScore) -> bool:
+def _can_be_cached(score: PromptScore) -> bool:
+    """Return whether all files of a score could be read, and no network has failed on them.
+
+    Any problem that the score reports then lies in the files' content, and would occur again.
+    """
+    if not all(item.frames for item in score.items):
+        return False
     problems = list(score.problems.values())
     for item in score.items:
         problems += item.problems.values()
-    return any(isinstance(problem, NetworkProblem) for problem in problems)
+    return not any(isinstance(problem, NetworkProblem) for problem in problems)
 
 
 def read(cache_file: CacheFile | None) -> dict[str, Any] | None:
     """A cached score; None if there is none, or if it is damaged."""
+    if cache_file is None:
+        return None
     try:
-        row = parse_json(read_cached(cache_file.path)) if cache_file else None
+        row = parse_json(read_cached(cache_file.path))
     except (OSError, ValueError):
         return None
-    return row if isinstance(row, dict) and row.pop(CHECKSUM_KEY, None) == json_sha256(row) else None
+    if not isinstance(row, dict):
+        return None
+    checksum = row.pop(CHECKSUM_KEY, None)
+    return row if checksum == json_sha256(row) else None
 
 
 def write(cache_file: CacheFile | None, row: Mapping[str, Any]) -> None:

@@ -35,7 +35,7 @@ Answer = TypeVar("Answer")
 #: One call at a time, so that a function can load its network in its first call.
 _LOCK = Lock()
 ABSOLUTE_PATHS = "open files by absolute paths, such as Path(__file__).parent / NAME"
-#: The values that each scale can compare.
+#: The lowest and the highest value that a metric may return, by the `scale` on which two results are compared.
 RANGES = {"difference": (-math.inf, math.inf), "ratio": (0, math.inf), "share": (0, 1)}
 
 
@@ -62,8 +62,16 @@ class UserMetric:
     cache_key: str
     code: MetricCode
     directory: Path | None = None
-    errors_without_gradients: list[str] = field(default_factory=list)  # after a RuntimeError, it gets gradients
-    errors_in_job_folder: list[str] = field(default_factory=list)  # after another error, it runs in `directory`
+    errors_without_gradients: list[str] = field(default_factory=list)
+    errors_in_job_folder: list[str] = field(default_factory=list)
+
+    @property
+    def _uses_gradients(self) -> bool:
+        return bool(self.errors_without_gradients)
+
+    @property
+    def _uses_own_directory(self) -> bool:
+        return bool(self.errors_in_job_folder)
 
     def guarded_spec(self) -> MetricSpec:
         """The row, with a formula that returns a finite number, raises ValueError if the sample has no value, or raises
@@ -78,11 +86,11 @@ class UserMetric:
     def _repeated_if_needed(self, formula: Callable[[Any], Answer], view: object) -> Answer:
         """Return the formula's result. It is called again for as long as an error has changed how it is called."""
         while True:
-            conditions = bool(self.errors_without_gradients), bool(self.errors_in_job_folder)
+            fallbacks_before = self._uses_gradients, self._uses_own_directory
             try:
                 return formula(view)
             except MetricError:
-                if conditions == (bool(self.errors_without_gradients), bool(self.errors_in_job_folder)):
+                if fallbacks_before == (self._uses_gradients, self._uses_own_directory):
                     raise
 
     def _details(self, prompts: ClipsByPrompt) -> dict[str, Any]:
@@ -105,22 +113,27 @@ class UserMetric:
 
     def path_for_formula(self, path: Path | None) -> Path | None:
         """Return a sample's path in a form that is valid where the formula is called."""
-        return path.absolute() if path and self.errors_in_job_folder else path
+        return path.absolute() if path and self._uses_own_directory else path
 
     def watching_prompt(self, view: View, facts_of_samples: Sequence[Any]) -> View:
         """If the prompt is not known, a view that notes in each sample's facts when the formula reads the prompt: 0 if
         it gets the prompt in the file's name, and 1 if it gets none."""
         if view.prompt:
             return view
-        in_name = "" if isinstance(view, SeedsView) or view.path is None else prompt_in(view.path.stem)
+        prompt_in_name = ""
+        if not isinstance(view, SeedsView) and view.path is not None:
+            prompt_in_name = prompt_in(view.path.stem)
 
         def read_prompt(watched_view: View) -> str:
-            prompt, caller = vars(watched_view)["prompt"], sys._getframe(1)
-            if prompt or caller.f_globals.get("__name__") == "dataclasses" or caller.f_code.co_name == "__repr__":
-                return prompt  # the formula has supplied it, or only copies or prints it
+            prompt = vars(watched_view)["prompt"]
+            if prompt:  # the formula has supplied it
+                return prompt
+            caller = sys._getframe(1)
+            if caller.f_globals.get("__name__") == "dataclasses" or caller.f_code.co_name == "__repr__":
+                return prompt  # the formula only copies or prints the view
             for facts in facts_of_samples:
-                facts[self.name + LACKED_PROMPT] = 0 if in_name else 1
-            return in_name
+                facts[self.name + LACKED_PROMPT] = 0 if prompt_in_name else 1
+            return prompt_in_name
 
         def store_prompt(watched_view: View, prompt: str) -> None:
             vars(watched_view)["prompt"] = prompt
@@ -133,12 +146,13 @@ class UserMetric:
             return partial(type(view), **vars(watched_view)), ()
 
         members = {"prompt": property(read_prompt, store_prompt), "__reduce_ex__": reduce}
-        watched = type(type(view).__name__, (type(view),), members)
-        return watched(**vars(view))
+        view_class = type(view)
+        watched_class = type(view_class.__name__, (view_class,), members)
+        return watched_class(**vars(view))
 
     def warn_of_inputs(self, items: Sequence[Item]) -> None:
         """Warn if the formula got no stated prompt, or the middle frames of clips."""
-        lacked_prompt = {item.facts.get(self.name + LACKED_PROMPT) for item in items}
+        lacked_prompt = {item.facts.get(self.name + LACKED_PROMPT) for item in items}  # see `watching_prompt`
         if 1 in lacked_prompt:
             warn_once(f"{self.source} reads the prompt, but got an empty one; {NAME_THE_PROMPTS}")
         elif 0 in lacked_prompt:
@@ -149,20 +163,26 @@ class UserMetric:
     def check_has_values(self, name: str, groups: Sequence[PromptScore]) -> None:
         """Raises MetricError if no sample has a value under this `name`. It only warns if the samples are blank, which
         the verdict will say, or if the metric has no margin and lacks the prompts that it needs."""
-        scores: list[Item | PromptScore] = [item for group in groups for item in group.items if item.frames]
-        scores += [group for group in groups if all(item.frames for item in group.items)]
-        tried = [score for score in scores if name in score.problems]
-        if not tried or any(name in score.values for score in scores):
+        readable: list[Item | PromptScore] = []
+        for group in groups:
+            readable += [item for item in group.items if item.frames]
+        readable += [group for group in groups if all(item.frames for item in group.items)]
+        failed = [score for score in readable if name in score.problems]
+        if not failed or any(name in score.values for score in readable):
             return
-        first = tried[0] if isinstance(tried[0], Item) else tried[0].items[0]
-        lacks_prompts = self.spec.needs_prompt and not first.prompt
-        problem = f"{self.source} has no value for any sample, such as {first.file} ({tried[0].problems[name]})"
-        is_blank = set(str(first.statistics.get("look"))) == {"0"}
-        if lacks_prompts and self.spec.margin:
-            raise MetricError(f"{problem}; {NAME_THE_PROMPTS}")
-        if not (lacks_prompts or is_blank):
+
+        example = failed[0] if isinstance(failed[0], Item) else failed[0].items[0]
+        problem = f"{self.source} has no value for any sample, such as {example.file} ({failed[0].problems[name]})"
+        lacks_prompts = self.spec.needs_prompt and not example.prompt
+        is_blank = set(str(example.statistics.get("look"))) == {"0"}  # "look" is a thumbnail in hexadecimal digits
+        if lacks_prompts:
+            if self.spec.margin:
+                raise MetricError(f"{problem}; {NAME_THE_PROMPTS}")
+            warn_once(f"{problem}; {NAME_THE_PROMPTS}")
+        elif is_blank:
+            warn_once(f"{problem}; that sample is blank")
+        else:
             raise MetricError(f"{problem}; it must return a number")
-        warn_once(f"{problem}; {NAME_THE_PROMPTS if lacks_prompts else 'that sample is blank'}")
 
     def value(self, formula: Callable[[], Any], sample: str, facts: dict[str, Any]) -> float:
         """The formula's number. It may also come as a bool, or in an array or a tensor of one element. What the formula
@@ -170,7 +190,8 @@ class UserMetric:
         with self.running_on(sample):
             value = formula()
             facts |= _as_json(facts)
-        number = value.item() if math.prod(getattr(value, "shape", (0,))) == 1 else value
+        is_array_of_one = math.prod(getattr(value, "shape", (0,))) == 1
+        number = value.item() if is_array_of_one else value
         if number is None or (isinstance(number, float) and math.isnan(number)):
             raise ValueError(f"it returned {number}")
         if not isinstance(number, int | float) or not math.isfinite(number):
@@ -185,34 +206,48 @@ class UserMetric:
     @contextmanager
     def running_on(self, sample: str) -> Iterator[None]:
         """Run the user's code. Raises MetricError if it fails, or changes the working directory."""
-        job_directory, has_gradients = Path.cwd(), bool(self.errors_without_gradients)
-        directory = self.directory if self.directory and self.errors_in_job_folder else job_directory
+        job_directory = Path.cwd()
+        has_gradients = self._uses_gradients
+        directory = self.directory if self.directory and self._uses_own_directory else job_directory
         try:
             os.chdir(directory)
             with _gradients(has_gradients), checking_imports(Path(self.file)):
                 yield
         except (Exception, SystemExit) as error:
-            frames = traceback.extract_tb(error.__traceback__)
-            lines = [frame.lineno for frame in frames if frame.filename == self.file]
-            where = f" in line {lines[-1]}" if lines else ""
-            cause = f"{type(error).__name__}{where}: {first_line(error)}"
-            advice = "check PYTHONPATH" if isinstance(error, ModuleNotFoundError) else "correct it"
-            if has_gradients and cause not in self.errors_without_gradients:
+            cause = self._cause_of(error)
+            if has_gradients and cause not in self.errors_without_gradients:  # the fallback has led to another error
                 cause = f"{self.errors_without_gradients[0]}; with torch.enable_grad(), {cause}"
-            elif not has_gradients and type(error) is RuntimeError and not out_of_memory(error):
+            may_need_gradients = not has_gradients and type(error) is RuntimeError and not out_of_memory(error)
+            if may_need_gradients:
                 self.errors_without_gradients.append(cause)
-                advice = "correct it, or use torch.enable_grad() if it needs gradients"
-            tries_gradients_next = not has_gradients and bool(self.errors_without_gradients)
-            if self.directory and not self.errors_in_job_folder and not tries_gradients_next:
+            tries_gradients_next = not has_gradients and self._uses_gradients
+            if self.directory and not self._uses_own_directory and not tries_gradients_next:
                 self.errors_in_job_folder.append(cause)
-            if isinstance(error, FileNotFoundError) and not os.path.isabs(str(error.filename or os.sep)):
-                advice = f"pdmd runs it in {directory}, so {ABSOLUTE_PATHS}"
+            advice = _advice_on(error, directory, may_need_gradients)
             raise MetricError(f"{self.source} failed on {sample} ({cause}); {advice}") from error
         finally:
             has_moved = Path.cwd() != directory
             os.chdir(job_directory)
         if has_moved:  # other threads read samples meanwhile
             raise MetricError(f"{self.source} changes the working directory in its call; instead, {ABSOLUTE_PATHS}")
+
+    def _cause_of(self, error: BaseException) -> str:
+        """Describe an error with its last line in the metric's file, as in "KeyError in line 12: 'red'"."""
+        frames = traceback.extract_tb(error.__traceback__)
+        lines = [frame.lineno for frame in frames if frame.filename == self.file]
+        where = f" in line {lines[-1]}" if lines else ""
+        return f"{type(error).__name__}{where}: {first_line(error)}"
+
+
+def _advice_on(error: BaseException, directory: Path, may_need_gradients: bool) -> str:
+    """Return what the user should do about an error that a formula has raised in this working `directory`."""
+    if isinstance(error, FileNotFoundError) and not os.path.isabs(str(error.filename or os.sep)):
+        return f"pdmd runs it in {directory}, so {ABSOLUTE_PATHS}"
+    if may_need_gradients:
+        return "correct it, or use torch.enable_grad() if it needs gradients"
+    if isinstance(error, ModuleNotFoundError):
+        return "check PYTHONPATH"
+    return "correct it"
 
 
 def _gradients(enabled: bool) -> AbstractContextManager[object]:
@@ -228,7 +263,9 @@ class _GuardedMeter:
 
     def __init__(self, metric: UserMetric, clip: ClipView) -> None:
         assert metric.spec.of_flow
-        self.metric, self.sample, self.facts = metric, str(clip.path), clip.facts
+        self.metric = metric
+        self.sample = str(clip.path)
+        self.facts = clip.facts
         clip = replace(clip, path=metric.path_for_formula(clip.path))
         with _LOCK, metric.running_on(self.sample):
             self.meter = metric.spec.of_flow(metric.watching_prompt(clip, [clip.facts]))

@@ -17,13 +17,15 @@ from .scorer import Scorer
 def check_anything_measured(folder: SampleFolder, scorer: Scorer, scored: Scored, out: Path) -> None:
     """Raises UserError unless a metric has a mean. Metrics of key frames, such as sharpness, do not count, because any
     readable file has them. Only a folder with a single image needs no more."""
-    metrics = {metric.name: metric.spec for metric in scorer.metrics_for(folder)}
-    is_one_image = len(scored.items) == 1 and any(spec.of_folder for spec in metrics.values())
-    if any(is_one_image or not metrics[metric.name].key_frames for metric in scored.metrics):
-        return
-    if not (out / "result.json").exists():  # else items.csv belongs to it
+    specs = {metric.name: metric.spec for metric in scorer.metrics_for(folder)}
+    is_one_image = len(scored.items) == 1 and any(spec.of_folder for spec in specs.values())
+    for metric in scored.metrics:
+        if is_one_image or not specs[metric.name].key_frames:
+            return
+    if not (out / "result.json").exists():  # otherwise items.csv belongs to that result
         write_text(out / "items.csv", items_csv(scored.items))
-    raise UserError(f"{folder.path}: {_why_nothing(scored, [*metrics], scorer, is_generated=folder.path == out)}")
+    reason = _why_nothing(scored, list(specs), scorer, is_generated=folder.path == out)
+    raise UserError(f"{folder.path}: {reason}")
 
 
 def _why_nothing(scored: Scored, tried: Sequence[str], scorer: Scorer, is_generated: bool) -> str:

@@ -34,15 +34,20 @@ def dynamic_verdict(frames: Frames, fps: Fraction | None, raft: Raft, stop_early
     height, width, stream = with_size(frames)
     interval = kept_interval(fps)
     kept_frames = math.ceil(len(frames) / interval)
-    threshold, needed = still_threshold(height, width), needed_pairs(kept_frames)
+    threshold = still_threshold(height, width)
+    needed = needed_pairs(kept_frames)
+    max_batch = max(1, needed) if stop_early else 0  # 0 sets no limit
 
-    scores, moving = [], 0
-    for pair in raft.pairs(islice(stream, 0, None, interval), max_batch=max(1, needed) if stop_early else 0):
+    scores = []
+    moving = 0
+    for pair in raft.pairs(islice(stream, 0, None, interval), max_batch=max_batch):
         scores.append(pair_score(pair.padded))
-        moving += scores[-1] > threshold
+        if scores[-1] > threshold:
+            moving += 1
         remaining = kept_frames - 1 - len(scores)
         if stop_early and (moving >= needed or moving + remaining < needed):
             break
     for _ in stream:  # a file is still read to its end, which may be damaged
         pass
-    return Dynamic(bool(scores) and moving >= needed, tuple(scores), threshold, kept_frames, needed)
+    is_dynamic = bool(scores) and moving >= needed
+    return Dynamic(is_dynamic, tuple(scores), threshold, kept_frames, needed)

@@ -52,13 +52,15 @@ def embed_middles(
 
     def embed(samples: Sequence[Sample], task: TaskProgress) -> PromptScore:
         (sample,) = samples
-        item, frame = Item.of(sample), middle_frame(media, sample)
-        item.frames = readable[sample.id, sample.seed].frames
+        item = Item.of(sample)
+        frame = middle_frame(media, sample)
+        item.frames = readable[sample.id, sample.seed].frames  # the cache takes an item without frames for unreadable
         with guarded("dinov2"):
             item.vectors[DINOV2] = encoder.embed(np.stack([frame]))[0]
         return PromptScore([item])
 
     groups = [[sample] for sample in media.samples if (sample.id, sample.seed) in readable]
-    scores = ScoreCache(encoder.provenance(), in_memory=gathered)
-    for score in scores.complete(media, groups, embed, progress, workers=2):
-        readable[score.id, score.items[0].seed].vectors |= score.items[0].vectors
+    cache = ScoreCache(encoder.provenance(), in_memory=gathered)
+    for score in cache.complete(media, groups, embed, progress, workers=2):
+        embedded = score.items[0]
+        readable[embedded.id, embedded.seed].vectors |= embedded.vectors

@@ -33,34 +33,36 @@ def read(
     """A sample's middle frame and its key frames, uint8 (H, W, 3). Also fills in the item's size, its statistics, and
     in a test world what the reader sees. Raises UserError if the sample cannot be read."""
 
-    def pick(clip: Clip) -> tuple[np.ndarray | None, list[np.ndarray]]:
-        kept, scored = KeptFrames(clip, scorer), _indices(len(clip))
-        indices = sorted({*scored, *kept.indices})
-        in_memory = clip.whole() if folder.reader else None  # a test world's clips are small
-        picked = dict(zip(indices, clip.pick(indices) if in_memory is None else in_memory[indices], strict=True))
-        for index, frame in picked.items():
+    def pick_frames(clip: Clip) -> tuple[np.ndarray | None, np.ndarray, list[np.ndarray]]:
+        """Return all frames (None outside a test world), the middle frame and the key frames."""
+        kept = KeptFrames(clip, scorer)  # DINOv2 and the reports take their frames from this pass too
+        middle_index = len(clip) // 2
+        key_indices = key_frame_indices(len(clip))
+        indices = sorted({middle_index, *key_indices, *kept.indices})
+        whole_clip = clip.whole() if folder.reader else None  # a test world's clips are small
+        picked = clip.pick(indices) if whole_clip is None else list(whole_clip[indices])
+        by_index = dict(zip(indices, picked, strict=True))
+        for index, frame in by_index.items():
             kept.add(index, frame)
         kept.keep()
         item.frames = len(clip)
-        return in_memory, [picked[index] for index in scored]
+        return whole_clip, by_index[middle_index], [by_index[index] for index in key_indices]
 
-    frames, (image, *key_frames) = folder.read_through(sample, pick)
+    all_frames, image, key_frames = folder.read_through(sample, pick_frames)
     item.height, item.width = image.shape[:2]
     if item.frames != 1 and not folder.clips and scorer.suite.compares_seeds:
         raise UserError(f"{sample.file} has {item.frames} frames; {scorer.suite.name} compares single images")
+
     collector = image_statistics(image)
-    statistics, item.signature = collector.values(), collector.signature().as_text()
-    if folder.reader and frames is not None:
-        for factor in folder.reader.choices(folder.clips):  # such as "colour", which is a column of the world's own
+    statistics = collector.values()
+    item.signature = collector.signature().as_text()
+    if folder.reader and all_frames is not None:
+        # In items.csv, the world's factors replace any statistics of the same name, such as "colour".
+        for factor in folder.reader.choices(folder.clips):
             statistics.pop(factor, None)
-        world.score_reading(item, frames, folder, sample, scorer, metrics)
+        world.score_reading(item, all_frames, folder, sample, scorer, metrics)
     item.statistics = statistics
     return image, key_frames
-
-
-def _indices(length: int) -> list[int]:
-    """The frame by which a clip's diversity is measured, followed by its key frames."""
-    return [length // 2, *key_frame_indices(length)]
 
 
 def incomplete(items: Sequence[Item], seeds: int) -> str | None:
@@ -81,12 +83,15 @@ def counted(
 ) -> tuple[list[Item], list[np.ndarray]]:
     """The images of a prompt that count for a metric. Built-in metrics skip the black images of a safety checker,
     which no test world has."""
-    skips_black = metric.spec is BUILT_IN.get(metric.name) and not folder.reader
-    is_counted = _is_not_black(items) if skips_black else [True] * len(items)
+    is_built_in = metric.spec is BUILT_IN.get(metric.name)
+    if not is_built_in or folder.reader:
+        return list(items), list(pictures)
+    is_counted = _is_not_black(items)
     return list(compress(items, is_counted)), list(compress(pictures, is_counted))
 
 
 def _is_not_black(items: Sequence[Item]) -> list[bool]:
+    """Return for each image of a prompt whether it counts. Black images count only if too few others would remain."""
     return [not is_skipped for is_skipped in skipped_as_black([item.statistics for item in items])]
 
 
@@ -107,7 +112,8 @@ def score_among_all(prompts: Sequence[PromptScore], items: Sequence[Item], metri
         for prompt in complete:
             prompt.problems[metric.name] = "there is no other image"
         return
-    all_values = metric.spec.of_folder(thumbnails([str(item.statistics["look"]) for item in readable])).tolist()
+    all_thumbnails = thumbnails([str(item.statistics["look"]) for item in readable])
+    all_values = metric.spec.of_folder(all_thumbnails).tolist()
     values = {(item.id, item.seed): value for item, value in zip(readable, all_values, strict=True)}
     for prompt in complete:
         not_black = compress(prompt.items, _is_not_black(prompt.items))

@@ -29,9 +29,11 @@ def with_inputs(media: SampleFolder, folder: Path) -> SampleFolder:
     files = sorted(file for file in folder.rglob("*") if file.suffix.lower() in IMAGES)
     by_name = {file.stem.rpartition("-")[0]: file for file in files}  # the ID of ID-SEED.png
     by_name |= {file.stem: file for file in files}
-    inputs, lacking = {}, []
+    inputs = {}
+    lacking = []
     for sample in media.samples:
-        if image := by_name.get(Path(sample.file).stem) or by_name.get(sample.id):
+        image = by_name.get(Path(sample.file).stem) or by_name.get(sample.id)
+        if image:
             inputs[sample.id] = image
         else:
             lacking.append(sample.file)
@@ -54,14 +56,23 @@ def input_signatures(clips: Sequence[Item], images: Mapping[str, Path]) -> dict[
         except UserError as error:
             warn(f"{error}; the first frame of {clip.file} is compared with the base's instead")
             continue
-        start, size = Signature.from_bytes(base64.b64decode(clip.signature)).first_frame, (clip.width, clip.height)
-        resized = (
-            [image]
-            if image.size == size
-            else [image.resize(size), ImageOps.fit(image, size), ImageOps.pad(image, size)]
-        )
-        candidates = [cells_of(np.asarray(picture)) for picture in resized]
-        distances = [cv2.absdiff(cells, start.cells[0]).mean() for cells in candidates]
-        closest = candidates[int(np.argmin(distances))]
-        signatures[INPUT + clip.sha256] = Signature(closest[None], start.timeline).as_text()
+        signatures[INPUT + clip.sha256] = _signature_at_size_of(clip, image).as_text()
     return signatures
+
+
+def _signature_at_size_of(clip: Item, image: Image.Image) -> Signature:
+    """Return the signature of an input image, after bringing the image to the size of its clip.
+
+    A pipeline may stretch, crop or pad its input. All three ways are tried, and the way that comes closest to the
+    clip's first frame counts.
+    """
+    first_frame = Signature.from_bytes(base64.b64decode(clip.signature)).first_frame
+    size = clip.width, clip.height
+    if image.size == size:
+        resized = [image]
+    else:
+        resized = [image.resize(size), ImageOps.fit(image, size), ImageOps.pad(image, size)]
+    candidates = [cells_of(np.asarray(picture)) for picture in resized]
+    distances = [cv2.absdiff(cells, first_frame.cells[0]).mean() for cells in candidates]
+    closest = candidates[int(np.argmin(distances))]
+    return Signature(closest[None], first_frame.timeline)

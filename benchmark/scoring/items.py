@@ -42,16 +42,18 @@ class Item:
     values: dict[str, float] = field(default_factory=dict)
     problems: dict[str, str] = field(default_factory=dict)
     facts: dict[str, Any] = field(default_factory=dict)
-    statistics: Mapping[str, float | str] = field(default_factory=dict)  # for the detectors of artefacts
-    vectors: dict[str, np.ndarray] = field(default_factory=dict, repr=False)  # embeddings, by the name of their file
-    signature: str = field(default="", repr=False)  # artefacts/signature.py
+    statistics: Mapping[str, float | str] = field(default_factory=dict)
+    vectors: dict[str, np.ndarray] = field(default_factory=dict, repr=False)
+    signature: str = field(default="", repr=False)
 
     @staticmethod
     def of(sample: Sample) -> Item:
+        """Return a sample's item, without any measurements yet."""
         return Item(sample.id, sample.seed, sample.prompt, sample.file, sample.why)
 
     @staticmethod
     def unreadable_clip(sample: Sample, metrics: Sequence[str], reason: str) -> Item:
+        """Return the item of a clip that cannot be read, with `reason` as the problem of all these metrics."""
         return replace(Item.of(sample), facts={"interval": 0}, problems=dict.fromkeys(metrics, reason))
 
 
@@ -109,12 +111,15 @@ def record(scored: Item | PromptScore, name: str, formula: Callable[[], float]) 
 
 def error_of(problem: str, prefix: str = "") -> ValueError:
     """The error that hands a sample's problem on to its prompt."""
-    return (NetworkError if isinstance(problem, NetworkProblem) else ValueError)(prefix + problem)
+    if isinstance(problem, NetworkProblem):
+        return NetworkError(prefix + problem)
+    return ValueError(prefix + problem)
 
 
 def unscored(name: str, prompts: Sequence[PromptScore], unit: str) -> Missing:
     """A metric of which no prompt has a value, with the first reason. `unit` is "prompt" or "sample"."""
-    reason = next((prompt.problems[name] for prompt in prompts if name in prompt.problems), "there is no sample")
+    reasons = [prompt.problems[name] for prompt in prompts if name in prompt.problems]
+    reason = reasons[0] if reasons else "there is no sample"
     text = f"no {unit} could be scored ({reason})"
     if isinstance(reason, NetworkProblem):
         return FailedNetwork(name, text, MEND_NETWORK)
@@ -132,15 +137,19 @@ def embeddings_of(items: Sequence[Item], file: str) -> Embeddings:
 
 def items_csv(items: Sequence[Item]) -> str:
     """One row per sample, as CSV text."""
-    head = ["id", "seed", "prompt", "file", "why", "sha256", "frames", "height", "width", "fps"]
-    names = sorted({name for item in items for name in (*item.values, *item.problems)} - {NOT_AVERAGED})
+    field_names = ["id", "seed", "prompt", "file", "why", "sha256", "frames", "height", "width", "fps"]
+    all_metrics: set[str] = set()
+    for item in items:
+        all_metrics.update(item.values, item.problems)
+    metric_names = sorted(all_metrics - {NOT_AVERAGED})  # that key of `problems` is no metric
     all_facts = [_facts(item) for item in items]
-    columns = list(dict.fromkeys(chain.from_iterable(all_facts)))
-    rows: list[list[Any]] = [[*head, *columns, *names, "problems"]]
+    fact_names = list(dict.fromkeys(chain.from_iterable(all_facts)))
+
+    rows: list[list[Any]] = [[*field_names, *fact_names, *metric_names, "problems"]]
     for item, facts in zip(items, all_facts, strict=True):
-        row = [getattr(item, key) for key in head]
-        row += [facts.get(name, "") for name in columns]
-        row += [item.values.get(name, "") for name in names]
+        row = [getattr(item, name) for name in field_names]
+        row += [facts.get(name, "") for name in fact_names]
+        row += [item.values.get(name, "") for name in metric_names]
         row.append("; ".join(f"{name}: {reason}" for name, reason in item.problems.items()))
         rows.append(row)
     return spreadsheet_text(rows)

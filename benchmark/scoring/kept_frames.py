@@ -28,9 +28,11 @@ class KeptFrames:
     def __init__(self, clip: Clip, scorer: Scorer) -> None:
         self.clip, self.scorer = clip, scorer
         self.middle: np.ndarray | None = None
+        # A report shows the file as it is. Scoring sees other frames if it repeats a still, or resizes the clip.
         is_shown_as_scored = len(clip) > 1 and not clip.still and clip.size is None
         self.preview = PreviewFrames(len(clip)) if is_shown_as_scored else None
-        self.indices = sorted({len(clip) // 2, *(self.preview.indices if self.preview else ())})
+        preview_indices = self.preview.indices if self.preview else ()
+        self.indices = sorted({len(clip) // 2, *preview_indices})
         self.frame_pixels = 0
 
     def watch(self, frames: Iterable[np.ndarray]) -> Iterator[np.ndarray]:
@@ -40,6 +42,7 @@ class KeptFrames:
             yield frame
 
     def add(self, index: int, frame: np.ndarray) -> None:
+        """Take the frame at this index of the clip, if DINOv2 or the preview needs it."""
         self.frame_pixels = frame.shape[0] * frame.shape[1]
         if index == len(self.clip) // 2 and len(self.clip) > 1 and self.scorer.content_encoder:
             self.middle = frame

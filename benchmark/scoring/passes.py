@@ -15,6 +15,7 @@ from .items import PromptScore
 from .scorer import ActiveMetric, Scorer
 from .workers import TaskProgress, cores
 
+#: The function that scores one group of samples in the given metrics.
 ScoreGroup = Callable[[SampleFolder, Scorer, Sequence[ActiveMetric], Sequence[Sample], TaskProgress], PromptScore]
 #: One thread decodes while another waits for the GPU, also if torchrun has limited a process to one core.
 MIN_WORKERS_OF_GPU = 2
@@ -28,11 +29,12 @@ def cached_scores(
     """The score of each group, from the cache or else by `score_group`. A user's metrics get a pass of their own, so
     that adding or editing them does not compute the flow again. It comes first, so that their errors show early."""
     metrics = scorer.metrics_for(folder)
-    of_user, built_in = [m for m in metrics if m.user], [m for m in metrics if not m.user]
-    if not of_user:
+    user_metrics = [metric for metric in metrics if metric.user]
+    built_in = [metric for metric in metrics if not metric.user]
+    if not user_metrics:
         return one_pass(folder, groups, scorer, built_in, score_group, progress)
     first_half, second_half = split_progress(progress, has_second_pass=True)
-    user_scores = one_pass(folder, groups, scorer, of_user, score_group, first_half)
+    user_scores = one_pass(folder, groups, scorer, user_metrics, score_group, first_half)
     scores = one_pass(folder, groups, scorer, built_in, score_group, second_half)
     for score, user_score in zip(scores, user_scores, strict=True):
         _merge(score, user_score)
@@ -44,8 +46,9 @@ def _merge(score: PromptScore, user_score: PromptScore) -> None:
     score.values |= user_score.values
     score.problems |= user_score.problems
     for item, user_item in zip(score.items, user_score.items, strict=True):
-        if taken := user_item.values.keys() & item.facts.keys():
-            raise MetricError(f"--metric {min(taken)}: items.csv has a column of that name; rename your metric")
+        clashes = user_item.values.keys() & item.facts.keys()
+        if clashes:
+            raise MetricError(f"--metric {min(clashes)}: items.csv has a column of that name; rename your metric")
         item.values |= user_item.values
         item.problems |= user_item.problems
         for name, fact in user_item.facts.items():
@@ -62,8 +65,8 @@ def one_pass(
 ) -> list[PromptScore]:
     """The score of each group in these metrics."""
 
-    def with_room(samples: Sequence[Sample], task: TaskProgress) -> PromptScore:
-        """If the memory runs out, try again once the vision-language model has freed its own."""
+    def score_with_retry(samples: Sequence[Sample], task: TaskProgress) -> PromptScore:
+        """Score a group. If the memory runs out, unload the vision-language model and try once more."""
         try:
             return score_group(folder, scorer, metrics, samples, task)
         except Exception as error:
@@ -72,18 +75,29 @@ def one_pass(
         scorer.networks["qwen_vl"].give_way()
         return score_group(folder, scorer, metrics, samples, task)
 
+    cache = _cache_for(folder, scorer, metrics)
+    return cache.complete(folder, groups, score_with_retry, progress, _worker_count(scorer, metrics))
+
+
+def _cache_for(folder: SampleFolder, scorer: Scorer, metrics: Sequence[ActiveMetric]) -> ScoreCache:
+    """Return the cache of the scores that these metrics give, in their present versions and with these networks."""
     versions = {metric.name: metric.user.cache_key if metric.user else metric.spec.version for metric in metrics}
-    if folder.reader and folder.reader.choices_name != folder.reader.name:  # the cache also holds each sample's factors
-        versions[folder.reader.name] = folder.reader.choices_name
+    # In a test world, the cache also holds the factors that the world's reader sees in each sample, such as a colour.
+    # `choices_name` names that set of factors.
+    reader = folder.reader
+    if reader and reader.choices_name != reader.name:
+        versions[reader.name] = reader.choices_name
     seeds = 1 if scorer.scores_clips else folder.seeds
     by_path = any(metric.user for metric in metrics)
-    cache = ScoreCache(scorer.provenance(folder, metrics), versions, seeds, scorer.gathered, by_path)
-    return cache.complete(folder, groups, with_room, progress, _workers(scorer, metrics))
+    return ScoreCache(scorer.provenance(folder, metrics), versions, seeds, scorer.gathered, by_path)
 
 
-def _workers(scorer: Scorer, metrics: Sequence[ActiveMetric]) -> int:
+def _worker_count(scorer: Scorer, metrics: Sequence[ActiveMetric]) -> int:
+    """Return how many threads score groups at the same time."""
     if any(metric.user and metric.user.directory for metric in metrics):
-        return 1  # threads share the working directory, so none may open a sample during such a metric's call
+        # Such a metric may be called in another working directory. All threads share that directory, so no other
+        # thread may open a sample meanwhile.
+        return 1
     if not scorer.scores_clips:
         return WORKERS_OF_IMAGES
     on_gpu = getattr(scorer.flow, "device", "cpu") != "cpu"
@@ -94,4 +108,11 @@ def split_progress(progress: Update, has_second_pass: bool) -> tuple[Update, Upd
     """The progress of two passes that share a bar."""
     if not has_second_pass:
         return progress, no_progress
-    return lambda done, total: progress(done, 2 * total), lambda done, total: progress(total + done, 2 * total)
+
+    def first_half(done: float, total: int) -> None:
+        progress(done, 2 * total)
+
+    def second_half(done: float, total: int) -> None:
+        progress(total + done, 2 * total)
+
+    return first_half, second_half

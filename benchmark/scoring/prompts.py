@@ -20,20 +20,31 @@ def averaged_prompts(
     """The prompts with their values. Flow and diversity depend on the size and the frame rate, so groups of another
     format than most are marked as NOT_AVERAGED, and left out."""
     if scorer.scores_clips or scorer.suite.compares_seeds:
-        for i, reason in odd_formats([group.items[0] for group in groups]).items():
-            marked = groups[i].items[0] if scorer.scores_clips else groups[i]
-            marked.problems[NOT_AVERAGED] = reason
-            for item in groups[i].items:
-                item.vectors.pop(WORLD, None)
-    if not scorer.scores_clips:
+        _mark_odd_formats(groups, scorer.scores_clips)
+    if not scorer.scores_clips:  # each group is a prompt already
         return [prompt for prompt in groups if NOT_AVERAGED not in prompt.problems]
 
     clips = [group.items[0] for group in groups if NOT_AVERAGED not in group.items[0].problems]
-    prompts = [PromptScore(items) for items in grouped(clips, lambda clip: clip.id).values()]
+    clips_by_prompt = grouped(clips, lambda clip: clip.id)
+    prompts = [PromptScore(items) for items in clips_by_prompt.values()]
     for prompt in prompts:
         for metric in metrics:
             record(prompt, metric.name, partial(_mean_of_clips, prompt.items, metric.name))
     return prompts
+
+
+def _mark_odd_formats(groups: Sequence[PromptScore], are_clips: bool) -> None:
+    """Give each group of an unusual format the problem NOT_AVERAGED.
+
+    Its samples also lose their embeddings by a test world's encoder, which keeps them out of the Fréchet distance.
+    """
+    reasons = odd_formats([group.items[0] for group in groups])
+    for index, reason in reasons.items():
+        group = groups[index]
+        marked = group.items[0] if are_clips else group
+        marked.problems[NOT_AVERAGED] = reason
+        for item in group.items:
+            item.vectors.pop(WORLD, None)
 
 
 def _mean_of_clips(clips: Sequence[Item], name: str) -> float:
@@ -48,11 +59,16 @@ def odd_formats(items: Sequence[Item]) -> dict[int, str]:
     """The samples whose size or frame rate differs from that of most prompts, and which are therefore not averaged.
     Returns the reason by index in `items`."""
     formats = {}
-    for i, item in enumerate(items):
+    for index, item in enumerate(items):
         if item.frames:
-            formats[i] = frame_format(item.width, item.height, item.fps, item.file, item.frames)
+            formats[index] = frame_format(item.width, item.height, item.fps, item.file, item.frames)
     if not formats:
         return {}
-    once_per_prompt = dict.fromkeys((items[i].id, formats[i]) for i in formats)
+    # A format counts once for each prompt, however many of the prompt's samples have it.
+    once_per_prompt = dict.fromkeys((items[index].id, item_format) for index, item_format in formats.items())
     usual = usual_format(item_format for _, item_format in once_per_prompt)
-    return {i: f"it is {formats[i]}, the mean is over {usual}" for i in formats if not formats[i].fits(usual)}
+    reasons = {}
+    for index, item_format in formats.items():
+        if not item_format.fits(usual):
+            reasons[index] = f"it is {item_format}, the mean is over {usual}"
+    return reasons

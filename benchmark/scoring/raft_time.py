@@ -15,15 +15,19 @@ from ..samples.sample_folder import SampleFolder
 from .workers import cores
 
 PIXEL_FLOPS = 713e9 / (832 * 480)  # for each pixel of a pair of frames
-CORE_SPEED = 45e9  # operations a second
-LONG = 600  # seconds
+CORE_SPEED = 45e9  # floating-point operations a second, on one CPU core
+LONG = 600  # seconds; a shorter time is not worth a message
 
 
 def raft_flops(frames: int, height: int, width: int, fps: Fraction | None) -> float:
     """RAFT's operations for one clip."""
-    steps, interval = max(0, frames - 1), kept_interval(fps)
-    pairs = steps + (steps // interval if interval > 1 else 0)
-    return pairs * PIXEL_FLOPS * height * width * upscale_factor(height, width) ** 2 if pairs else 0.0
+    neighbouring_pairs = max(0, frames - 1)
+    interval = kept_interval(fps)  # VBench's dynamic degree also needs the flow between frames this far apart
+    distant_pairs = neighbouring_pairs // interval if interval > 1 else 0
+    pairs = neighbouring_pairs + distant_pairs
+    if not pairs:
+        return 0.0
+    return pairs * PIXEL_FLOPS * height * width * upscale_factor(height, width) ** 2  # small frames are enlarged
 
 
 def flops_of_folder(folder: SampleFolder) -> float:
@@ -43,8 +47,12 @@ def raft_time(flops: float, device: str) -> str:
     """A sentence on the time of these operations; empty if it is short."""
     if device.startswith("cuda"):
         gpus, utilisation = read_gpus()
-        seconds, where = flops / typical_gpu(gpus).speed("float32", utilisation), f"one {typical_gpu(gpus).name}"
+        gpu = typical_gpu(gpus)
+        seconds = flops / gpu.speed("float32", utilisation)
+        where = f"one {gpu.name}"
     else:
-        seconds = flops / (CORE_SPEED * cores())
-        where = f"{cores()} CPU core{'s' * (cores() > 1)}; --device cuda is far faster, and --flow can choose DIS"
+        core_count = cores()
+        seconds = flops / (CORE_SPEED * core_count)
+        unit = "CPU cores" if core_count > 1 else "CPU core"
+        where = f"{core_count} {unit}; --device cuda is far faster, and --flow can choose DIS"
     return f"RAFT takes about {duration(seconds)} for these clips on {where}." if seconds > LONG else ""

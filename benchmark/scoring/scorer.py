@@ -24,7 +24,7 @@ from .call_user_metrics import UserMetric
 from .workers import StoppedError
 
 GPU_BYTES = 20e9  # on a GPU with this much memory, the vision-language model runs by default
-#: What reading a sample's frames may raise while a network looks at them.
+#: The errors that reading a sample's frames may raise while a network looks at them. They are not the network's fault.
 READING_ERRORS = UserError, OtherTimesError, StoppedError
 
 
@@ -115,11 +115,14 @@ class Scorer:
 
     def named_metrics(self, domain: str) -> list[str]:
         """The metrics that are asked for and that a domain can have, with or without weights."""
-        world, names = domain_of(domain), []
+        world = domain_of(domain)
+        names = []
         for name in self.asked_for:
             spec = self.table[name]
+            # `spec.world` is True for a metric of test worlds only, False if they lack it, and otherwise None.
+            fits_domain = spec.world in (None, world.is_world)
             needs_other_encoder = spec.world and spec.network not in (None, world.encoder)
-            if spec.world in (None, world.is_world) and not needs_other_encoder:
+            if fits_domain and not needs_other_encoder:
                 names.append(name)
         return names
 
@@ -141,21 +144,25 @@ class Scorer:
 
     def wanted_metrics(self, folder: SampleFolder) -> list[str]:
         """The means over prompts that a folder should get, in the order of its result, with or without weights."""
-        names = [name for name in self.named_metrics(folder.domain) if self.table[name].by_prompt]
-        names = [name for name in names if not self.table[name].of_sample]
+        names: list[str] = []
         if self.scores_clips and folder.reader:  # a test world's clips are read in every suite
-            names = [name for name, spec in self.table.items() if spec.of_reading] + names
-        return list(dict.fromkeys(names + self.sample_metrics(folder.domain)))
+            names += [name for name, spec in self.table.items() if spec.of_reading]
+        for name in self.named_metrics(folder.domain):
+            spec = self.table[name]
+            if spec.by_prompt and not spec.of_sample:
+                names.append(name)
+        names += self.sample_metrics(folder.domain)
+        return list(dict.fromkeys(names))
 
     def metrics_for(self, folder: SampleFolder) -> list[ActiveMetric]:
         """The wanted metrics that have a formula for these samples, and whose networks are there."""
         metrics = []
         for name in self.wanted_metrics(folder):
-            spec, position, user = self.table[name], list(self.table).index(name), self.user_metrics.get(name)
-            of_several = spec.of_flow if self.scores_clips else spec.of_seeds or spec.of_folder
-            lacks_seeds = user and spec.of_seeds and not folder.has_seeds
-            if lacks_seeds or not (spec.of_sample or spec.of_reading or of_several):
+            if not self._has_formula_for(name, folder):
                 continue
+            spec = self.table[name]
+            position = list(self.table).index(name)
+            user = self.user_metrics.get(name)
             if spec.of_flow:
                 reference = None if user else self.networks.get(name)
                 metrics.append(ActiveMetric(name + self.flow.suffix, spec, self.flow, position, reference, user))
@@ -163,7 +170,19 @@ class Scorer:
                 metrics.append(ActiveMetric(name, spec, estimator, position, user=user))
         return metrics
 
+    def _has_formula_for(self, name: str, folder: SampleFolder) -> bool:
+        """Return whether a metric's formula applies to this folder's kind of samples."""
+        spec = self.table[name]
+        if name in self.user_metrics and spec.of_seeds and not folder.has_seeds:
+            return False
+        if spec.of_sample or spec.of_reading:
+            return True
+        if self.scores_clips:
+            return bool(spec.of_flow)
+        return bool(spec.of_seeds or spec.of_folder)
+
     def _estimator(self, name: str, folder: SampleFolder) -> Estimator | None:
+        """Return what computes a metric other than those of flow; None if it needs a network that is not loaded."""
         spec = self.table[name]
         if folder.reader and spec.needs_reader:
             return Formula(folder.reader.choices_name if spec.of_seeds else folder.reader.name)
@@ -174,7 +193,9 @@ class Scorer:
     def provenance(self, folder: SampleFolder, metrics: Sequence[ActiveMetric] | None = None) -> dict[str, Any]:
         """The estimators behind these metrics, or behind all of the folder's, JSON-able."""
         record = {"flow": self.flow.provenance()} if self.scores_clips else {}
-        for metric in self.metrics_for(folder) if metrics is None else metrics:
+        if metrics is None:
+            metrics = self.metrics_for(folder)
+        for metric in metrics:
             if metric.reference:
                 record[metric.name] = metric.reference.provenance()
             elif metric.spec.of_sample or (metric.spec.of_seeds and not metric.spec.world):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -62,9 +62,15 @@ class FramesWithProgress:
 def cores() -> int:
     """How many cores this process may use: by its affinity, its container, and the threads that OpenCV and OpenMP may
     start."""
-    allowed = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-    limit = os.environ.get("OMP_NUM_THREADS", "")
-    return max(1, min(allowed, cv2.getNumThreads(), int(limit) if limit.isdecimal() else allowed))
+    if hasattr(os, "sched_getaffinity"):
+        allowed = len(os.sched_getaffinity(0))
+    else:
+        allowed = os.cpu_count() or 1
+    limits = [allowed, cv2.getNumThreads()]
+    openmp_limit = os.environ.get("OMP_NUM_THREADS", "")
+    if openmp_limit.isdecimal():
+        limits.append(int(openmp_limit))
+    return max(1, min(limits))
 
 
 def in_parallel(
@@ -87,20 +93,26 @@ def in_parallel(
             for task in tasks:
                 task_progress = TaskProgress(stop)
                 futures[pool.submit(measure, task, task_progress)] = task_progress
-            unfinished = dict(futures)
-            while unfinished:
-                running = [*islice(unfinished, workers)]  # tasks begin in order
-                if done := wait(running, PROGRESS_INTERVAL, FIRST_COMPLETED).done:
-                    finished = done.pop()
-                    finished.result()  # raises the task's error
-                    del unfinished[finished]
-                partly_done = sum(unfinished[future].done for future in running if future in unfinished)
-                progress(len(tasks) - len(unfinished) + partly_done, len(tasks))
+            _wait_for_all(futures, workers, progress)
         except BaseException:
             stop.set()
             pool.shutdown(cancel_futures=True)
             raise
     return [future.result() for future in futures]
+
+
+def _wait_for_all(futures: Mapping[Future[R], TaskProgress], workers: int, progress: Update) -> None:
+    """Wait until all tasks have ended, and report their progress meanwhile. Raises the error of a task that fails."""
+    unfinished = dict(futures)
+    while unfinished:
+        running = list(islice(unfinished, workers))  # tasks begin in order
+        done = wait(running, PROGRESS_INTERVAL, FIRST_COMPLETED).done
+        if done:
+            finished = done.pop()
+            finished.result()  # raises the task's error
+            del unfinished[finished]
+        partly_done = sum(unfinished[future].done for future in running if future in unfinished)
+        progress(len(futures) - len(unfinished) + partly_done, len(futures))
 
 
 def _same_gpu() -> Callable[[], None] | None:

@@ -14,7 +14,8 @@ import numpy as np
 
 from ..metrics.common.inputs import ReadingView
 from ..metrics.table import spec
-from ..metrics.world.frechet_sprites import MIN_PROMPTS, NAME, frechet_sprites
+from ..metrics.world.frechet_sprites import MIN_PROMPTS, frechet_sprites
+from ..metrics.world.frechet_sprites import NAME as FRECHET
 from ..results import embeddings
 from ..results.embeddings import Embeddings
 from ..results.schema import Metric, Missing
@@ -34,32 +35,38 @@ def score_reading(
 ) -> None:
     """Read a sample's frames, uint8 (F, H, W, 3), and give its item the values of the metrics with `of_reading`, and
     its embedding. The facts of a clip get the flow that the reader sees, and those of an image get its factors."""
-    reader, formulas = folder.reader, {m.name: m.spec.of_reading for m in metrics if m.spec.of_reading}
+    reader = folder.reader
     assert reader
+    formulas = {metric.name: metric.spec.of_reading for metric in metrics if metric.spec.of_reading}
     try:
         reading = reader.read(frames)
-        if not scorer.scores_clips:
+        if scorer.scores_clips:
+            flow = reader.mean_flow(reading)
+            if flow is not None:
+                item.facts["flow_read"] = flow
+        else:
             item.facts = {name: reading.factors[name] for name in reader.choices(folder.clips)}
-        elif (flow := reader.mean_flow(reading)) is not None:
-            item.facts["flow_read"] = flow
     except ValueError as error:
         item.problems |= dict.fromkeys(formulas, str(error))
     else:
-        view = ReadingView(item.prompt, reader, reading, folder.first_frame(sample) if scorer.scores_clips else "")
+        first_frame = folder.first_frame(sample) if scorer.scores_clips else ""
+        view = ReadingView(item.prompt, reader, reading, first_frame)
         for name, formula in formulas.items():
             record(item, name, partial(formula, view))
+
     if encoder := scorer.world_encoder(folder):
         try:
             item.vectors[embeddings.WORLD] = encoder.clip(frames)
         except ValueError as error:
-            item.problems[NAME] = str(error)
+            item.problems[FRECHET] = str(error)
 
 
 def check_read(items: Sequence[Item]) -> None:
     """Raises ValueError, with the reason, unless the reader has read each of these images."""
     for item in items:
-        if not item.facts:
-            reason = next(iter(item.problems.values()), "the reader cannot read it")
+        if not item.facts:  # `score_reading` has found no factors
+            problems = list(item.problems.values())
+            reason = problems[0] if problems else "the reader cannot read it"
             raise ValueError(f"seed {item.seed}: {reason}")
 
 
@@ -68,13 +75,13 @@ def distance_metric(ours: Embeddings, base: Embeddings, expected: int, model: st
     shared_ids = [key for key in ours if ours[key].keys() == base.get(key, {}).keys()]
     if len(shared_ids) < MIN_PROMPTS:
         reason = f"only {len(shared_ids)} prompts have the same samples from both models; it takes {MIN_PROMPTS}"
-        return Missing(NAME, reason, "none: run the suite on more prompts")
+        return Missing(FRECHET, reason, "none: run the suite on more prompts")
     distance = frechet_sprites([ours[key] for key in shared_ids], [base[key] for key in shared_ids])
     return Metric(
-        name=NAME,
+        name=FRECHET,
         value=distance.value,
-        unit=spec(NAME).unit,
-        direction=spec(NAME).direction,
+        unit=spec(FRECHET).unit,
+        direction=spec(FRECHET).direction,
         n=len(shared_ids),
         missing=expected - len(shared_ids),
         interval=distance.interval,
@@ -91,9 +98,8 @@ def against_base(
     base. `command` started the run, and is the basis of the advice on how to add a base."""
     if base is None:
         model = f"{media.domain}-i2v" if "first_frames" in media.record else media.domain  # the world's teacher
-        return Missing(NAME, "the base model was not measured in the same run", f"{command} --model {model}")
+        return Missing(FRECHET, "the base model was not measured in the same run", f"{command} --model {model}")
     base_embeddings = embeddings.load(base / embeddings.WORLD)
     label = encoder.label(0, 0)
-    return distance_metric(
-        embeddings_of(scored.items, embeddings.WORLD), base_embeddings, media.prompts, base.name, label
-    )
+    model_embeddings = embeddings_of(scored.items, embeddings.WORLD)
+    return distance_metric(model_embeddings, base_embeddings, media.prompts, base.name, label)
