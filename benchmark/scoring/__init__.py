@@ -1,18 +1,22 @@
-"""The details of score.py.
+"""The details of score.py, which measures a folder of samples. Open scorer.py first, then items.py and passes.py.
 
-scorer.py           which metrics apply to a folder, and what computes each; absent.py says why others are missing
-call_user_metrics.py     calls the formulas of --metric
-items.py            samples and prompts with their values, and their CSV files
-passes.py           the cache (cache.py) and the threads (workers.py) around the scoring of a sample
-images.py           reads images, and says which of them count
-prompts.py          which prompts go into the means
-failures.py         the error if nothing could be measured, and the warning if a network has failed
-details.py          what a result says beside a mean
-blank_frames.py     finds frames in which RAFT's flow is only a guess
-raft_time.py        estimates how long RAFT takes
-world.py            the reader and the encoder of a test world
-for_comparisons.py  DINOv2's embeddings, and the signatures of input images (input_images.py)
-kept_frames.py      what DINOv2 and the pages take from the pass that scores a clip
-flow_pass.py        one metric of flow alone
-python_inputs.py    reads the files, tensors and images that the functions of api.py are given
+scorer.py             decides which metrics apply to a folder, and what computes each
+items.py              samples and prompts with their values, and their CSV files
+passes.py             puts the cache and the threads around the function that scores samples
+cache.py              the cache of scores
+workers.py            the threads that measure several samples at once
+call_user_metrics.py  calls the formulas of --metric, and reports their errors
+images.py             reads images, and says which of them count for a metric
+prompts.py            decides which prompts go into the means
+details.py            what a result records beside a metric's mean
+absent.py             explains why a result lacks a metric
+failures.py           the error if nothing could be measured, and the warning if a network has failed
+blank_frames.py       finds the frames in which RAFT's optical flow is only a guess
+raft_time.py          estimates how long RAFT takes
+world.py              the scores that only a built-in test world has, by its reader and its encoder
+for_comparisons.py    the features that only a later comparison uses, such as DINOv2's embeddings
+input_images.py       the signatures of the images that image-to-video clips start from
+kept_frames.py        keeps a few frames for DINOv2 and the reports, so that a clip is not decoded again
+flow_pass.py          measures a single metric of optical flow on one clip
+python_inputs.py      reads the files, tensors and images that the functions of api.py are given
 """

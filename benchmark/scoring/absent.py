@@ -1,4 +1,8 @@
-"""Why a result lacks a metric that its suite wants, and the command that would measure it."""
+"""Explains why a result lacks a metric that its suite wants.
+
+score.py adds these explanations to the result. Each is a Missing, with the metric's name, the reason, and the command
+that would measure the metric. In place of a command, "none" says that there is no such command.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,10 @@ from .scorer import GPU_BYTES, Scorer
 
 
 def absent_metrics(folder: SampleFolder, scorer: Scorer) -> list[Missing]:
-    """The metrics that need a test world's reader outside such a world, and those whose weights are absent."""
+    """Return an explanation for each metric that cannot be measured on this folder at all.
+
+    Such a metric needs either a reader, which only the built-in test worlds have, or a network that is not loaded.
+    """
     wanted = scorer.wanted_metrics(folder)
     missing = []
     for name in scorer.suite.metrics:

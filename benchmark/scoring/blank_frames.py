@@ -1,8 +1,11 @@
-"""Frames in which there is nothing to follow: blank ones, and noise that is new in every frame.
+"""Finds frames in which optical flow has nothing to follow: blank frames, and noise that is new in every frame.
 
 RAFT has no way to say "I do not know". On a plain grey clip with a little grain it reports tens of pixels a frame, and
 a failed training often ends in such clips. The metrics stay RAFT's and VBench's. But each clip also gets the values
-that it has if these frame pairs count as standing still, and comparisons use those.
+that it has if these frame pairs count as standing still, and comparisons use those values.
+
+score.py calls `flow_pairs`, which marks each such pair as blank. The checks work on a frame's Structure: a blurred copy
+of the frame on a coarse grid of points, without its smooth background.
 """
 
 from __future__ import annotations
@@ -37,8 +40,13 @@ LARGE_PIXELS, LARGE_SHARE, UNEXPLAINED = 1.5, 0.01, 0.8
 
 @dataclass(frozen=True)
 class Structure:
-    """What a frame shows besides a smooth background: `detail` (h, w, 3) in grey levels. Differences below `tolerance`
-    may be grain. `flat_share` of the frame has no edge. Neighbouring points lie `spacing` pixels apart."""
+    """What a frame shows besides a smooth background, on a grid of h x w points.
+
+    detail      the blurred frame minus its background, (h, w, 3) in grey levels
+    tolerance   differences below this many grey levels may be grain
+    flat_share  the share of the frame that has no edge
+    spacing     the distance between neighbouring points, in pixels
+    """
 
     detail: np.ndarray
     tolerance: float
@@ -51,7 +59,7 @@ class Structure:
 
 
 def structure(frame: np.ndarray) -> Structure:
-    """The structure of a frame, uint8 (H, W, 3)."""
+    """Return the structure of a frame, uint8 (H, W, 3)."""
     width = BLUR if min(frame.shape[:2]) >= MIN_SIDE else BLUR // 2
     spacing = width // 2
     points = slice(width // 4, None, spacing)
@@ -90,13 +98,15 @@ def _flat_share(blurred: np.ndarray, max_step: float) -> float:
 
 @lru_cache(4)
 def _smoothing(n: int) -> np.ndarray:
-    """The matrix (n, n) that projects n values onto polynomials of DEGREE, or of a lower one if they are few."""
+    """Return the matrix (n, n) that replaces n values by the polynomial that fits them best. The polynomial has DEGREE,
+    or a lower degree if the values are few."""
     basis, _ = np.linalg.qr(np.vander(np.linspace(-1, 1, n), min(DEGREE, n // 4) + 1))
     return (basis @ basis.T).astype(np.float32)
 
 
 def nothing_to_follow(before: Structure, after: Structure) -> bool:
-    """Whether no motion can be seen between two frames: one of them is blank, or they are almost blank and equal."""
+    """Return whether no motion can be seen between two frames. That is so if either frame is blank, or if the frames
+    are almost blank and equal."""
     if before.blank or after.blank:
         return True
     unchanged = np.abs(after.detail - before.detail).max() < max(before.tolerance, after.tolerance)
@@ -104,7 +114,8 @@ def nothing_to_follow(before: Structure, after: Structure) -> bool:
 
 
 def explains_nothing(flow: np.ndarray, before: Structure, after: Structure) -> bool:
-    """Whether a flow (H', W', 2) in pixels is large, although moving by it does not turn one frame into the other."""
+    """Return whether a flow (H', W', 2) in pixels is large, although warping by it does not turn one frame into the
+    other. Such a flow is a guess."""
     rows, columns = before.detail.shape[:2]
     flow = cv2.resize(flow, (columns, rows), interpolation=cv2.INTER_AREA)
     lengths = magnitude(flow)
@@ -122,8 +133,11 @@ def explains_nothing(flow: np.ndarray, before: Structure, after: Structure) -> b
 
 
 class BlankPairs:
-    """Looks at a clip's frames while an estimator reads them, and then judges each of the estimator's pairs: those of
-    neighbouring frames, and those of every `interval`-th frame."""
+    """Looks at a clip's frames while an estimator of flow reads them, and then judges each of the estimator's pairs.
+
+    The estimator makes pairs with two strides: of neighbouring frames, and of every `interval`-th frame. For each
+    stride, `pending` holds the structures of the frames whose pairs are still to be judged.
+    """
 
     def __init__(self, interval: int) -> None:
         self.pending: dict[int, deque[Structure]] = {1: deque(), interval: deque()}
@@ -138,20 +152,23 @@ class BlankPairs:
             yield frame
 
     def is_blank(self, pair: PairFlow) -> bool:
-        """Whether the flow of the next pair is only a guess. The pairs of each stride must come in order."""
+        """Return whether the flow of the next pair is only a guess. The pairs of each stride must come in order."""
         pending = self.pending[pair.stride]
         before, after = pending.popleft(), pending[0]
         return nothing_to_follow(before, after) or explains_nothing(pair.flow, before, after)
 
 
 def guesses_on_blank_frames(estimator: FlowEstimator) -> bool:
-    """Whether an estimator reports motion where there is nothing to see, so that such pairs have to be marked."""
+    """Return whether an estimator reports motion where there is nothing to see, so that such pairs must be marked."""
     return getattr(estimator, "guesses_on_blank_frames", False)
 
 
 def flow_pairs(frames: Iterable[np.ndarray], estimator: FlowEstimator, interval: int) -> Iterator[PairFlow]:
-    """The estimator's `pairs`. If it guesses on blank frames, each pair says whether its flow is such a guess. Raises
-    ValueError if the estimator fails on the clip."""
+    """Yield the estimator's flow between neighbouring frames, and between every `interval`-th frame.
+
+    If the estimator guesses on blank frames, each pair's `blank` says whether its flow is such a guess. Raises
+    ValueError if the estimator fails on the clip.
+    """
     if not guesses_on_blank_frames(estimator):
         yield from estimator.pairs(frames, interval)
         return

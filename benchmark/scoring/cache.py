@@ -1,4 +1,7 @@
-"""A cache of scores, so that the same files are not measured twice.
+"""A cache of scores on disk, so that the same files are not measured twice.
+
+The unit is a group: the samples that are scored together, which are one clip or all images of one prompt. The usual
+entrance is `ScoreCache.complete`, which returns the cached scores and measures the rest. A "row" is a score as JSON.
 
 The cache key is a hash of everything that a score depends on: the suite, its metrics, the number of samples per prompt,
 the samples' bytes and prompt, the estimators, each metric's `version` and STATISTICS_VERSION. These versions are raised
@@ -42,7 +45,8 @@ Rows = dict[str, dict[str, Any]]  # scores as JSON, by their cache keys
 
 @dataclass(frozen=True)
 class CacheFile:
-    """The file for a score, and the states of the measured files when they were hashed."""
+    """The `path` at which a score is cached. `states` has the state on disk that each measured file had when it was
+    hashed for the key, so that a later change can be noticed."""
 
     path: Path
     states: Mapping[Path, tuple[int, ...]]
@@ -52,7 +56,7 @@ class CacheFile:
         return self.path.stem
 
     def is_current(self) -> bool:
-        """Whether the measured files are still those that were hashed."""
+        """Return whether the measured files are still those that were hashed."""
         try:
             return all(state(path) == before for path, before in self.states.items())
         except OSError:
@@ -60,12 +64,15 @@ class CacheFile:
 
 
 class ScoreCache:
-    """The cached scores of these estimators, one JSON file each. `versions` are those of the measured metrics, and
-    `seeds` is the number of samples that a prompt should have if its samples are measured together.
+    """The cached scores that were measured in one particular way, with a JSON file for each group of samples.
 
-    `in_memory` is consulted before the files, and receives every cached score that is used or made. That is how ranks
-    exchange their scores, whether or not they share a cache folder. With `by_path`, a copy of a file has a score of its
-    own, since a user's metric may read what lies beside it.
+    estimators  the provenance of the networks and formulas that measure
+    versions    the version of each measured metric, by its name
+    seeds       the number of samples that a prompt should have, if its samples are measured together
+    in_memory   rows that are consulted before the files, and to which every row that is read or cached is added. That
+                is how ranks exchange their scores, whether or not they share a cache folder
+    by_path     whether a file's path is part of the key, so that a copy of the file is measured again. A user's metric
+                needs this, since it may read what lies beside the file
     """
 
     def __init__(
@@ -82,7 +89,7 @@ class ScoreCache:
         self.basis = json.dumps([estimators, versions or {}, seeds, reader_versions], sort_keys=True)
 
     def place(self, media: SampleFolder, samples: Sequence[Sample]) -> CacheFile | None:
-        """The cache file for the joint score of these samples. None if a sample's file cannot or may not be read."""
+        """Return the cache file for the score of a group; None if a sample's file cannot or may not be read."""
         try:
             paths = [media.file_of(sample) for sample in samples]
             states = {path: state(path) for path in paths}
@@ -97,7 +104,7 @@ class ScoreCache:
         return self.named([media.suite, media.domain, media.clips, files, *sizes, *full_paths], states)
 
     def named(self, facts: Sequence[Any], states: Mapping[Path, tuple[int, ...]]) -> CacheFile:
-        """The cache file for the score that depends on these facts."""
+        """Return the cache file for a score that depends on these `facts`, which may be any JSON values."""
         key = json_sha256([self.basis, *facts])
         return CacheFile(cache_folder("scores") / key[:2] / f"{key}.json", states)
 
@@ -109,11 +116,8 @@ class ScoreCache:
         progress: Update,
         workers: int | None = None,
     ) -> list[PromptScore]:
-        """The score of each group of samples, in order. Scores that are not cached are measured in parallel.
-
-        A new score is cached if all its files could be read and no network has failed. Any problem that it
-        reports then lies in the files' content, and would occur again.
-        """
+        """Return the score of each group of samples, in order. The groups that are not in the cache are measured by
+        `score_group` on `workers` threads, and then cached."""
         cache_files = [self.place(media, samples) for samples in groups]
         scores: dict[int, PromptScore] = {}  # by the index of the group
         for index, cache_file in enumerate(cache_files):
@@ -168,7 +172,7 @@ def _can_be_cached(score: PromptScore) -> bool:
 
 
 def read(cache_file: CacheFile | None) -> dict[str, Any] | None:
-    """A cached score; None if there is none, or if it is damaged."""
+    """Return a cached score as JSON; None if there is no such score, or if its file is damaged."""
     if cache_file is None:
         return None
     try:
@@ -189,14 +193,14 @@ def write(cache_file: CacheFile | None, row: Mapping[str, Any]) -> None:
 
 
 def row_of(item: Item) -> dict[str, Any]:
-    """What was measured of an item, as JSON."""
+    """Return what was measured of an item, as JSON."""
     row = {key: value for key, value in vars(item).items() if key not in SAMPLE_FIELDS}
     row[STATISTICS_KEY] = row.pop("statistics")
     return row | {"vectors": {file: vector.tolist() for file, vector in item.vectors.items()}}
 
 
 def _restored(samples: Sequence[Sample], row: Mapping[str, Any]) -> PromptScore:
-    """The score of these samples, from its cached JSON."""
+    """Return the score of these samples, rebuilt from its cached row."""
     items = [Item.of(sample) for sample in samples]
     for item, stored in zip(items, row["items"], strict=True):
         vectors = {file: np.asarray(vector, np.float32) for file, vector in stored["vectors"].items()}

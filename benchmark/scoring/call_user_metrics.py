@@ -1,6 +1,12 @@
-"""Calls the formula of a user's metric (--metric). Unlike pdmd's own formulas, it need not be thread-safe, it gets its
-frames as an array, and any error ends the run with the names of its file and of the sample. It returns None or NaN for
-a sample that has no value."""
+"""Calls the formula of a user's metric (--metric) in such a way that score.py can treat it like a built-in metric.
+
+running/load_user_metrics.py makes a UserMetric, and the Scorer takes its `guarded_spec`. A formula is the user's code
+that computes a value. It gets a "view": one sample (`of_sample`), the images of one prompt (`of_seeds`), or a clip
+whose optical flow follows (`of_flow`). It returns None or NaN for a sample that has no value.
+
+Unlike pdmd's own formulas, a user's formula need not be thread-safe, and it gets its frames as an array. Any error in
+it ends the run, with a message that names the metric's file and the sample.
+"""
 
 from __future__ import annotations
 
@@ -48,11 +54,18 @@ class MetricError(UserError):
 
 @dataclass(frozen=True)
 class UserMetric:
-    """A metric from outside pdmd. `source` is how messages call it, and `file` has its code. Scores are cached under
-    `cache_key`.
+    """A metric from outside pdmd.
 
-    The formula is called in the job's folder and without gradients. If it fails, the call is repeated with gradients,
-    or in the working `directory` that its file has chosen, and all later calls are made in the same way.
+    spec       the metric's description, with the user's formula
+    source     what messages call the metric, such as "--metric my_metrics.py:redness"
+    file       the path of the file that has its code
+    cache_key  its scores are cached under this key
+    code       the checksums by which two results can tell whether they have the same metric
+    directory  the working directory that its file chose while it was loaded; None if that is the job's directory
+
+    The formula is first called without gradients, in the job's working directory. There are two fallbacks. After a
+    RuntimeError, the call is repeated with gradients. After any other error, or a further error, it is repeated in
+    `directory`. The two lists of errors record what caused each fallback, which then holds for all later calls.
     """
 
     name: str
@@ -74,8 +87,11 @@ class UserMetric:
         return bool(self.errors_in_job_folder)
 
     def guarded_spec(self) -> MetricSpec:
-        """The row, with a formula that returns a finite number, raises ValueError if the sample has no value, or raises
-        MetricError."""
+        """Return the metric's spec with its formula wrapped in the checks of this class.
+
+        The wrapped formula returns a finite number. It raises ValueError if the sample has no value, and MetricError if
+        the user's code fails.
+        """
         spec = replace(self.spec, details=self._details) if self.spec.details else self.spec
         if spec.of_sample:
             return replace(spec, of_sample=partial(self._repeated_if_needed, self._of_sample))
@@ -84,7 +100,7 @@ class UserMetric:
         return replace(spec, of_flow=partial(self._repeated_if_needed, partial(_GuardedMeter, self)))
 
     def _repeated_if_needed(self, formula: Callable[[Any], Answer], view: object) -> Answer:
-        """Return the formula's result. It is called again for as long as an error has changed how it is called."""
+        """Return the formula's result. If an error has turned on one of the fallbacks, call the formula again."""
         while True:
             fallbacks_before = self._uses_gradients, self._uses_own_directory
             try:
@@ -116,8 +132,12 @@ class UserMetric:
         return path.absolute() if path and self._uses_own_directory else path
 
     def watching_prompt(self, view: View, facts_of_samples: Sequence[Any]) -> View:
-        """If the prompt is not known, a view that notes in each sample's facts when the formula reads the prompt: 0 if
-        it gets the prompt in the file's name, and 1 if it gets none."""
+        """Return the view to pass to the formula. If the sample's prompt is known, that is `view` itself.
+
+        Otherwise pdmd has to find out whether the formula needs the prompt, so that it can warn the user. The returned
+        view is then of a subclass whose `prompt` is a property. Reading it gives the prompt in the file's name, if the
+        name has one, and leaves a note in each sample's facts: 0 for a prompt from the name, and 1 for no prompt.
+        """
         if view.prompt:
             return view
         prompt_in_name = ""
@@ -139,7 +159,8 @@ class UserMetric:
             vars(watched_view)["prompt"] = prompt
 
         def reduce(watched_view: View, protocol: int) -> object:
-            """A copy stays watched. Pickle cannot find the watched class, so another process gets a plain view."""
+            """Say how to copy or pickle the view. A copy stays watched. Pickle cannot find the watched class, so
+            another process gets a plain view."""
             if sys._getframe(1).f_globals["__name__"] == "copy":
                 return object.__reduce_ex__(watched_view, protocol)
             warn_once(f"{self.source} pickles a sample with an empty prompt; if it needs that, {NAME_THE_PROMPTS}")
@@ -151,7 +172,7 @@ class UserMetric:
         return watched_class(**vars(view))
 
     def warn_of_inputs(self, items: Sequence[Item]) -> None:
-        """Warn if the formula got no stated prompt, or the middle frames of clips."""
+        """Warn if the formula has read a prompt that was not known, or has got only the middle frames of clips."""
         lacked_prompt = {item.facts.get(self.name + LACKED_PROMPT) for item in items}  # see `watching_prompt`
         if 1 in lacked_prompt:
             warn_once(f"{self.source} reads the prompt, but got an empty one; {NAME_THE_PROMPTS}")
@@ -161,8 +182,12 @@ class UserMetric:
             warn_once(f"{self.source} gets the middle frame of each clip; only of_sample gets whole clips")
 
     def check_has_values(self, name: str, groups: Sequence[PromptScore]) -> None:
-        """Raises MetricError if no sample has a value under this `name`. It only warns if the samples are blank, which
-        the verdict will say, or if the metric has no margin and lacks the prompts that it needs."""
+        """Raise MetricError if the formula has given no value for any readable sample. `name` is the metric's name in
+        the result.
+
+        Two cases get only a warning. One is a metric that lacks the prompts that it needs, but has no margin and so no
+        gate. The other is a blank sample, which the verdict will report anyway.
+        """
         readable: list[Item | PromptScore] = []
         for group in groups:
             readable += [item for item in group.items if item.frames]
@@ -185,8 +210,12 @@ class UserMetric:
             raise MetricError(f"{problem}; it must return a number")
 
     def value(self, formula: Callable[[], Any], sample: str, facts: dict[str, Any]) -> float:
-        """The formula's number. It may also come as a bool, or in an array or a tensor of one element. What the formula
-        adds to the sample's `facts` gets the types of JSON."""
+        """Call the formula, and return its number. `sample` is what messages call the sample.
+
+        The number may also come as a bool, or in an array or a tensor of one element. Whatever the formula adds to the
+        sample's `facts` is converted to the types of JSON. Raises ValueError for None or NaN, and MetricError for
+        anything else that is not a finite number within the metric's range.
+        """
         with self.running_on(sample):
             value = formula()
             facts |= _as_json(facts)
@@ -205,7 +234,8 @@ class UserMetric:
 
     @contextmanager
     def running_on(self, sample: str) -> Iterator[None]:
-        """Run the user's code. Raises MetricError if it fails, or changes the working directory."""
+        """Run the user's code inside this block, with the fallbacks that are turned on. `sample` is what messages call
+        the sample. Raises MetricError if the code fails, or if it changes the working directory."""
         job_directory = Path.cwd()
         has_gradients = self._uses_gradients
         directory = self.directory if self.directory and self._uses_own_directory else job_directory
@@ -259,7 +289,8 @@ def _gradients(enabled: bool) -> AbstractContextManager[object]:
 
 
 class _GuardedMeter:
-    """A user's FlowMeter for one clip."""
+    """Wraps a user's FlowMeter, which takes the optical flow of one clip pair by pair, so that each of its calls holds
+    the lock and reports errors as a MetricError."""
 
     def __init__(self, metric: UserMetric, clip: ClipView) -> None:
         assert metric.spec.of_flow
@@ -280,12 +311,14 @@ class _GuardedMeter:
 
 
 def _as_json(values: dict[str, Any]) -> dict[str, Any]:
-    """NumPy's and torch's numbers become Python's. Raises an error for what a result cannot hold."""
+    """Return the values with NumPy's and torch's numbers turned into Python's. Raises an error for a value that a
+    result cannot hold."""
     return dict(json.loads(json.dumps(values, allow_nan=False, default=lambda value: value.tolist())))
 
 
 def _as_array(frames: Frames) -> np.ndarray:
-    """A copy of the frames, uint8 (F, H, W, 3), which never takes twice their memory."""
+    """Return a copy of the frames, uint8 (F, H, W, 3). It is filled frame by frame, so that it never takes twice the
+    frames' memory."""
     iterator = iter(frames)
     first = next(iterator)
     array = np.empty((len(frames), *first.shape), np.uint8)

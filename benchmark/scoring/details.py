@@ -1,4 +1,8 @@
-"""What result.json says beside a metric's mean: its estimator, the samples' formats, and the metric's own details."""
+"""Collects what result.json records beside a metric's mean: the estimator's label, and a dict of details.
+
+score.py calls this once for each metric. The details are the formats of the samples, such as their size and frame rate,
+together with whatever the metric's own `details` function returns. Their order is the order in result.json.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ from .scorer import ActiveMetric, Scorer
 def estimator_and_details(
     metric: ActiveMetric, prompts: Sequence[PromptScore], folder: SampleFolder, scorer: Scorer
 ) -> tuple[str, dict[str, Any]]:
-    """At least one of the prompts must have a value."""
+    """Return the label of a metric's estimator, and the metric's details. At least one prompt must have a value."""
     readable: list[Item] = []
     for prompt in prompts:
         readable += [item for item in prompt.items if item.frames]

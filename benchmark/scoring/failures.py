@@ -1,4 +1,8 @@
-"""The error for a folder in which nothing could be measured, and the warning for a network that has failed."""
+"""Tells the user what went wrong while a folder was scored. result.py calls these functions when it makes a result.
+
+A folder in which nothing could be measured is an error. An optional network that has failed on some samples gets only a
+warning.
+"""
 
 from __future__ import annotations
 
@@ -15,8 +19,12 @@ from .scorer import Scorer
 
 
 def check_anything_measured(folder: SampleFolder, scorer: Scorer, scored: Scored, out: Path) -> None:
-    """Raises UserError unless a metric has a mean. Metrics of key frames, such as sharpness, do not count, because any
-    readable file has them. Only a folder with a single image needs no more."""
+    """Raise UserError unless at least one metric has a mean. `out` is the folder for the result.
+
+    Metrics that look only at a few key frames, such as sharpness, do not count, because any readable file has them.
+    They are enough only for a folder with a single image, which cannot be compared with other images. Before the error
+    is raised, items.csv is written, since it lists the problem of each sample.
+    """
     specs = {metric.name: metric.spec for metric in scorer.metrics_for(folder)}
     is_one_image = len(scored.items) == 1 and any(spec.of_folder for spec in specs.values())
     for metric in scored.metrics:
@@ -29,7 +37,11 @@ def check_anything_measured(folder: SampleFolder, scorer: Scorer, scored: Scored
 
 
 def _why_nothing(scored: Scored, tried: Sequence[str], scorer: Scorer, is_generated: bool) -> str:
-    """Why a folder has no value of any metric, and what to do. `tried` are the metrics whose networks are there."""
+    """Return why a folder has no value of any metric, and what the user should do.
+
+    `tried` names the metrics whose networks are loaded. If one of them is missing, the samples are at fault; otherwise
+    the networks are. `is_generated` says that pdmd has made the samples.
+    """
     for metric in scored.missing:
         if metric.metric in tried:
             if is_generated:
@@ -41,7 +53,7 @@ def _why_nothing(scored: Scored, tried: Sequence[str], scorer: Scorer, is_genera
 
 
 def warn_of_failures(folder: SampleFolder, scored: Scored) -> None:
-    """Name each metric whose optional network has failed on some samples, with the first cause."""
+    """Warn of each metric whose optional network has failed on some samples, and give the first cause."""
     reasons: dict[str, list[str]] = {}
     for item in scored.items:
         for metric, reason in item.problems.items():

@@ -1,4 +1,8 @@
-"""One metric of flow alone, for the functions of api.py and for clips that a comparison measures again."""
+"""Measures a single metric of optical flow on one clip, without the rest of a benchmark.
+
+The functions of api.py use this, and so does a comparison that measures clips again. In a benchmark, score.py instead
+computes the flow once for all metrics.
+"""
 
 from __future__ import annotations
 
@@ -21,15 +25,18 @@ if TYPE_CHECKING:
 
 
 def mean_flow(frames: Iterable[np.ndarray], estimator: FlowEstimator) -> float:
-    """A clip's `optical_flow` alone, in pixels a frame. Raises ValueError for a single frame."""
+    """Return a clip's `optical_flow`, in pixels a frame. Raises ValueError for a single frame."""
     return clip_magnitude([mean_magnitude(pair.flow) for pair in estimator.pairs(frames)])
 
 
 def dynamic_verdict(frames: Frames, fps: Fraction | None, raft: Raft, stop_early: bool = False) -> Dynamic:
-    """VBench's verdict on a clip alone, for which only the kept frames need their flow.
+    """Return VBench's verdict on whether a clip is dynamic, with the scores behind it.
 
-    With `stop_early`, the scores end as soon as the remaining pairs cannot change the verdict. Raises ValueError if
-    RAFT fails on the clip.
+    VBench keeps only every few frames, depending on the frame rate, so only these frames need their flow. A pair of
+    kept frames moves if its score exceeds a threshold, and a clip is dynamic if enough pairs move. With `stop_early`,
+    the scores end as soon as the remaining pairs cannot change the verdict.
+
+    Raises ValueError if RAFT fails on the clip.
     """
     height, width, stream = with_size(frames)
     interval = kept_interval(fps)

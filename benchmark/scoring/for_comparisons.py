@@ -1,5 +1,9 @@
-"""The features that a result keeps because only a comparison can turn them into values: DINOv2's embeddings, and the
-signatures of input images."""
+"""Adds the features that a result stores although only a later comparison with another result can use them.
+
+They are DINOv2's embedding of each sample's middle frame, and the signature of each image that a clip had to start
+from. A signature is a small summary of a picture, from which artefacts are detected (artefacts/signature.py). score.py
+calls `with_features_for_comparisons` as its last step.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,11 @@ from .workers import TaskProgress
 
 
 def with_features_for_comparisons(scored: Scored, folder: SampleFolder, scorer: Scorer, progress: Update) -> Scored:
-    """Add the samples' checksums, the signatures of their input images, and their embeddings if DINOv2 is there."""
+    """Return the scores with the samples' checksums, the signatures of their input images, and their embeddings.
+
+    The embeddings are left out if DINOv2 is not loaded. If it fails, the result records that failure under the metric
+    "content", which is CONTENT[0].
+    """
     for item in scored.items:
         item.sha256 = folder.checksum(item.file)
     scored = replace(scored, input_signatures=input_signatures(scored.items, folder.inputs))
@@ -45,9 +53,12 @@ def with_features_for_comparisons(scored: Scored, folder: SampleFolder, scorer: 
 def embed_middles(
     media: SampleFolder, items: Sequence[Item], encoder: Dinov2, progress: Update, gathered: Rows | None = None
 ) -> None:
-    """Give every readable item the embedding of its middle frame. The embeddings are cached apart from the other
-    scores, so that downloading DINOv2 later does not invalidate those. Raises NetworkError if DINOv2 fails, and then
-    no item has an embedding."""
+    """Give every readable item the embedding of its middle frame. `gathered` holds the cache's entries that the ranks
+    of a distributed run exchange.
+
+    The embeddings are cached apart from the other scores, so that downloading DINOv2 later does not invalidate those
+    scores. Raises NetworkError if DINOv2 fails, and then no item has an embedding.
+    """
     readable = {(item.id, item.seed): item for item in items if item.frames}
 
     def embed(samples: Sequence[Sample], task: TaskProgress) -> PromptScore:

@@ -1,7 +1,8 @@
-"""The details of scoring images: reading them, and which of a prompt's images count.
+"""Helps score.py with the suites that score images: it reads each image, and says which of a prompt's images count.
 
-The unit is the prompt. If pdmd generated the samples, a prompt needs all of them. Clips are compared by their middle
-frames, but a test world's reader and encoder look at the whole clip.
+These suites give a value to each prompt, from the prompt's images for several seeds. If pdmd has generated the samples,
+a prompt needs all of them. A clip in such a suite is represented by its middle frame. The exception is a built-in test
+world, whose reader (which recognises what a sample shows) and encoder look at the whole clip.
 """
 
 from __future__ import annotations
@@ -30,8 +31,11 @@ from .scorer import ActiveMetric, Scorer
 def read(
     folder: SampleFolder, sample: Sample, item: Item, scorer: Scorer, metrics: Sequence[ActiveMetric]
 ) -> tuple[np.ndarray, list[np.ndarray]]:
-    """A sample's middle frame and its key frames, uint8 (H, W, 3). Also fills in the item's size, its statistics, and
-    in a test world what the reader sees. Raises UserError if the sample cannot be read."""
+    """Read a sample, and return its middle frame and the list of its key frames, each uint8 (H, W, 3).
+
+    The key frames are the first, the middle and the last frame. This also fills in the sample's `item`: its size, its
+    statistics, and in a test world what the reader sees. Raises UserError if the sample cannot be read.
+    """
 
     def pick_frames(clip: Clip) -> tuple[np.ndarray | None, np.ndarray, list[np.ndarray]]:
         """Return all frames (None outside a test world), the middle frame and the key frames."""
@@ -66,7 +70,8 @@ def read(
 
 
 def incomplete(items: Sequence[Item], seeds: int) -> str | None:
-    """Why a prompt's samples cannot be compared, if they cannot."""
+    """Return why a prompt's samples cannot be compared with each other, or None if they can. The prompt should have
+    `seeds` samples, all readable and of one size."""
     for item in items:
         if "image" in item.problems:
             return f"sample {item.id}-{item.seed}: {item.problems['image']}"
@@ -81,8 +86,11 @@ def incomplete(items: Sequence[Item], seeds: int) -> str | None:
 def counted(
     items: Sequence[Item], pictures: Sequence[np.ndarray], metric: ActiveMetric, folder: SampleFolder
 ) -> tuple[list[Item], list[np.ndarray]]:
-    """The images of a prompt that count for a metric. Built-in metrics skip the black images of a safety checker,
-    which no test world has."""
+    """Return the items and the pictures of those images of a prompt that count for a metric.
+
+    Built-in metrics skip the black images that a safety checker saves in place of a sample. A user's metric gets all
+    images, and so does every metric in a test world, which has no safety checker.
+    """
     is_built_in = metric.spec is BUILT_IN.get(metric.name)
     if not is_built_in or folder.reader:
         return list(items), list(pictures)
@@ -96,7 +104,8 @@ def _is_not_black(items: Sequence[Item]) -> list[bool]:
 
 
 def seed_mean(items: Sequence[Item], name: str) -> float:
-    """The mean of a prompt's samples in one metric. Raises ValueError, with the reason, if a sample has no value."""
+    """Return the mean of a metric over a prompt's samples. Raises ValueError, with the reason, if a sample has no
+    value."""
     for item in items:
         if name not in item.values:
             raise error_of(item.problems[name], f"seed {item.seed}: ")
@@ -104,7 +113,11 @@ def seed_mean(items: Sequence[Item], name: str) -> float:
 
 
 def score_among_all(prompts: Sequence[PromptScore], items: Sequence[Item], metric: ActiveMetric) -> None:
-    """Give each complete prompt its value of a metric that looks at the thumbnails of all readable `items`."""
+    """Give each complete prompt its value of a metric that compares every image with all others in the folder.
+
+    Such a metric (`of_folder`) gets the thumbnails of all readable `items`, which are stored in the statistic "look".
+    It returns a value for each image, and a prompt gets the mean over its images.
+    """
     assert metric.spec.of_folder
     readable = [item for item in items if item.statistics]
     complete = [prompt for prompt in prompts if metric.name not in prompt.problems]

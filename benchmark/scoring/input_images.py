@@ -1,4 +1,9 @@
-"""The signatures of the images that image-to-video clips had to start from."""
+"""Finds the images that image-to-video clips had to start from, and computes their signatures.
+
+A signature is a small summary of a picture on a grid of cells (artefacts/signature.py). A result stores those of the
+input images, so that a comparison can check whether each clip really starts from its image. Without the input image, a
+clip's first frame is compared with that of the base, the model that the student is judged against.
+"""
 
 from __future__ import annotations
 
@@ -24,8 +29,11 @@ from .items import Item
 
 
 def with_inputs(media: SampleFolder, folder: Path) -> SampleFolder:
-    """Another tool's clips with their input images, which are in `folder` under each clip's name or its prompt's id.
-    Warns of clips without one."""
+    """Return another tool's clips with their input images from `folder`, and warn of the clips that have none.
+
+    An image is named like its clip or like its prompt's id. For example, the clip cat.mp4 of prompt m001 takes cat.png,
+    or else m001.png, or else a file such as m001-0.png.
+    """
     files = sorted(file for file in folder.rglob("*") if file.suffix.lower() in IMAGES)
     by_name = {file.stem.rpartition("-")[0]: file for file in files}  # the ID of ID-SEED.png
     by_name |= {file.stem: file for file in files}
@@ -43,9 +51,9 @@ def with_inputs(media: SampleFolder, folder: Path) -> SampleFolder:
 
 
 def input_signatures(clips: Sequence[Item], images: Mapping[str, Path]) -> dict[str, str]:
-    """The signature of each clip's input image, by its key in the file of signatures. `images` are by prompt id.
+    """Return the signature of each clip's input image, as text. `images` has the input images by prompt id.
 
-    Pipelines stretch, crop or pad an image to their size, so the way that comes closest to the first frame counts.
+    Each key is INPUT followed by the clip's sha256, as in a result's file of signatures.
     """
     signatures = {}
     for clip in clips:

@@ -1,4 +1,8 @@
-"""Samples and prompts with their values, and their CSV files."""
+"""The containers that score.py fills with values, and the CSV files that are made from them.
+
+An Item is one sample, a PromptScore is a group of samples, and Scored is a whole folder. For each metric, a sample or a
+prompt has either a value or a "problem", which is the reason why it has no value.
+"""
 
 from __future__ import annotations
 
@@ -18,15 +22,22 @@ from ..samples.manifest import Sample
 
 
 class NetworkProblem(str):
-    """The reason why a value is missing, if an optional network has failed. Measuring again may succeed."""
+    """A problem that was caused by the failure of an optional network. Measuring the sample again may succeed."""
 
 
 @dataclass
 class Item:
-    """One scored sample. By metric name it has `values`, or the `problems` that prevented a value.
+    """One scored sample.
 
-    `facts` and `statistics` are further columns of items.csv. `why` says how the file was matched to its prompt, and
-    `sha256` is the hash of the measured file.
+    id          the id of its prompt
+    why         how its file was matched to that prompt
+    sha256      the hash of the measured file
+    values      the value of each metric, by the metric's name
+    problems    why a metric has no value, by the metric's name
+    facts       what the formulas have noted beside their values; each fact becomes a column of items.csv
+    statistics  further columns of items.csv, from which artefacts are detected
+    vectors     its embeddings, by the name of the file that stores them beside the result
+    signature   a small summary of its frames, as text (artefacts/signature.py)
     """
 
     id: str
@@ -59,7 +70,8 @@ class Item:
 
 @dataclass
 class PromptScore:
-    """Some samples, mostly all of one prompt, and their numbers together: values or problems by metric name."""
+    """Samples that are scored together, usually all samples of one prompt. `values` and `problems` are those of the
+    group as a whole, by metric name."""
 
     items: Sequence[Item]
     values: dict[str, float] = field(default_factory=dict)
@@ -76,8 +88,13 @@ class PromptScore:
 
 @dataclass(frozen=True)
 class Scored:
-    """A folder's numbers. `outcomes` are the suite's metrics, measured or missing. `prompts` is empty if samples count
-    one by one. `estimators` is the provenance of what has measured them."""
+    """Everything that was measured on a folder.
+
+    prompts           the score of each prompt; empty if the samples count one by one, as clips do
+    outcomes          for each metric of the suite, its mean or the reason why it is missing
+    estimators        the provenance of the networks and formulas that have measured
+    input_signatures  the signatures of the images that the clips had to start from (input_images.py)
+    """
 
     items: Sequence[Item]
     prompts: Sequence[PromptScore]
@@ -110,14 +127,16 @@ def record(scored: Item | PromptScore, name: str, formula: Callable[[], float]) 
 
 
 def error_of(problem: str, prefix: str = "") -> ValueError:
-    """The error that hands a sample's problem on to its prompt."""
+    """Return the error that passes a sample's problem on to its prompt. The problem of a failed network stays
+    recognisable as such."""
     if isinstance(problem, NetworkProblem):
         return NetworkError(prefix + problem)
     return ValueError(prefix + problem)
 
 
 def unscored(name: str, prompts: Sequence[PromptScore], unit: str) -> Missing:
-    """A metric of which no prompt has a value, with the first reason. `unit` is "prompt" or "sample"."""
+    """Return the outcome of a metric for which no prompt has a value, with the first prompt's reason. `unit` is the
+    word for the message: "prompt" or "sample"."""
     reasons = [prompt.problems[name] for prompt in prompts if name in prompt.problems]
     reason = reasons[0] if reasons else "there is no sample"
     text = f"no {unit} could be scored ({reason})"
@@ -127,7 +146,7 @@ def unscored(name: str, prompts: Sequence[PromptScore], unit: str) -> Missing:
 
 
 def embeddings_of(items: Sequence[Item], file: str) -> Embeddings:
-    """The items' embeddings that belong into this `file` beside the result."""
+    """Return the items' embeddings that belong in this `file` beside the result, by prompt id and then by seed."""
     embeddings: Embeddings = {}
     for item in items:
         if file in item.vectors:
@@ -136,7 +155,7 @@ def embeddings_of(items: Sequence[Item], file: str) -> Embeddings:
 
 
 def items_csv(items: Sequence[Item]) -> str:
-    """One row per sample, as CSV text."""
+    """Return the text of items.csv. Each sample has a row with its fields, facts, values and problems."""
     field_names = ["id", "seed", "prompt", "file", "why", "sha256", "frames", "height", "width", "fps"]
     all_metrics: set[str] = set()
     for item in items:
@@ -156,19 +175,20 @@ def items_csv(items: Sequence[Item]) -> str:
 
 
 def _facts(item: Item) -> dict[str, Any]:
-    """A sample's facts and statistics as cells."""
+    """Return a sample's facts and statistics as cells, by the name of their column."""
     return {name: _cell(fact) for name, fact in item.facts.items()} | dict(item.statistics)
 
 
 def _cell(fact: Any) -> Any:
-    """A fact as a cell: numbers with six digits, a list of them with spaces between."""
+    """Return a fact as a cell. A float gets six digits, and a list of numbers is joined by spaces."""
     if isinstance(fact, (list, tuple)):
         return " ".join(f"{number:.6g}" for number in fact)
     return f"{fact:.6g}" if isinstance(fact, float) else fact
 
 
 def prompts_csv(prompts: Sequence[PromptScore], names: Sequence[str]) -> str:
-    """One row per prompt, as CSV text: its id, then a column for each of the metrics, empty where missing."""
+    """Return the text of prompts.csv. Each prompt has a row with its id and its value of each of the named metrics. The
+    cell of a missing value is empty."""
     rows: list[list[Any]] = [["id", *names]]
     for prompt in prompts:
         rows.append([prompt.id, *(prompt.values.get(name, "") for name in names)])

@@ -1,4 +1,8 @@
-"""Keeps what DINOv2 and the pages need of a clip while it is scored, so that neither has to decode it again."""
+"""Keeps a few frames of a clip while the clip is scored, so that later steps need not decode it again.
+
+DINOv2 needs the middle frame, and the reports need a preview of several small frames. Both are put into the spool, a
+temporary store on disk that lasts until this process ends (samples/spool.py).
+"""
 
 from __future__ import annotations
 
@@ -22,8 +26,11 @@ MIN_PIXELS = 200_000
 
 
 class KeptFrames:
-    """Takes the frames at `indices` from a pass over a clip. After the pass, `keep` puts them into the spool. An image
-    or a tiny clip is quick to read again, and is not kept."""
+    """Collects the frames at `indices` during a pass over a clip.
+
+    Send all frames through `watch`, or call `add` for each of the `indices`. After the pass, `keep` puts the collected
+    frames into the spool. An image or a tiny clip is quick to read again, and is not kept.
+    """
 
     def __init__(self, clip: Clip, scorer: Scorer) -> None:
         self.clip, self.scorer = clip, scorer
@@ -60,8 +67,8 @@ class KeptFrames:
 
 
 def middle_frame(folder: SampleFolder, sample: Sample) -> np.ndarray:
-    """A sample's middle frame, uint8 (H, W, 3), which is decoded unless it was kept. Raises UserError if it cannot be
-    read."""
+    """Return a sample's middle frame, uint8 (H, W, 3), from the spool or else by decoding the sample. Raises UserError
+    if the sample cannot be read."""
     with suppress(OSError):  # decoding says what is wrong
         if arrays := spool().get(_key_of_middle(folder.file_of(sample), folder.sizes.get(sample.file))):
             return arrays[0]

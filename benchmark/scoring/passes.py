@@ -1,4 +1,8 @@
-"""A pass over a folder: the cache, the threads and the progress bar around the function that scores one group."""
+"""Runs a scoring function over a folder, with the cache, the threads and the progress bar around it.
+
+score.py supplies the function, which scores one group of samples. A group is one clip, or all images of one prompt. A
+pass takes every group through that function once, for a given list of metrics.
+"""
 
 from __future__ import annotations
 
@@ -26,8 +30,11 @@ WORKERS_OF_IMAGES = 2
 def cached_scores(
     folder: SampleFolder, groups: Sequence[Sequence[Sample]], scorer: Scorer, score_group: ScoreGroup, progress: Update
 ) -> list[PromptScore]:
-    """The score of each group, from the cache or else by `score_group`. A user's metrics get a pass of their own, so
-    that adding or editing them does not compute the flow again. It comes first, so that their errors show early."""
+    """Return the score of each group, from the cache or else by calling `score_group`.
+
+    A user's metrics get a separate pass with separate entries in the cache, so that adding or editing them does not
+    compute the optical flow again. That pass comes first, so that their errors show early.
+    """
     metrics = scorer.metrics_for(folder)
     user_metrics = [metric for metric in metrics if metric.user]
     built_in = [metric for metric in metrics if not metric.user]
@@ -42,7 +49,8 @@ def cached_scores(
 
 
 def _merge(score: PromptScore, user_score: PromptScore) -> None:
-    """Add the values of a user's metrics. No fact of theirs replaces a column that pdmd reads."""
+    """Add the values, problems and facts of a user's metrics to a group's `score`. A user's fact never replaces a fact
+    of pdmd's, because pdmd reads those columns of items.csv."""
     score.values |= user_score.values
     score.problems |= user_score.problems
     for item, user_item in zip(score.items, user_score.items, strict=True):
@@ -63,7 +71,7 @@ def one_pass(
     score_group: ScoreGroup,
     progress: Update,
 ) -> list[PromptScore]:
-    """The score of each group in these metrics."""
+    """Return the score of each group in these metrics."""
 
     def score_with_retry(samples: Sequence[Sample], task: TaskProgress) -> PromptScore:
         """Score a group. If the memory runs out, unload the vision-language model and try once more."""
@@ -105,7 +113,8 @@ def _worker_count(scorer: Scorer, metrics: Sequence[ActiveMetric]) -> int:
 
 
 def split_progress(progress: Update, has_second_pass: bool) -> tuple[Update, Update]:
-    """The progress of two passes that share a bar."""
+    """Return a progress function for each of two passes, which fill the two halves of one bar. If there is no second
+    pass, the first pass gets the whole bar."""
     if not has_second_pass:
         return progress, no_progress
 

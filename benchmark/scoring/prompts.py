@@ -1,4 +1,8 @@
-"""Which prompts go into a folder's means, and the value of a prompt that has several clips."""
+"""Turns the scored groups of a folder into the prompts over which score.py takes each metric's mean.
+
+A group is what was scored together: one clip, or all images of one prompt. Optical flow and diversity depend on the
+size and the frame rate, so a group whose format differs from that of most prompts is left out of the means.
+"""
 
 from __future__ import annotations
 
@@ -17,8 +21,7 @@ from .scorer import ActiveMetric, Scorer
 def averaged_prompts(
     groups: Sequence[PromptScore], metrics: Sequence[ActiveMetric], scorer: Scorer
 ) -> list[PromptScore]:
-    """The prompts with their values. Flow and diversity depend on the size and the frame rate, so groups of another
-    format than most are marked as NOT_AVERAGED, and left out."""
+    """Return the prompts that go into the means, with their values. A prompt's clips are averaged first."""
     if scorer.scores_clips or scorer.suite.compares_seeds:
         _mark_odd_formats(groups, scorer.scores_clips)
     if not scorer.scores_clips:  # each group is a prompt already
@@ -48,7 +51,8 @@ def _mark_odd_formats(groups: Sequence[PromptScore], are_clips: bool) -> None:
 
 
 def _mean_of_clips(clips: Sequence[Item], name: str) -> float:
-    """The mean over the clips that have the metric. Raises ValueError, with the first reason, if none has it."""
+    """Return a metric's mean over the clips that have a value. Raises ValueError, with the first clip's reason, if no
+    clip has a value."""
     values = [clip.values[name] for clip in clips if name in clip.values]
     if not values:
         raise error_of(clips[0].problems[name])
@@ -56,8 +60,10 @@ def _mean_of_clips(clips: Sequence[Item], name: str) -> float:
 
 
 def odd_formats(items: Sequence[Item]) -> dict[int, str]:
-    """The samples whose size or frame rate differs from that of most prompts, and which are therefore not averaged.
-    Returns the reason by index in `items`."""
+    """Find the readable samples whose size or frame rate differs from that of most prompts.
+
+    Returns the reason for leaving each of them out, by its index in `items`.
+    """
     formats = {}
     for index, item in enumerate(items):
         if item.frames:

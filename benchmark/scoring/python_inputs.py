@@ -1,4 +1,8 @@
-"""Reads what the metric functions of api.py are given: files by the benchmark's reader, the rest by `as_pixels`."""
+"""Reads the samples that a program passes to pdmd's Python functions, such as the metric functions of api.py.
+
+A sample is one clip or image. It may be given as a file, which is read as in a benchmark. It may also be in memory, for
+example as an array, a tensor or a list of frames, which `as_pixels` converts.
+"""
 
 from __future__ import annotations
 
@@ -17,21 +21,28 @@ T = TypeVar("T")
 
 
 def measure_clip(clip: Any, measure: Callable[[Frames, Fraction | None], T], moving: bool = False) -> T:
-    """Call `measure` with a clip's frames and frame rate. An image is a single frame, and a file is decoded while it is
-    measured; `moving` is that of `read_through`. Raises ValueError if `clip` is not one clip or image."""
+    """Call `measure` with a clip's frames and frame rate, and return its result.
+
+    A file is decoded while it is measured. A clip in memory has no frame rate, and an image is a single frame. With
+    `moving`, a WebP file of a single frame counts as a clip that stands still. Raises ValueError if `clip` is not one
+    clip or image.
+    """
     if is_file(clip):
         return read_through(Path(clip), lambda video: measure(video, video.fps), moving)
     return measure(_pixels(clip, "the clip"), None)
 
 
 def file_or_pixels(sample: Any, name: str) -> Path | np.ndarray:
-    """A sample in a form that can be read more than once. Raises ValueError, which calls it by `name`, if it is not
-    one clip or image."""
+    """Return a sample in a form that can be read more than once: its path, or its pixels, uint8 (frames, H, W, 3).
+
+    Raises ValueError if it is not one clip or image. The error calls the sample by `name`.
+    """
     return Path(sample) if is_file(sample) else _pixels(sample, name)
 
 
 def middle_frames(samples: Any) -> np.ndarray:
-    """The images by which the benchmark compares these samples, uint8 (n, H, W, 3): of a clip, its middle frame.
+    """Return the images by which the benchmark compares these samples, uint8 (n, H, W, 3). A clip is represented by its
+    middle frame.
 
     Raises ValueError unless there are two or more samples of one size.
     """
@@ -53,7 +64,8 @@ def middle_frames(samples: Any) -> np.ndarray:
 
 
 def _pixels(sample: Any, name: str) -> np.ndarray:
-    """A sample in memory, or a list of its frames' files, as uint8 (frames, H, W, 3). Errors call it by `name`."""
+    """Return a sample in memory, or a list of its frames' files, as uint8 (frames, H, W, 3). Errors call the sample by
+    `name`."""
     try:
         if is_column(sample):
             sample = list(sample)
@@ -65,7 +77,10 @@ def _pixels(sample: Any, name: str) -> np.ndarray:
 
 
 def is_column(sample: Any) -> bool:
-    """Whether a sample has its frames or their files in a Series, an array of objects or strings, or an iterator."""
+    """Return whether a sample is a sequence of frames, or of their files, that must be turned into a list first.
+
+    That is so for an iterator, and for a pandas Series or a one-dimensional array that holds objects or strings.
+    """
     holds_objects = getattr(sample, "ndim", None) == 1 and getattr(sample.dtype, "kind", None) in ("O", "U")
     return holds_objects or isinstance(sample, Iterator)
 

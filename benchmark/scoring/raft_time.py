@@ -1,4 +1,8 @@
-"""How long RAFT takes: on a CPU, days for a suite of real clips. reports/speed/README.md has the measurement."""
+"""Estimates how long RAFT takes to compute optical flow, so that a benchmark or its dry run can tell the user first.
+
+On a CPU, a suite of real clips takes days. The estimate scales one measurement, which reports/speed/README.md
+describes, by the number of pixels.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ LONG = 600  # seconds; a shorter time is not worth a message
 
 
 def raft_flops(frames: int, height: int, width: int, fps: Fraction | None) -> float:
-    """RAFT's operations for one clip."""
+    """Return RAFT's floating-point operations for one clip."""
     neighbouring_pairs = max(0, frames - 1)
     interval = kept_interval(fps)  # VBench's dynamic degree also needs the flow between frames this far apart
     distant_pairs = neighbouring_pairs // interval if interval > 1 else 0
@@ -31,7 +35,7 @@ def raft_flops(frames: int, height: int, width: int, fps: Fraction | None) -> fl
 
 
 def flops_of_folder(folder: SampleFolder) -> float:
-    """RAFT's operations for a folder, if all its clips are like the first readable one."""
+    """Return RAFT's operations for a folder, assuming that all its clips are like the first readable clip."""
 
     def of_clip(clip: Clip) -> float:
         height, width, _ = next(iter(clip)).shape
@@ -44,7 +48,7 @@ def flops_of_folder(folder: SampleFolder) -> float:
 
 
 def raft_time(flops: float, device: str) -> str:
-    """A sentence on the time of these operations; empty if it is short."""
+    """Return a sentence on how long these operations take on the device, or an empty string if the time is short."""
     if device.startswith("cuda"):
         gpus, utilisation = read_gpus()
         gpu = typical_gpu(gpus)

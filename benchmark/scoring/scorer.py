@@ -1,4 +1,16 @@
-"""Which metrics apply to a folder of samples, and which network or formula computes each."""
+"""Decides which metrics apply to a folder of samples, and which network or formula computes each.
+
+running/networks.py makes a Scorer, and score.py asks it for `metrics_for(folder)`. That list is built in steps:
+
+    asked_for       the metrics that the suite or the user names
+    named_metrics   those of them that fit the folder's domain
+    wanted_metrics  those that are means over prompts, together with the `sample_metrics`, such as sharpness
+    metrics_for     those that have a formula for such samples, and whose networks are loaded
+
+A domain is what the prompts are about: the open world, or a built-in test world such as `sprites`. A test world has a
+reader, which recognises exactly what a sample shows, and may have a small network of its own, its encoder. Each metric
+is described by a MetricSpec, whose formula is one of `of_sample`, `of_flow`, `of_seeds`, `of_reading` and `of_folder`.
+"""
 
 from __future__ import annotations
 
@@ -43,9 +55,14 @@ class Formula(Estimator):
 
 @dataclass(frozen=True)
 class ActiveMetric:
-    """A metric that a folder gets. `name` is its name in the result, and `position` its place in the table, which
-    orders the columns of items.csv. `reference` is another implementation that replaces the formula of a metric of
-    flow, such as VBench's own class. `user` is set for a metric of --metric."""
+    """A metric that is measured on a folder.
+
+    name       its name in the result. A metric of optical flow ends in _dis if DIS, and not RAFT, estimates the flow
+    estimator  the network or the Formula that computes it
+    position   its place in the table of metrics, which orders the columns of items.csv
+    reference  for a metric of flow, another implementation that replaces the formula, such as VBench's own class
+    user       the user's metric behind it, if it comes from --metric
+    """
 
     name: str
     spec: MetricSpec
@@ -57,16 +74,16 @@ class ActiveMetric:
 
 @dataclass(frozen=True)
 class Scorer:
-    """A suite with the loaded networks of its metrics.
+    """A suite together with the loaded networks of its metrics.
 
-    networks      by the `network` of the metrics' rows. The flow is that of "raft", or else of "dis". Under a metric's
-                  own name stands its `reference`
-    command       repeats the run, and appears in reports
-    gathered      the scores that the ranks of a distributed run have measured
-    failures      why optional networks cannot be used
+    networks      the networks, by the name that a MetricSpec gives as its `network`. Optical flow comes from "raft", or
+                  else from "dis". An entry under the name of a metric is that metric's `reference`
+    command       the command that repeats the run, for reports
+    gathered      the scores that the ranks of a distributed run have measured, as entries of the cache
+    failures      why optional networks cannot be used, by the network's name
     flow_chooser  what has chosen DIS for the flow: "option", "base" or "gates"; empty if nothing has
-    device        that of the networks
-    user_metrics  those of --metric, by their names
+    device        the device of the networks
+    user_metrics  the metrics of --metric, by name
     """
 
     suite: Suite
@@ -80,7 +97,7 @@ class Scorer:
 
     @cached_property
     def table(self) -> Mapping[str, MetricSpec]:
-        """The rows of pdmd's metrics and of the user's."""
+        """The spec of every built-in metric and of the user's metrics, by name."""
         return METRICS | {name: metric.guarded_spec() for name, metric in self.user_metrics.items()}
 
     @property
@@ -90,7 +107,7 @@ class Scorer:
 
     @property
     def scores_clips(self) -> bool:
-        """With a metric of optical flow, samples are scored as clips, and otherwise as images."""
+        """Whether samples are scored as clips, as in any suite with a metric of optical flow, or else as images."""
         return any(self.table[name].of_flow for name in self.suite.metrics)
 
     @property
@@ -104,17 +121,17 @@ class Scorer:
         return self.networks.get("dinov2")
 
     def world_encoder(self, folder: SampleFolder) -> Any:
-        """The test world's own network, if the samples show such a world and a metric needs it; else None."""
+        """Return the encoder of the folder's test world; None outside a test world, or if no metric needs it."""
         return self.networks.get(domain_of(folder.domain).encoder or "")
 
     def groups(self, folder: SampleFolder) -> list[list[Sample]]:
-        """The samples that are scored together: each clip by itself, or the images of each prompt."""
+        """Return the groups of samples that are scored together: each clip by itself, or the images of each prompt."""
         if self.scores_clips:
             return [[sample] for sample in folder.samples]
         return [*grouped(folder.samples, lambda sample: sample.id).values()]
 
     def named_metrics(self, domain: str) -> list[str]:
-        """The metrics that are asked for and that a domain can have, with or without weights."""
+        """Return the metrics that are asked for and that fit a domain, whether or not their networks are loaded."""
         world = domain_of(domain)
         names = []
         for name in self.asked_for:
@@ -127,8 +144,12 @@ class Scorer:
         return names
 
     def sample_metrics(self, domain: str) -> list[str]:
-        """The metrics with `of_sample` that a domain gets. In a test world the reader knows the truth, so no metric
-        there needs a network that has to be downloaded."""
+        """Return the metrics of single samples (`of_sample`) that a domain gets. Those that are marked as `everywhere`
+        need not be asked for.
+
+        In a test world the reader knows the truth, so no metric there uses a network that has to be downloaded. If the
+        prompts are not known, a metric that needs them is left out unless it is asked for.
+        """
         names = []
         for name, spec in self.table.items():
             asked_for = name in self.asked_for
@@ -143,7 +164,8 @@ class Scorer:
         return names
 
     def wanted_metrics(self, folder: SampleFolder) -> list[str]:
-        """The means over prompts that a folder should get, in the order of its result, with or without weights."""
+        """Return the metrics whose means over prompts a folder should get, whether or not their networks are loaded.
+        They are in the order of the result."""
         names: list[str] = []
         if self.scores_clips and folder.reader:  # a test world's clips are read in every suite
             names += [name for name, spec in self.table.items() if spec.of_reading]
@@ -155,7 +177,7 @@ class Scorer:
         return list(dict.fromkeys(names))
 
     def metrics_for(self, folder: SampleFolder) -> list[ActiveMetric]:
-        """The wanted metrics that have a formula for these samples, and whose networks are there."""
+        """Return the wanted metrics that have a formula for these samples, and whose networks are loaded."""
         metrics = []
         for name in self.wanted_metrics(folder):
             if not self._has_formula_for(name, folder):
@@ -191,7 +213,8 @@ class Scorer:
         return self.networks.get(spec.network)
 
     def provenance(self, folder: SampleFolder, metrics: Sequence[ActiveMetric] | None = None) -> dict[str, Any]:
-        """The estimators behind these metrics, or behind all of the folder's, JSON-able."""
+        """Return the provenance of the estimators behind these `metrics`, as JSON values. By default these are all the
+        folder's metrics. It goes into the result, and into the key of the cache."""
         record = {"flow": self.flow.provenance()} if self.scores_clips else {}
         if metrics is None:
             metrics = self.metrics_for(folder)

@@ -1,4 +1,8 @@
-"""Measures several samples in parallel, on all cores that this process may use."""
+"""Measures several samples in parallel threads, on all cores that this process may use.
+
+The entrance is `in_parallel`, to which the cache of scores (cache.py) hands the samples that it lacks. Each task
+reports its progress through a TaskProgress, which is also how a running task learns that it should stop.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +40,7 @@ class TaskProgress:
         self.done, self._stop = 0.0, stop
 
     def advance(self, share: float) -> None:
-        """Add a share that is done. Raises StoppedError after an error elsewhere, or Ctrl-C."""
+        """Add a share of the task that is done. Raises StoppedError after an error in another task, or after Ctrl-C."""
         if self._stop.is_set():
             raise StoppedError
         self.done = min(1, self.done + share)
@@ -60,8 +64,8 @@ class FramesWithProgress:
 
 
 def cores() -> int:
-    """How many cores this process may use: by its affinity, its container, and the threads that OpenCV and OpenMP may
-    start."""
+    """Return how many cores this process may use. The limits are its affinity, its container, and the number of threads
+    that OpenCV and OpenMP may start."""
     if hasattr(os, "sched_getaffinity"):
         allowed = len(os.sched_getaffinity(0))
     else:
@@ -116,8 +120,10 @@ def _wait_for_all(futures: Mapping[Future[R], TaskProgress], workers: int, progr
 
 
 def _same_gpu() -> Callable[[], None] | None:
-    """A function that gives a new thread the current GPU of this one; None if no GPU is in use. In a new thread, "cuda"
-    would mean GPU 0, while a rank's networks are on its own GPU."""
+    """Return a function that gives a new thread the current GPU of this thread; None if no GPU is in use.
+
+    In a new thread, "cuda" would mean GPU 0, whereas each rank of a distributed run has its networks on its own GPU.
+    """
     torch = sys.modules.get("torch")
     if torch is None or not torch.cuda.is_initialized():
         return None

@@ -1,6 +1,11 @@
-"""What only a test world has: a reader that knows what a sample shows, and an encoder.
+"""Computes the scores that only the samples of a test world have.
 
-Every result of a test world keeps the embeddings of its samples in embeddings.npz, for the distance to its base.
+A test world, such as `sprites`, is a built-in toy domain in which the truth about each sample is known. Its reader
+recognises a sample's factors, such as the colour and the shape of its objects. Its encoder is a small network that
+embeds a sample.
+
+`score_reading` applies both to one sample. Every result of a test world stores its embeddings in embeddings.npz. From
+these, `against_base` computes the Fréchet distance to the base, which is the model that the others are compared with.
 """
 
 from __future__ import annotations
@@ -33,8 +38,11 @@ def score_reading(
     scorer: Scorer,
     metrics: Sequence[ActiveMetric],
 ) -> None:
-    """Read a sample's frames, uint8 (F, H, W, 3), and give its item the values of the metrics with `of_reading`, and
-    its embedding. The facts of a clip get the flow that the reader sees, and those of an image get its factors."""
+    """Apply the world's reader and encoder to a sample's frames, uint8 (F, H, W, 3), and fill in the sample's `item`.
+
+    The item gets its embedding, and the value of each metric that is computed from the reading (`of_reading`). Its
+    facts get the flow that the reader sees in a clip, or the factors that it sees in an image.
+    """
     reader = folder.reader
     assert reader
     formulas = {metric.name: metric.spec.of_reading for metric in metrics if metric.spec.of_reading}
@@ -62,7 +70,7 @@ def score_reading(
 
 
 def check_read(items: Sequence[Item]) -> None:
-    """Raises ValueError, with the reason, unless the reader has read each of these images."""
+    """Raise ValueError, with the reason, unless the reader has read each of these images."""
     for item in items:
         if not item.facts:  # `score_reading` has found no factors
             problems = list(item.problems.values())
@@ -71,7 +79,11 @@ def check_read(items: Sequence[Item]) -> None:
 
 
 def distance_metric(ours: Embeddings, base: Embeddings, expected: int, model: str, estimator: str) -> Metric | Missing:
-    """The distance over the prompts for which both models have the same samples. `model` is the base model's name."""
+    """Return the Fréchet distance between a model's embeddings (`ours`) and those of the `base`.
+
+    Only the prompts for which both have the same seeds count; with too few of them, the metric is Missing. `expected`
+    is the number of prompts that there should be, `model` is the base's name, and `estimator` is the encoder's label.
+    """
     shared_ids = [key for key in ours if ours[key].keys() == base.get(key, {}).keys()]
     if len(shared_ids) < MIN_PROMPTS:
         reason = f"only {len(shared_ids)} prompts have the same samples from both models; it takes {MIN_PROMPTS}"
@@ -94,8 +106,11 @@ def distance_metric(ours: Embeddings, base: Embeddings, expected: int, model: st
 def against_base(
     scored: Scored, media: SampleFolder, encoder: Any, base: Path | None, command: str
 ) -> Metric | Missing:
-    """`frechet_sprites` of a scored folder. `base` is the folder of the base model's result, or None if the run has no
-    base. `command` started the run, and is the basis of the advice on how to add a base."""
+    """Return the Fréchet distance (`frechet_sprites`) between a scored folder and the base.
+
+    `base` is the folder of the base's result. If it is None, the run has no base and the metric is Missing. The advice
+    is then to repeat the run's `command` with the world's teacher as a further model.
+    """
     if base is None:
         model = f"{media.domain}-i2v" if "first_frames" in media.record else media.domain  # the world's teacher
         return Missing(FRECHET, "the base model was not measured in the same run", f"{command} --model {model}")
