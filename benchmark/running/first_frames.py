@@ -45,7 +45,8 @@ if TYPE_CHECKING:
     from pdmd.sample import Model
 
 FOLDER = "first-frames"  # of the rendered first frames, next to the models' folders
-#: In the identity of a dry run's function, if only running its file would show whether it takes a first frame.
+#: A key in a model's identity. A dry run sets it for a user's function if only running the function's file would show
+#: whether it takes a first frame.
 UNKNOWN_PARAMETERS = "unknown_parameters"
 #: The model that suggested commands make first frames with: the smallest of the published image models.
 IMAGE_MODEL = HUB_IDS["flux.2-klein-base-4b"]
@@ -54,12 +55,16 @@ IMAGE_MODEL = HUB_IDS["flux.2-klein-base-4b"]
 class Renders:
     """A test world as a model. It shows what the prompt states, and the seed decides the rest."""
 
-    name, first_frames = "renders", False
+    name = "renders"
+    first_frames = False
 
     def __init__(self, domain: str) -> None:
         renderer = domain_of(domain).renderer
         assert renderer, f"{domain} is not a test world"
-        self.domain, self.renderer, self.fps, self.frames = domain, renderer, renderer.fps, renderer.frames
+        self.domain = domain
+        self.renderer = renderer
+        self.fps = renderer.fps
+        self.frames = renderer.frames
 
     @property
     def identity(self) -> dict[str, Any]:
@@ -73,9 +78,12 @@ class Renders:
         return np.stack([self.renderer.render(text, seed, length) for text, seed in zip(prompts, seeds, strict=True)])
 
 
-def described(prompt: Prompt, domain: str) -> Prompt:
-    """The prompt for the first frame alone. In the built-in world it states the motion too, so that the objects start
-    where they have room to move. Raises UserError if the prompt has no `image`."""
+def first_frame_prompt(prompt: Prompt, domain: str) -> Prompt:
+    """Return the prompt from which a prompt's first frame is made. Its text is the description in `prompt.image`.
+
+    In a test world the text states the motion too, so that the objects start where they have room to move. Raises
+    UserError if the prompt has no `image`.
+    """
     if prompt.image is None:
         raise UserError(f"prompt {prompt.id} has no 'image'; describe its first frame there, or supply {prompt.id}.png")
     renderer = domain_of(domain).renderer
@@ -93,18 +101,15 @@ def prepare(generation: Generation, out: Path, progress: Update = no_progress, s
     Raises UserError if a prompt describes no first frame, or if the model itself needs a first frame.
     """
     prompts = _with_descriptions(generation)
-    descriptions = replace(prompts, prompts=tuple(described(prompt, prompts.domain) for prompt in prompts.prompts))
+    frame_prompts = tuple(first_frame_prompt(prompt, prompts.domain) for prompt in prompts.prompts)
+    descriptions = replace(prompts, prompts=frame_prompts)
     model = Renders(prompts.domain) if domain_of(prompts.domain).renderer else generation.model
     if model.first_frames:
         raise UserError(f"model {model.name} needs first frames itself; use a text-to-image or text-to-video model")
-    images = replace(
-        generation,
-        suite=replace(generation.suite, frames=1, seeds=generation.suite.seeds[:1], seed_stride=0),
-        prompts=descriptions,
-        model=model,
-    )
+    one_image_each = replace(generation.suite, frames=1, seeds=generation.suite.seeds[:1], seed_stride=0)
+    frame_generation = replace(generation, suite=one_image_each, prompts=descriptions, model=model)
     with lock_folder(out) if shard.rank == 0 else nullcontext():
-        return generate(images, out, progress, shard)
+        return generate(frame_generation, out, progress, shard)
 
 
 def _with_descriptions(generation: Generation) -> PromptSet:
@@ -123,28 +128,39 @@ def named_files(prompts: PromptSet, file: Path | None, edits: bool = False) -> P
     """
     if file is None:
         return None
-    rows, folder = read_rows(file), file.parent
-    if edits and (sources := source_images(rows)):
-        with_sources = []
-        for prompt in prompts.prompts:
-            names = sources[prompt.number]
-            with_sources.append(replace(prompt, image=", ".join(names), first_frame=_first_frame(names, folder)))
-        return replace(prompts, prompts=tuple(with_sources))
+    rows = read_rows(file)
+    sources = source_images(rows) if edits else []
+    if sources:
+        return _with_sources(prompts, sources, file.parent)
+
     images = described_images(rows)
-    names = [name for prompt in prompts.prompts for name in images[prompt.number]]
-    if not any(os.path.isfile(typed_path(name, folder)) for name in names):
-        return None
-    with_images = []
+    all_names: list[str] = []
     for prompt in prompts.prompts:
-        names = images[prompt.number]
-        if not names:
-            raise UserError(f"{file}: prompt {prompt.id} has no image file; name one as 'image', relative to that file")
-        if not os.path.isfile(typed_path(names[0], folder)):
-            raise UserError(_missing_image(file, prompt, names[0]))
-        if len(names) > 1 and not edits:
-            raise UserError(f"{file}: prompt {prompt.id} names {len(names)} images, but a clip starts from one")
-        with_images.append(replace(prompt, first_frame=_first_frame(names, folder)))
+        all_names += images[prompt.number]
+    if not any(os.path.isfile(typed_path(name, file.parent)) for name in all_names):
+        return None
+    with_images = [_with_named_images(prompt, images[prompt.number], file, edits) for prompt in prompts.prompts]
     return replace(prompts, prompts=tuple(with_images))
+
+
+def _with_sources(prompts: PromptSet, sources: Sequence[Sequence[str]], folder: Path) -> PromptSet:
+    """Return the prompts with their images to edit. `sources` has each prompt's file names, relative to `folder`."""
+    with_sources = []
+    for prompt in prompts.prompts:
+        names = sources[prompt.number]
+        with_sources.append(replace(prompt, image=", ".join(names), first_frame=_first_frame(names, folder)))
+    return replace(prompts, prompts=tuple(with_sources))
+
+
+def _with_named_images(prompt: Prompt, names: Sequence[str], file: Path, edits: bool) -> Prompt:
+    """Return a prompt with the images that its row in `file` names. Only a model that `edits` may get several."""
+    if not names:
+        raise UserError(f"{file}: prompt {prompt.id} has no image file; name one as 'image', relative to that file")
+    if not os.path.isfile(typed_path(names[0], file.parent)):
+        raise UserError(_missing_image(file, prompt, names[0]))
+    if len(names) > 1 and not edits:
+        raise UserError(f"{file}: prompt {prompt.id} names {len(names)} images, but a clip starts from one")
+    return replace(prompt, first_frame=_first_frame(names, file.parent))
 
 
 def _missing_image(file: Path, prompt: Prompt, name: str) -> str:
@@ -165,15 +181,22 @@ def unused_sources(file: Path) -> str:
 
 def shape_warnings(model: Any, prompts: PromptSet) -> list[str]:
     """A warning that counts the images of another shape than the samples, in place of that of pdmd's own models."""
-    if not (hasattr(model, "has_warned_of_shape") and all(model.size)):  # 0 if only a sample shows it
+    if not hasattr(model, "has_warned_of_shape"):
+        return []
+    if not all(model.size):  # a side is 0 if only a sample would show it
         return []
     paths = [prompt.first_frame.path for prompt in prompts.prompts if prompt.first_frame]
-    warning = other_shapes({str(path): aspect_ratio(read_video(path).frames[0]) for path in paths}, model.size)
-    model.has_warned_of_shape |= bool(warning)
-    return [warning] if warning else []
+    ratios = {str(path): aspect_ratio(read_video(path).frames[0]) for path in paths}
+    warning = other_shapes(ratios, model.size)
+    if not warning:
+        return []
+    model.has_warned_of_shape = True
+    return [warning]
 
 
 def _first_frame(names: Sequence[str], folder: Path) -> FirstFrame:
+    """Return the FirstFrame for these files in `folder`. Any files after the first are further references of an
+    edit."""
     paths = [typed_path(name, folder) for name in names]
     for path in paths:
         read_video(path)  # raises for a missing or unreadable file
@@ -186,7 +209,9 @@ def attach(prompts: PromptSet, folder: Path, command: str = "") -> PromptSet:
 
     Raises UserError if a frame is missing, unreadable, damaged, or belongs to another prompt.
     """
-    descriptions = {p.id: described(p, prompts.domain) if p.image else p for p in prompts.prompts}
+    frame_prompts = {}
+    for prompt in prompts.prompts:  # a prompt that describes no first frame is matched by its own text
+        frame_prompts[prompt.id] = first_frame_prompt(prompt, prompts.domain) if prompt.image else prompt
     if not folder.is_dir():
         raise UserError(f"there is no folder of first frames {folder}")
     has_manifest = (folder / "manifest.jsonl").is_file()
@@ -194,23 +219,29 @@ def attach(prompts: PromptSet, folder: Path, command: str = "") -> PromptSet:
         matched = Match(read_manifest(folder / "manifest.jsonl"), prompts.domain, "by manifest")
     else:
         files = media_files(folder, images=True).files
-        matched = match_names(files, replace(prompts, prompts=tuple(descriptions.values())))
+        matched = match_names(files, replace(prompts, prompts=tuple(frame_prompts.values())))
+
     frames = {sample.id: sample for sample in matched.samples}
     media = SampleFolder(folder, FIRST_FRAMES, folder.name, prompts.domain, matched.samples)
     with_frames = []
     for prompt in prompts.prompts:
         if prompt.id not in frames:
-            left_out = [f"{file} {reason}" for file, reason in matched.left_out.items()]
-            unused = f" ({listed(left_out, '; ')})" if left_out else ""
-            advice = f"make it with: {command}" if has_manifest and command else f"add it as {prompt.id}.png"
-            raise UserError(f"{folder} has no first frame of prompt {prompt.id}{unused}; {advice}")
+            raise UserError(_missing_frame(folder, prompt, matched, command if has_manifest else ""))
         sample = frames[prompt.id]
         path = media.file_of(sample)
-        if sample.prompt and sample.prompt != descriptions[prompt.id].text:
+        if sample.prompt and sample.prompt != frame_prompts[prompt.id].text:
             raise UserError(f"{path} was made for another prompt than {prompt.id}: {sample.prompt!r}")
         read_video(path)  # raises for an unreadable file
         with_frames.append(replace(prompt, first_frame=FirstFrame(path, digest(path))))
     return replace(prompts, prompts=tuple(with_frames))
+
+
+def _missing_frame(folder: Path, prompt: Prompt, matched: Match, command: str) -> str:
+    """Return the error for a prompt that has no first frame in a folder. It lists the files that were left out."""
+    left_out = [f"{file} {reason}" for file, reason in matched.left_out.items()]
+    unused = f" ({listed(left_out, '; ')})" if left_out else ""
+    advice = f"make it with: {command}" if command else f"add it as {prompt.id}.png"
+    return f"{folder} has no first frame of prompt {prompt.id}{unused}; {advice}"
 
 
 def check_model(suite: Suite, model: Model, folder: Path | None, prompts: Path | None, limit: int | None) -> None:
@@ -219,24 +250,25 @@ def check_model(suite: Suite, model: Model, folder: Path | None, prompts: Path |
     file of `prompts` that names them."""
     if suite.frames is None and model.frames == 1:
         raise UserError(f"model {model.name} makes single images, but suite {suite.name} needs clips")
-    is_known = not model.identity.get(UNKNOWN_PARAMETERS)
-    if is_known and suite.first_frames and not model.first_frames:
+    knows_its_inputs = not model.identity.get(UNKNOWN_PARAMETERS)
+    if knows_its_inputs and suite.first_frames and not model.first_frames:
         raise UserError(
             f"model {model.name} takes no first frame, but suite {suite.name} starts from one; name an image-to-video "
             f"model, such as the built-in --model sprites-i2v{TI2V_ADVICE if model.domain == 'open' else ''}"
         )
-    if is_known and model.first_frames and not suite.first_frames:
+    if knows_its_inputs and model.first_frames and not suite.first_frames:
         raise UserError(f"model {model.name} starts from a first frame, but suite {suite.name} has none")
     if not suite.first_frames or folder is not None or domain_of(model.domain).renderer:
         return
-    if not named_files(load_prompts(suite, model.domain, prompts, limit=1), prompts, edits=model.frames == 1):
+    first_prompt = load_prompts(suite, model.domain, prompts, limit=1)
+    if not named_files(first_prompt, prompts, edits=model.frames == 1):
         raise UserError(_how_to_supply(suite, model, prompts, limit))
 
 
 def _how_to_supply(suite: Suite, model: Model, file: Path | None, limit: int | None) -> str:
     """The error for a benchmark without first frames. Only those that the prompts describe can be generated."""
     prompts = load_prompts(suite, model.domain, file, limit).prompts
-    lack = f"suite {suite.name} needs --first-frames {FOLDER} for {model.name}"
+    problem = f"suite {suite.name} needs --first-frames {FOLDER} for {model.name}"
     if file is not None:
         rows = read_rows(file)
         images = described_images(rows)
@@ -248,14 +280,15 @@ def _how_to_supply(suite: Suite, model: Model, file: Path | None, limit: int | N
         if undescribed and suite.frames != 1:
             unused = unused_columns(rows, DESCRIBED)
             rename = f"; or, if {unused[0]!r} in {file} names them, call that column 'image'" if unused else ""
-            return f"{lack}; put them into that folder as files ID.png, such as {undescribed[0]}.png{rename}"
+            return f"{problem}; put them into that folder as files ID.png, such as {undescribed[0]}.png{rename}"
     command = prepare_command(suite, model, file, limit, Path(FOLDER))
-    return f"{lack}; make them with any text-to-image or text-to-video model, for example: {command}"
+    return f"{problem}; make them with any text-to-image or text-to-video model, for example: {command}"
 
 
 def prepare_command(suite: Suite, model: Model, prompts: Path | None, limit: int | None, out: Path) -> str:
     """The command that makes the first frames for a model's benchmark, on that model's device."""
-    maker = model.domain if domain_of(model.domain).renderer else IMAGE_MODEL  # a test world's teacher has its name
+    # A test world's built-in teacher has the same name as the world.
+    maker = model.domain if domain_of(model.domain).renderer else IMAGE_MODEL
     words = ["pdmd", "bench", "prepare-i2v", "--model", maker, "--out", str(out)]
     if suite.name != FIRST_FRAMES:
         words += ["--suite", suite.name]
@@ -278,12 +311,13 @@ def with_first_frames(
 ) -> Generation:
     """The generation with a first frame for each prompt: from `folder`, from the files that `prompt_file` names, or
     rendered into `out`/first-frames."""
-    if folder is None and (prompts := named_files(generation.prompts, prompt_file, generation.model.frames == 1)):
-        return replace(generation, prompts=prompts)
     if folder is None:
+        prompts = named_files(generation.prompts, prompt_file, edits=generation.model.frames == 1)
+        if prompts:
+            return replace(generation, prompts=prompts)
+        folder = out / FOLDER
         renders = Renders(generation.prompts.domain)
-        prepare(Generation(generation.suite, generation.prompts, renders), out / FOLDER, shard=shard)
+        prepare(Generation(generation.suite, generation.prompts, renders), folder, shard=shard)
         shard.wait()
-    folder = folder or out / FOLDER
     command = prepare_command(generation.suite, generation.model, prompt_file, limit, folder)
     return replace(generation, prompts=attach(_with_descriptions(generation), folder, command))

@@ -14,7 +14,7 @@ from pdmd.io.terminal import log, show
 
 from ..features.weights import SOURCES, absence, alternative_option, fetch_command, find, with_size
 from ..judging.align.estimators import RAFT, alternative_in, flow_of, networks_behind, networks_to_match, weights_of
-from ..judging.gate_files import Gates
+from ..judging.gate_files import Gate, Gates
 from ..metrics.table import DIS, spec, title
 from ..render.result_report.paper import STAND_INS
 from ..results.saved import SavedResult, read_saved
@@ -26,36 +26,70 @@ from .request import Request, suite_in
 def with_chosen_flow(request: Request, folders: Sequence[SampleFolder], gates: Gates | None) -> Request:
     """The request with the version of DIS that its stored base or its `gates` call for; `check_weights` insists on
     RAFT. Raises UserError if the options, the base and the gates call for different estimators."""
-    base, asked = _stored_base(request), RAFT if request.dynamic_degree == "vbench" else request.flow
-    of_base = flow_of(base) if base else None
-    if base and asked and of_base not in (None, asked):
-        option = f"--flow {asked}" if request.flow else "--dynamic-degree vbench"
-        problem = f"{base.path} was measured by {of_base}; leave out {option}, or measure that result again with it"
-        if RAFT in (asked, of_base) or request.until_decided or not request.reports:
-            raise UserError(f"not comparable: {problem}")
-        warn(problem)  # pdmd compare can still measure the clips by the base's version
+    base = _stored_base(request)
+    asked_flow = RAFT if request.dynamic_degree == "vbench" else request.flow
+    base_flow = flow_of(base) if base else None
+    if base and asked_flow and base_flow and asked_flow != base_flow:
+        _report_conflict(request, base, asked_flow, base_flow)
 
-    flow = asked or of_base
-    of_flow = [gate for gate in gates.gates if spec(gate.metric).of_flow] if gates else []
-    required = [gate for gate in of_flow if not gate.optional]
-    for gate in required if flow else ():
-        fitting = gate.metric.removesuffix(DIS) + ("" if flow == RAFT else DIS)
-        if gate.metric != fitting:
-            source = f", as in {base.path}" if base and not asked else ""
-            raise UserError(f"there is a gate for {gate.metric!r}, but flow is by {flow}{source}; call it {fitting!r}")
-
-    domains = [model.domain for model in request.models] + [folder.domain for folder in folders]
-    usual_dis = domain_of(domains[0] if domains else "open").flow
-    if not flow and of_flow and all(gate.metric.endswith(DIS) for gate in required or of_flow):
+    flow = asked_flow or base_flow
+    flow_gates = [gate for gate in gates.gates if spec(gate.metric).of_flow] if gates else []
+    usual_dis = _usual_dis(request, folders)
+    if flow:
+        origin = f", as in {base.path}" if base and not asked_flow else ""
+        _check_gate_names(flow_gates, flow, origin)
+    elif _gates_call_for_dis(flow_gates):
         flow = usual_dis
-    if flow in (None, RAFT, asked):
+    if flow in (None, RAFT, asked_flow):
         return request
-    is_news = (
-        (request.models and not request.quiet) or flow != usual_dis or request.fetch or find("raft", request.weights)
-    )
-    if request.shard.rank == 0 and is_news:
-        log(f"flow is measured by {flow}, " + (f"as in {base.path}" if base and of_base else "which the gates name"))
-    return replace(request, flow=flow, flow_chooser="base" if of_base else "gates")
+
+    # A run that is quiet or only scores files need not mention the DIS that it would have used anyway.
+    is_talkative = request.models and not request.quiet
+    is_worth_saying = is_talkative or flow != usual_dis or request.fetch or find("raft", request.weights)
+    if request.shard.rank == 0 and is_worth_saying:
+        reason = f"as in {base.path}" if base and base_flow else "which the gates name"
+        log(f"flow is measured by {flow}, {reason}")
+    return replace(request, flow=flow, flow_chooser="base" if base_flow else "gates")
+
+
+def _report_conflict(request: Request, base: SavedResult, asked_flow: str, base_flow: str) -> None:
+    """Raise UserError because the options ask for another estimator of flow than the base has.
+
+    A plain benchmark gets only a warning if both are versions of DIS, because `pdmd compare` can still measure the
+    clips again with the base's version.
+    """
+    option = f"--flow {asked_flow}" if request.flow else "--dynamic-degree vbench"
+    problem = f"{base.path} was measured by {base_flow}; leave out {option}, or measure that result again with it"
+    if RAFT in (asked_flow, base_flow) or request.until_decided or not request.reports:
+        raise UserError(f"not comparable: {problem}")
+    warn(problem)
+
+
+def _usual_dis(request: Request, folders: Sequence[SampleFolder]) -> str:
+    """Return the version of DIS that suits the clips of the first model, or else those of the first folder."""
+    domains = [model.domain for model in request.models] + [folder.domain for folder in folders]
+    return domain_of(domains[0] if domains else "open").flow
+
+
+def _check_gate_names(flow_gates: Sequence[Gate], flow: str, origin: str) -> None:
+    """Raise UserError if a required gate names the metric of another estimator than `flow`.
+
+    For example, the metric is `optical_flow` with RAFT, and `optical_flow_dis` with DIS. `origin` adds to the message
+    where the choice of `flow` comes from.
+    """
+    suffix = "" if flow == RAFT else DIS
+    for gate in flow_gates:
+        fitting = gate.metric.removesuffix(DIS) + suffix
+        if not gate.optional and gate.metric != fitting:
+            raise UserError(f"there is a gate for {gate.metric!r}, but flow is by {flow}{origin}; call it {fitting!r}")
+
+
+def _gates_call_for_dis(flow_gates: Sequence[Gate]) -> bool:
+    """Return whether all required gates name metrics of DIS. If no gate is required, the optional gates decide."""
+    if not flow_gates:
+        return False
+    required = [gate for gate in flow_gates if not gate.optional]
+    return all(gate.metric.endswith(DIS) for gate in required or flow_gates)
 
 
 def check_weights(
@@ -66,33 +100,51 @@ def check_weights(
     wanted = networks_of_metrics(request, folders)
     lacking = [name for name in SOURCES if name in wanted and name not in networks]
     if base := _stored_base(request):
-        _check_against(base, networks, lacking, gates)
-    for metric in request.needed:
+        _check_against_base(base, networks, lacking, gates)
+
+    for metric in request.needed:  # the metrics that have gates
         name = spec(metric).network
         if name in lacking and SOURCES[name].required and not metric.endswith(DIS):
             raise UserError(f"there is a gate for {metric!r}, but {absence(name)}; {_how_to_get([name])}")
-    of_paper = [name for name in lacking if SOURCES[name].required]
-    if of_paper and not request.quiet and not all(domain_of(model.domain).is_world for model in request.models):
-        metrics = " and ".join(title(metric) for metric in STAND_INS if spec(metric).network in of_paper)
-        show(f"the paper's {metrics} will not run; add --fetch to download {' and '.join(map(with_size, of_paper))}")
+
+    paper_networks = [name for name in lacking if SOURCES[name].required]
+    has_real_model = any(not domain_of(model.domain).is_world for model in request.models)  # not a built-in toy
+    if paper_networks and has_real_model and not request.quiet:
+        metrics = " and ".join(title(metric) for metric in STAND_INS if spec(metric).network in paper_networks)
+        downloads = " and ".join(map(with_size, paper_networks))
+        show(f"the paper's {metrics} will not run; add --fetch to download {downloads}")
 
 
-def _check_against(base: SavedResult, networks: Mapping[str, Any], lacking: Sequence[str], gates: Gates | None) -> None:
+def _check_against_base(
+    base: SavedResult, networks: Mapping[str, Any], lacking: Sequence[str], gates: Gates | None
+) -> None:
+    """Compare this run's networks with those that have measured the base. `lacking` names the networks that this run
+    wants but has not loaded.
+
+    Raises UserError if a required network is lacking, or has other weights. A lacking optional network gets a warning
+    if a gate needs it.
+    """
     to_match = networks_to_match(base, gates)
     _check_alternatives(base, networks, to_match.intersection(lacking))
-    if required := [name for name in lacking if name in to_match and SOURCES[name].required]:
+    required = [name for name in lacking if name in to_match and SOURCES[name].required]
+    if required:
         titles = " and ".join(map(with_size, required))
         raise UserError(f"{base.path} was measured with {titles}, which this machine lacks; {_how_to_get(required)}")
     for name, record in networks_behind(base).items():
         source = SOURCES[name]
         if name in lacking and name in to_match:
             warn(f"a gate will fail, since {base.path} was measured with {source.what}, and this run is not")
-        elif source.required and name in networks and weights_of(networks[name].provenance()) != weights_of(record):
+        elif source.required and _has_other_weights(networks, name, record):
             file = Path(str(record.get("weights") or record.get("trunk_weights"))).name
             raise UserError(
                 f"not comparable: {base.path} was measured with other {source.name} weights than {networks[name].path}"
                 f"; name its {file} (sha256 {str(record['sha256'])[:8]}) with --weights {name}=PATH"
             )
+
+
+def _has_other_weights(networks: Mapping[str, Any], name: str, record: Mapping[str, Any]) -> bool:
+    """Return whether this network is loaded, and has other weights than the base's `record` of it."""
+    return name in networks and weights_of(networks[name].provenance()) != weights_of(record)
 
 
 def _check_alternatives(base: SavedResult, networks: Mapping[str, Any], lacking: Collection[str]) -> None:
@@ -102,7 +154,7 @@ def _check_alternatives(base: SavedResult, networks: Mapping[str, Any], lacking:
         alternative = alternative_in(record)
         if alternative is None:
             continue
-        has_other_weights = name in networks and weights_of(networks[name].provenance()) != weights_of(record)
+        has_other_weights = _has_other_weights(networks, name, record)
         if name in lacking or has_other_weights:
             options = f"{alternative_option(name, alternative)} --fetch"
             raise UserError(f"not comparable: {base.path} was measured with {alternative.with_size}; use {options}")
@@ -116,6 +168,8 @@ def _how_to_get(names: Sequence[str]) -> str:
 def _stored_base(request: Request) -> SavedResult | None:
     """The base, if this run does not measure it."""
     file = request.base_file
-    if file is None or request.base in request.names or (request.base and suite_in(file.parent) is None):
+    if file is None or request.base in request.names:
+        return None
+    if request.base and suite_in(file.parent) is None:  # the base's folder in `out` holds no readable result
         return None
     return read_saved(file)

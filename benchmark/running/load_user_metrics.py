@@ -34,9 +34,10 @@ from ..scoring.items import Item
 from .metric_code import code_in_file, code_in_memory, definition_of, plain_values, weights_in
 
 CHECKSUM_LENGTH = 12
-#: A value can rise by more than itself, but a margin of this share or more was probably meant in percent.
+#: The limit for the margin of a ratio in which lower values are better. Such a value can rise by more than itself, but
+#: a margin of this share or more was probably meant in percent.
 MAX_RISE = 5.0
-#: Keys of a result's provenance, beside which each metric has its estimator.
+#: The fixed keys of a result's provenance. Each metric's estimator is stored beside them, under the metric's name.
 PROVENANCE_KEYS = "accepted causes command created flow git judging name packages platform python speed stopped threads"
 
 
@@ -50,13 +51,13 @@ class LoadedFile(NamedTuple):
 def load_metrics(metrics: Sequence[Any]) -> tuple[UserMetric, ...]:
     """The metrics that texts FILE.py:NAME, functions and MetricSpecs stand for. Each file runs once. Raises UserError
     for a metric that cannot be loaded or measured."""
-    loaded: dict[Path, LoadedFile] = {}
+    loaded_files: dict[Path, LoadedFile] = {}
     by_name: dict[str, UserMetric] = {}
     imported_before = list(sys.modules.values())
-    called = [str(metric).rpartition(":")[2] for metric in metrics if isinstance(metric, str | Path)]
+    wanted_names = [str(metric).rpartition(":")[2] for metric in metrics if isinstance(metric, str | Path)]
     for metric in metrics:
         if isinstance(metric, str | Path):
-            metric = _from_file(str(metric), loaded, imported_before, called)
+            metric = _from_file(str(metric), loaded_files, imported_before, wanted_names)
         elif not isinstance(metric, UserMetric):
             metric = _from_memory(metric)
         if metric.name in by_name:
@@ -78,40 +79,59 @@ def file_and_name(text: str) -> tuple[Path, str]:
 
 
 def _from_file(
-    text: str, loaded: dict[Path, LoadedFile], imported_before: Sequence[ModuleType], called: Sequence[str]
+    text: str, loaded_files: dict[Path, LoadedFile], imported_before: Sequence[ModuleType], wanted_names: Sequence[str]
 ) -> UserMetric:
     """Python does not import a module twice. If the file needs one that a program or a notebook has imported already,
     the code that runs may not be the code on disk, so its scores stay out of the cache."""
     file, name = file_and_name(text)
-    if file not in loaded:
-        loaded[file] = _load(file, called)
-    names = vars(loaded[file].module)
-    if name not in names:
-        known = [key for key, value in names.items() if isinstance(value, MetricSpec) or inspect.isfunction(value)]
+    if file not in loaded_files:
+        loaded_files[file] = _load(file, wanted_names)
+    defined = vars(loaded_files[file].module)
+    if name not in defined:
+        known = [key for key, value in defined.items() if isinstance(value, MetricSpec) or inspect.isfunction(value)]
         raise UserError(f"--metric {text}: {file} has no {name!r}; {suggest(name, known)}")
-    source, checksum = f"--metric {text}", sha256_with_imports(file)
-    spec = replace(_checked_spec(names[name], name, source), version=checksum[:CHECKSUM_LENGTH])
-    code = _as_declared(code_in_file(file, name, str(spec.version)), names[name])
+
+    source = f"--metric {text}"
+    checksum = sha256_with_imports(file)
+    spec = replace(_checked_spec(defined[name], name, source), version=checksum[:CHECKSUM_LENGTH])
+    code = _with_declarations(code_in_file(file, name, str(spec.version)), defined[name])
+    cache_key = _cache_key(file, checksum, code, imported_before)
+    return UserMetric(name, spec, source, str(file), cache_key, code, loaded_files[file].directory)
+
+
+def _cache_key(file: Path, checksum: str, code: MetricCode, imported_before: Sequence[ModuleType]) -> str:
+    """Return the key under which the scores of a file's metric are cached. It covers the file's `checksum`, the user's
+    modules that the file imports, and any weights that they may load.
+
+    Python does not import a module twice. If a program or a notebook has imported one of those modules already, the
+    code that runs may not be the code on disk. The key is then random, so that no cached score is used.
+    """
     helpers = users_imports(file)
     inputs = [checksum, code.stated_version, code.weights, *map(sha256, helpers), *_weights_beside([file, *helpers])]
-    cache_key = uuid.uuid4().hex if _any_among(helpers, imported_before) else json_sha256(inputs)
-    return UserMetric(name, spec, source, str(file), cache_key, code, loaded[file].directory)
+    if _is_any_imported(helpers, imported_before):
+        return uuid.uuid4().hex
+    return json_sha256(inputs)
 
 
-def _load(file: Path, called: Sequence[str]) -> LoadedFile:
+def _load(file: Path, wanted_names: Sequence[str]) -> LoadedFile:
     """Run a file of metrics. Warns if it leaves the job in another working directory."""
     job_directory = Path.cwd()
     with keeping_directory(file):
-        module, chosen = run_file(file, called), Path.cwd()
+        module = run_file(file, wanted_names)
+        chosen_directory = Path.cwd()
     if Path.cwd() != job_directory:
         warn(f"{file} changes the working directory to {Path.cwd()}; give all other paths as absolute paths too")
-    return LoadedFile(module, directory_of_calls(file, chosen))
+    return LoadedFile(module, directory_of_calls(file, chosen_directory))
 
 
-def _as_declared(code: MetricCode, metric: Any) -> MetricCode:
+def _with_declarations(code: MetricCode, metric: Any) -> MetricCode:
+    """Return `code` with what the user has declared. A MetricSpec says which values are better, and may state a
+    version. A plain function does neither."""
     if not isinstance(metric, MetricSpec):
         return replace(code, states_direction=False)
-    return code if isinstance(metric.version, DefaultVersion) else replace(code, stated_version=str(metric.version))
+    if isinstance(metric.version, DefaultVersion):
+        return code
+    return replace(code, stated_version=str(metric.version))
 
 
 def _weights_beside(files: Sequence[Path]) -> list[tuple[str, int, int]]:
@@ -122,10 +142,16 @@ def _weights_beside(files: Sequence[Path]) -> list[tuple[str, int, int]]:
     return described
 
 
-def _any_among(files: Sequence[Path], modules: Sequence[ModuleType]) -> bool:
-    paths = [Path(str(getattr(module, "__dict__", {}).get("__file__"))) for module in modules]  # loads no lazy module
-    names = {file.name for file in files}
-    return not {path.resolve() for path in paths if path.name in names}.isdisjoint(files)
+def _is_any_imported(files: Sequence[Path], modules: Sequence[ModuleType]) -> bool:
+    """Return whether one of the `modules` was loaded from one of these files, whose paths are resolved."""
+    file_names = {file.name for file in files}
+    imported = set()
+    for module in modules:
+        attributes = getattr(module, "__dict__", {})  # asking for module.__file__ could load a lazy module
+        path = Path(str(attributes.get("__file__")))
+        if path.name in file_names:
+            imported.add(path.resolve())
+    return not imported.isdisjoint(files)
 
 
 def _from_memory(metric: Any) -> UserMetric:
@@ -137,9 +163,11 @@ def _from_memory(metric: Any) -> UserMetric:
     name = definition.__name__
     if not (callable(formula) and name.isidentifier()):
         raise UserError("metrics: give FILE.py:NAME, a function with a __name__ (no lambda), or a MetricSpec with one")
-    source, file = f"the metric {name}", getattr(getattr(definition, "__code__", None), "co_filename", "")
+    source = f"the metric {name}"
+    compiled = getattr(definition, "__code__", None)  # the class of a callable object has none
+    file = getattr(compiled, "co_filename", "")
     spec = replace(_checked_spec(metric, name, source), version=_checksum_of(definition)[:CHECKSUM_LENGTH])
-    code = _as_declared(code_in_memory(formula, str(spec.version)), metric)
+    code = _with_declarations(code_in_memory(formula, str(spec.version)), metric)
     return UserMetric(name, spec, source, file, uuid.uuid4().hex, code)
 
 
@@ -174,11 +202,8 @@ def _checked_spec(metric: Any, name: str, source: str) -> MetricSpec:
         raise UserError(
             f"{source}: pdmd has no network {metric.network!r}; load yours in the function (docs/extend.md)"
         )
-    if metric.margin is not None:
-        if metric.scale == "difference" and metric.max_margin == MetricSpec.max_margin:  # it is in the user's own unit
-            metric = replace(metric, max_margin=math.inf)
-        if (metric.scale, metric.direction, metric.max_margin) == ("ratio", "lower", MetricSpec.max_margin):
-            metric = replace(metric, max_margin=MAX_RISE)
+    if metric.margin is not None:  # the loss that its gate allows
+        metric = _with_fitting_max_margin(metric)
         if isinstance(metric.margin, bool) or not isinstance(metric.margin, int | float) or metric.margin <= 0:
             raise UserError(f"{source}: its margin must be a number above 0, not {metric.margin!r}")
         check_margin(f"of {source}", name, metric.margin, metric.max_margin)
@@ -187,8 +212,23 @@ def _checked_spec(metric: Any, name: str, source: str) -> MetricSpec:
     return metric
 
 
+def _with_fitting_max_margin(metric: MetricSpec) -> MetricSpec:
+    """Return the spec with a limit for its margin that fits its scale, unless the user has set that limit.
+
+    The default limit of 1 catches a percentage that was meant as a share. It is too tight for two kinds of metric.
+    """
+    if metric.max_margin != MetricSpec.max_margin:
+        return metric
+    if metric.scale == "difference":  # the margin is in the user's own unit
+        return replace(metric, max_margin=math.inf)
+    if metric.scale == "ratio" and metric.direction == "lower":
+        return replace(metric, max_margin=MAX_RISE)
+    return metric
+
+
 def _taken_names() -> set[str]:
     """A metric's name becomes a column of items.csv, the name of a check, and a key in the provenance."""
+    # The statistics of artefacts are columns too. Their names are found by running them over a tiny random clip.
     statistics = ClipStatistics(np.random.default_rng(0).integers(0, 256, (3, 64, 64, 3), np.uint8), None)
     for _ in statistics:
         pass
@@ -199,15 +239,23 @@ def _taken_names() -> set[str]:
 def check_measured(saved: SavedResult, metrics: Sequence[UserMetric]) -> None:
     """Raises UserError unless a stored result has each of these metrics, from the same code and with the same gate."""
     for metric in metrics:
-        name = metric.name if saved.result.metric(metric.name) else metric.name + DIS
-        judging, stored = recorded_judging(saved.result, name), user_metrics_of(saved.result).get(name)
-        if judging is None or stored is None:
-            how = "without"
-        elif difference := other_code(saved, name, metric.code):
-            how = f"with {difference} for"
-        elif record_of(stored) != record_of(metric.spec) or judging.scale != metric.spec.scale:
-            how = "with another margin or description of"
-        else:
-            continue
-        advice = f"repeat its benchmark with {metric.source}, which reuses the samples"
-        raise UserError(f"{saved.path.parent} was measured {how} {metric.name}; {advice}")
+        mismatch = _mismatch(saved, metric)
+        if mismatch:
+            advice = f"repeat its benchmark with {metric.source}, which reuses the samples"
+            raise UserError(f"{saved.path.parent} was measured {mismatch} {metric.name}; {advice}")
+
+
+def _mismatch(saved: SavedResult, metric: UserMetric) -> str:
+    """Return how a stored result differs from this metric, as the words between "was measured" and the metric's name.
+    The string is empty if nothing differs."""
+    # A metric of flow is stored under a name that ends in _dis if DIS has estimated the flow.
+    name = metric.name if saved.result.metric(metric.name) else metric.name + DIS
+    judging = recorded_judging(saved.result, name)
+    stored_spec = user_metrics_of(saved.result).get(name)
+    if judging is None or stored_spec is None:
+        return "without"
+    if difference := other_code(saved, name, metric.code):
+        return f"with {difference} for"
+    if record_of(stored_spec) != record_of(metric.spec) or judging.scale != metric.spec.scale:
+        return "with another margin or description of"
+    return ""

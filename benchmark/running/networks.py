@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
@@ -37,6 +37,9 @@ from ..scoring.scorer import GPU_BYTES, Scorer
 from .request import Request
 from .unloaded import can_unload, give_back_memory, unload
 
+if TYPE_CHECKING:
+    from pdmd.sample import Model
+
 #: The height and width of the frames on which the networks are tried, if a model does not state its size.
 UNKNOWN_SIZE = 256, 256
 
@@ -55,12 +58,16 @@ def load_networks(
     Raises UserError for bad weights of the paper's metrics or from `request.weights`, and if VBench is asked for but
     is not installed or has no weights.
     """
-    needed, device = _needed_networks(request, matched), device or request.device
+    needed = _needed_networks(request, matched)
+    device = device or request.device
     names = [name for name in SOURCES if name in needed]
     networks = dict(earlier or {})
     fetched = fetch_missing(names, request.weights) if request.fetch and earlier is None else {}
     for name in names:
-        if name not in networks and (network := _loaded(name, request.weights, fetched.get(name), device)):
+        if name in networks:  # it has failed earlier
+            continue
+        network = _load_network(name, request.weights, fetched.get(name), device)
+        if network:
             networks[name] = network
     if request.dynamic_degree == "vbench" and "raft" in needed:
         if "raft" not in networks:
@@ -107,23 +114,32 @@ def networks_of_metrics(request: Request, matched: Sequence[SampleFolder]) -> se
     """The names of the networks that a request's metrics use."""
     domains = {model.domain for model in request.models}
     domains.update(media.domain for media in matched)
-    scorer, metrics = _scorer_of(request), set[str]()
+    scorer = _scorer_without_networks(request)
+    metrics: set[str] = set()
     for domain in domains:
         metrics.update(scorer.named_metrics(domain), scorer.sample_metrics(domain))
-        # A comparison needs DINOv2. In a test world it runs only on request, since it takes several times as long.
+        # A comparison needs DINOv2, the network of "content". In a built-in test world, such as `sprites`, it runs only
+        # on request, since it takes several times as long.
         if not domain_of(domain).is_world or request.fetch or "dinov2" in request.weights:
             metrics.add("content")
-    if not request.models and not any(media.has_seeds for media in matched):
+    if not request.models and not any(media.has_seeds for media in matched):  # no prompt has samples to compare
         metrics = {name for name in metrics if not scorer.table[name].of_seeds}
-    return {scorer.table[name].network for name in metrics} - ({"raft"} if request.flow else set())
+    names = {scorer.table[name].network for name in metrics}
+    if request.flow:  # DIS takes the place of RAFT
+        names.discard("raft")
+    return names
 
 
-def _loaded(name: str, paths: Mapping[str, Path], download: Path | UserError | None, device: str) -> Any:
-    """A network, None without weights, or the NetworkError of an optional one. A wrong file that the user has named is
-    bad input, and is refused."""
+def _load_network(name: str, paths: Mapping[str, Path], download: Path | UserError | None, device: str) -> Any:
+    """Return a network, or None if it has no weights, or the NetworkError of an optional network that has failed.
+
+    `paths` are the files of --weights, and `download` is what --fetch gave for this network: a path or an error. A
+    wrong file that the user has named is bad input, so it raises UserError even for an optional network.
+    """
     is_named = name in paths
+    fatal_errors = [UserError] if is_named else []
     try:
-        with guarded(name, UserError) if is_named else guarded(name):
+        with guarded(name, *fatal_errors):
             if isinstance(download, UserError):
                 raise download
             network = load(name, {name: download} if download else paths, device)
@@ -139,7 +155,9 @@ def _loaded(name: str, paths: Mapping[str, Path], download: Path | UserError | N
 def try_networks(request: Request, networks: Mapping[str, Any]) -> dict[str, NetworkError]:
     """Run each network on two frames of the models' largest size. Returns the optional networks that have failed, and
     raises UserError if another one fails. A lack of memory only gets a warning, since it may pass."""
-    height, width = max(filter(None, map(_size_of, request.models)), key=math.prod, default=UNKNOWN_SIZE)
+    sizes = [_size_of(model) for model in request.models]
+    known_sizes = [size for size in sizes if size]
+    height, width = max(known_sizes, key=math.prod, default=UNKNOWN_SIZE)
     frames = np.random.default_rng(0).integers(0, 256, (2, height, width, 3), np.uint8)
     failures = {}
     for name, network in networks.items():
@@ -162,6 +180,7 @@ def try_networks(request: Request, networks: Mapping[str, Any]) -> dict[str, Net
 
 
 def _size_of(model: object) -> tuple[int, int] | None:
+    """Return the height and width of a model's samples, or None if they are not known."""
     size = getattr(model, "size", None)
     return size if isinstance(size, tuple) and all(size) else None
 
@@ -185,8 +204,7 @@ def has_free_room(device: str) -> bool:
     return torch.cuda.mem_get_info(device)[0] >= GPU_BYTES
 
 
-def _scorer_of(request: Request) -> Scorer:
-    """A request's scorer, still without networks."""
+def _scorer_without_networks(request: Request) -> Scorer:
     user_metrics = {metric.name: metric for metric in request.metrics}
     return Scorer(request.suite, {}, request.command, device=request.device, user_metrics=user_metrics)
 
@@ -195,7 +213,7 @@ def make_scorer(request: Request, networks: Mapping[str, Any], domain: str) -> S
     """The scorer for a domain's samples. Raises UserError if the suite needs both clips and images."""
     failures = failures_in(networks)
     usable = {name: network for name, network in networks.items() if name not in failures}
-    scorer = replace(_scorer_of(request), networks=usable, failures=failures)
+    scorer = replace(_scorer_without_networks(request), networks=usable, failures=failures)
     if not scorer.scores_clips:
         return scorer
     if request.suite.compares_seeds:
@@ -207,7 +225,8 @@ def make_scorer(request: Request, networks: Mapping[str, Any], domain: str) -> S
 def check_sizes(request: Request, networks: Mapping[str, Any]) -> None:
     """Raises UserError if only a test world's own metrics would measure a model, and they cannot read its size."""
     for model in request.models:
-        reader, size = domain_of(model.domain).reader, _size_of(model)
+        reader = domain_of(model.domain).reader
+        size = _size_of(model)
         if reader is None or size in (None, reader.size):
             continue
         samples = SampleFolder(request.out / model.name, request.suite.name, model.name, model.domain, ())
@@ -219,25 +238,40 @@ def check_sizes(request: Request, networks: Mapping[str, Any]) -> None:
             )
 
 
-def announce(request: Request, networks: Mapping[str, Any], folders: Sequence[SampleFolder]) -> None:
-    """Log how each folder's files were matched. Raises UserError if a gate's metric cannot be measured."""
+def check_gated_metrics(request: Request, networks: Mapping[str, Any], folders: Sequence[SampleFolder]) -> None:
+    """Raise UserError if a metric that has a gate cannot be measured on one of the folders or models. A gate is a limit
+    on how much worse a metric may get, so without the metric there would be no verdict."""
     to_check = list(folders)
-    for model in request.models if request.gates or request.metrics else ():
-        suite, folder = request.suite, request.out / model.name
-        seeds, clips = len(suite.seeds), suite.frames is None
-        to_check.append(SampleFolder(folder, suite.name, model.name, model.domain, (), seeds=seeds, clips=clips))
+    if request.gates or request.metrics:
+        to_check += [_planned_folder(request, model) for model in request.models]
     for media in to_check:
         scorer = make_scorer(request, networks, media.domain)
         _check_user_metrics(request, scorer, media)
-        names = [metric.name for metric in scorer.metrics_for(media)]
-        lacking = [name for name in request.needed if name not in names]
-        if set(request.gated).isdisjoint(names):
+        measured = [metric.name for metric in scorer.metrics_for(media)]
+        lacking = [name for name in request.needed if name not in measured]
+        if set(request.gated).isdisjoint(measured):  # even if all gates are optional, one has to be judged
             lacking += request.gated
         if lacking:
-            name, network = lacking[0], networks.get(spec(lacking[0]).network or "")
-            problem = network if isinstance(network, NetworkError) else f"no such metric; {suggest(name, names)}"
+            name = lacking[0]
+            network = networks.get(spec(name).network or "")
+            problem = network if isinstance(network, NetworkError) else f"no such metric; {suggest(name, measured)}"
             raise UserError(f"{media.path}: there is a gate for {name!r}, but {problem}")
-    for media in folders if request.reports else ():  # a comparison says these things itself
+
+
+def _planned_folder(request: Request, model: Model) -> SampleFolder:
+    """Return the folder that a model is going to fill, still without samples."""
+    suite = request.suite
+    path = request.out / model.name
+    return SampleFolder(
+        path, suite.name, model.name, model.domain, (), seeds=len(suite.seeds), clips=suite.frames is None
+    )
+
+
+def log_matching(request: Request, folders: Sequence[SampleFolder]) -> None:
+    """Log how each folder's files were matched to prompts, and warn if the suite finds no seeds to compare in it."""
+    if not request.reports:  # a comparison says these things itself
+        return
+    for media in folders:
         if not request.quiet:
             log(f"{media.name}: {how_matched(media)}")
         if request.suite.compares_seeds and not media.has_seeds:
@@ -282,18 +316,24 @@ def lasting_failures(networks: Mapping[str, Any]) -> dict[str, Any]:
     return {name: error for name, error in failures_in(networks).items() if not error.lacks_memory}
 
 
-def _why_unfit(row: MetricSpec, request: Request) -> str:
-    if row.of_flow:
+def _why_unfit(metric_spec: MetricSpec, request: Request) -> str:
+    """Return why a user's metric does not apply to a request's samples."""
+    if metric_spec.of_flow:
         return f"suite {request.suite.name} has no optical flow"
-    if row.of_seeds:
+    if metric_spec.of_seeds:
         return "it needs a suite of images, and several images of a prompt"
-    return f"it needs the network {row.network}" if row.network else "its `world` does not fit these samples"
+    return (
+        f"it needs the network {metric_spec.network}"
+        if metric_spec.network
+        else "its `world` does not fit these samples"
+    )
 
 
 def same_seed_rule(request: Request) -> Rule | None:
     """For --same-seed: the rule that holds each sample against the base's, with LPIPS if its weights are there."""
     if not request.same_seed:
         return None
-    if len({*request.names, *filter(None, [request.base, request.stored_base])}) < 2:
+    bases = [base for base in (request.base, request.stored_base) if base]
+    if len({*request.names, *bases}) < 2:
         warn("--same-seed has no effect without a base; name a second --model or --media")
     return with_metrics(Rule(), request.weights, request.device, request.fetch)

@@ -21,6 +21,7 @@ from ..samples.sample_folder import SampleFolder
 from ..score import score_groups
 from ..scoring.cache import Rows
 from ..scoring.for_comparisons import embed_middles
+from ..scoring.items import Item
 from ..scoring.scorer import Scorer
 
 
@@ -28,12 +29,15 @@ def score_on_all_ranks(media: SampleFolder, scorer: Scorer, shard: Shard, progre
     """Measure this rank's share of a folder, and return a scorer that has the scores of all ranks. All ranks must call
     this."""
     ranks = _ranks_like_the_first(media, scorer, shard)
-    own_rows: Rows = {}
+    own_rows: Rows = {}  # scoring adds each entry of the cache that this rank reads or makes
     if shard.rank in ranks:
-        groups = scorer.groups(media)[ranks.index(shard.rank) :: len(ranks)]
+        position = ranks.index(shard.rank)
+        groups = scorer.groups(media)[position :: len(ranks)]
         scores = score_groups(media, groups, replace(scorer, gathered=own_rows), progress)
         if dinov2 := scorer.content_encoder:
-            items = [item for score in scores for item in score.items]
+            items: list[Item] = []
+            for score in scores:
+                items += score.items
             with suppress(NetworkError):  # rank 0 tries again, and names a failure
                 embed_middles(media, items, dinov2, no_progress, own_rows)
     gathered: Rows = {}
@@ -45,7 +49,8 @@ def score_on_all_ranks(media: SampleFolder, scorer: Scorer, shard: Shard, progre
 def _ranks_like_the_first(media: SampleFolder, scorer: Scorer, shard: Shard) -> list[int]:
     """The ranks that would measure the same numbers as rank 0. Warns of the others."""
     dinov2 = scorer.content_encoder
-    setups = shard.gather([scorer.provenance(media), dinov2 and dinov2.provenance(), provenance.packages()])
+    own_setup = [scorer.provenance(media), dinov2.provenance() if dinov2 else None, provenance.packages()]
+    setups = shard.gather(own_setup)
     ranks = [rank for rank, setup in enumerate(setups) if setup == setups[0]]
     if shard.rank == 0 and len(ranks) < len(setups):
         warn(

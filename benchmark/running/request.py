@@ -24,7 +24,8 @@ from ..samples.matching.name_pattern import parse_pattern
 from ..samples.matching.prompts import match
 from ..samples.sample_folder import SampleFolder
 from ..suites import FIRST_FRAMES, Suite
-from .first_frames import FOLDER, check_model
+from .first_frames import FOLDER as FIRST_FRAMES_FOLDER
+from .first_frames import check_model
 from .load_user_metrics import load_metrics
 from .settings import converted
 
@@ -32,7 +33,7 @@ if TYPE_CHECKING:
     from pdmd.sample import Model
 
 
-DYNAMIC_DEGREE = "pdmd", "vbench"  # its implementations
+DYNAMIC_DEGREE = "pdmd", "vbench"  # the implementations of that metric; the first is the default
 SAFE_FOLDER_NAME = str.maketrans("\\:", "--")  # replaces characters that Windows refuses
 
 
@@ -48,7 +49,7 @@ class Request:
     prompts: Path | None = None  # a prompt file to use instead of the suite's
     name_patterns: Sequence[str] = ()  # how the files of `media` are named: one pattern for all, or one for each
     limit: int | None = None  # only the first prompts
-    first_frames: Path | None = None  # None: rendered, which works for the built-in world only
+    first_frames: Path | None = None  # a folder of input images; None: named by `prompts`, or a test world's renders
     batch_size: int = BATCH_SIZE
     codec: Codec = CODEC
     weights: Mapping[str, Path] = field(default_factory=dict)  # files by network (features/weights.py)
@@ -59,10 +60,10 @@ class Request:
     quiet: bool = False  # no progress bars
     base: str | None = None  # the base's folder in `out`: one of `names`, or a result that was measured before
     media_first: bool = False  # whether the table of all results begins with `media`, and not with the models
-    reports: bool = True  # report.md and report.html beside the numbers
-    needed: Sequence[str] = ()  # the metrics with gates; the run fails early if one cannot be measured
-    gated: Sequence[str] = ()  # these and the optional ones; the run fails early if none can be measured
-    shard: Shard = ALONE  # the samples that this rank generates
+    reports: bool = True  # whether to write report.md and report.html beside the numbers; a comparison does not
+    needed: Sequence[str] = ()  # the metrics with required gates; the run fails early if one cannot be measured
+    gated: Sequence[str] = ()  # also those with optional gates; the run fails early if none can be measured
+    shard: Shard = ALONE  # this process's place among the ranks of a distributed run
     command: str = field(default_factory=provenance.command)  # the command that repeats the run, for reports
     same_seed: bool = False  # whether the table of all results gets PSNR, SSIM and LPIPS to the base
     stored_base: Path | None = None  # in place of `base`: the result.json of a base outside `out`, such as a baseline
@@ -72,20 +73,30 @@ class Request:
     flow_chooser: str = "option"  # where `flow` comes from; like_base.py sets "base" or "gates"
 
     def __post_init__(self) -> None:
-        for name, value in converted(vars(self)).items():
+        for name, value in converted(vars(self)).items():  # a program may pass a str for a Path, for example
             object.__setattr__(self, name, value)
         object.__setattr__(self, "metrics", load_metrics(self.metrics))
+        self._check_settings()
+        self._check_inputs()
+        self._check_result_folders()
+
+    def _check_settings(self) -> None:
+        """Raise UserError for a setting whose value is unknown or out of range."""
         weights.check_paths(self.weights)
         check_known(f"no dynamic degree {self.dynamic_degree!r}", self.dynamic_degree, DYNAMIC_DEGREE)
         if self.flow:
-            dis_version(self.flow)
+            dis_version(self.flow)  # raises for an unknown version
             if self.dynamic_degree == "vbench":
                 raise UserError(f"--dynamic-degree vbench needs RAFT; leave out --flow {self.flow}")
         check_device(self.device)
         check_number("--limit", self.limit)
         check_number("--batch-size", self.batch_size)
         check_place("--out", self.out, folder=True)
-        if len(self.name_patterns) not in (0, min(1, len(self.media)), len(self.media)):
+
+    def _check_inputs(self) -> None:
+        """Raise UserError if the suite, the models, the media and the options that describe them do not fit."""
+        has_one_pattern_for_all = len(self.name_patterns) == 1 and len(self.media) > 0
+        if self.name_patterns and not has_one_pattern_for_all and len(self.name_patterns) != len(self.media):
             raise UserError("--names says how the files of folders are named: give it once, or once for each folder")
         if self.domain and not self.media:
             raise UserError("--domain describes the prompts of --media; add --media, or leave out --domain")
@@ -93,20 +104,25 @@ class Request:
             raise UserError(f"--first-frames is for suite {FIRST_FRAMES}, and for the diversity of a model that edits")
         for model in self.models:
             check_model(self.suite, model, self.first_frames, self.prompts, self.limit)
+
+    def _check_result_folders(self) -> None:
+        """Raise UserError unless every result gets a valid subfolder of `out` in which it overwrites nothing else."""
         for name, folder in zip(self.media_names, self.media, strict=True):
             if (self.out / name).resolve().is_relative_to(folder.resolve()):
                 raise UserError(
                     f"--out {self.out} would write into --media {folder}, which is only read; give another --out"
                 )
         for name in self.names:
-            if name in ("", ".", "..", FOLDER) or any(c in name for c in "/\\:\0"):
+            if name in ("", ".", "..", FIRST_FRAMES_FOLDER) or any(character in name for character in "/\\:\0"):
                 raise UserError(f"{name!r} cannot name a folder under {self.out}; rename the model or folder")
             if self.names.count(name) > 1:
                 raise UserError(f"two models or folders are called {name!r}; their results would overwrite each other")
-            if (suite := suite_in(self.out / name)) not in (None, self.suite.name):
-                raise UserError(f"{self.out / name} holds a result of suite {suite!r}; give another --out")
-        for name, measured in zip(self.names, [*(None for _ in self.models), *self.media], strict=True):
-            if _is_taken(self.out / name, measured):
+            earlier_suite = suite_in(self.out / name)
+            if earlier_suite not in (None, self.suite.name):
+                raise UserError(f"{self.out / name} holds a result of suite {earlier_suite!r}; give another --out")
+        media_by_name = dict(zip(self.media_names, self.media, strict=True))
+        for name in self.names:
+            if _is_taken(self.out / name, media_by_name.get(name)):
                 raise UserError(f"{self.out / name} holds the result of another folder; give another --out")
 
     @cached_property
@@ -122,26 +138,30 @@ class Request:
     @property
     def base_file(self) -> Path | None:
         """The base's result.json, if a base is named."""
-        return self.stored_base or (self.out / self.base / "result.json" if self.base else None)
+        if self.stored_base:
+            return self.stored_base
+        return self.out / self.base / "result.json" if self.base else None
 
     def table_rows(self, files: Sequence[Path]) -> list[Path]:
         """The result.json of each row in the table of all results, from the run's `files` in the order of `names`."""
         if not files or not self.reports:
             return []
-        of_models, of_media = files[: len(self.models)], files[len(self.models) :]
-        rows = [*of_media, *of_models] if self.media_first else [*files]
+        model_files = files[: len(self.models)]
+        media_files = files[len(self.models) :]
+        rows = [*media_files, *model_files] if self.media_first else list(files)
         if self.base_file and self.base_file not in rows:  # it was measured before
             rows.append(self.base_file)
         return rows
 
     def match_media(self, alone: bool = True) -> list[SampleFolder]:
         """The folders of `media`, matched to prompts. Raises UserError if a folder's files cannot be matched."""
-        settings = self.suite, self.prompts, self.limit, self.domain
         patterns = [parse_pattern(text) if text else None for text in self.name_patterns] or [None]
         matched = []
-        for folder, pattern in zip(self.media, cycle(patterns)):
+        for folder, pattern in zip(self.media, cycle(patterns)):  # a single pattern serves all folders
             with working_on(folder):
-                matched.append(match(folder, *settings, alone, self.media, pattern))
+                matched.append(
+                    match(folder, self.suite, self.prompts, self.limit, self.domain, alone, self.media, pattern)
+                )
         return matched
 
 
@@ -159,11 +179,13 @@ def distinct_names(folders: Sequence[Path], out: Path | None = None) -> list[str
     So does a name that is already taken in `out`, by the result of another folder, by a model or by the first frames.
     """
     paths = [folder.resolve().parts[1:] for folder in folders]
+    max_depth = max(map(len, paths), default=0)
     names: list[str] = []
-    for depth in range(1, max(map(len, paths), default=0) + 1):
+    for depth in range(1, max_depth + 1):
         names = [readable_name("-".join(parts[-depth:])).translate(SAFE_FOLDER_NAME) for parts in paths]
-        taken = out and any(_is_taken(out / name, folder) for name, folder in zip(names, folders, strict=True))
-        if len({*names, FOLDER}) > len(names) and not taken:
+        are_distinct = len(set(names)) == len(names) and FIRST_FRAMES_FOLDER not in names
+        is_any_taken = out and any(_is_taken(out / name, folder) for name, folder in zip(names, folders, strict=True))
+        if are_distinct and not is_any_taken:
             return names
     return names or [folder.resolve().name for folder in folders]
 
@@ -176,9 +198,12 @@ def _is_taken(place: Path, folder: Path | None) -> bool:
     """
     file = place / "result.json"
     try:
-        other = schema.media_folder(schema.load(file), file)
-        if other is None:
+        earlier_folder = schema.media_folder(schema.load(file), file)
+        if earlier_folder is None:  # it is the result of a model
             return folder is not None
-        return other.exists() and not (folder and folder.exists() and other.samefile(folder))
+        if not earlier_folder.exists():
+            return False
+        is_same_folder = folder and folder.exists() and earlier_folder.samefile(folder)
+        return not is_same_folder
     except (UserError, OSError, AttributeError):
         return False

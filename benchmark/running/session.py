@@ -36,11 +36,12 @@ from ..suites import load_prompts
 from .first_frames import shape_warnings, unused_sources, with_first_frames
 from .like_base import check_weights, with_chosen_flow
 from .networks import (
-    announce,
+    check_gated_metrics,
     check_sizes,
     has_free_room,
     lasting_failures,
     load_networks,
+    log_matching,
     make_scorer,
     networks_for_trial,
     shares_gpu,
@@ -78,11 +79,14 @@ def started(request: Request, matched: Sequence[SampleFolder], gates: Gates | No
         folders = [with_inputs(folder, request.first_frames) for folder in folders]
     request = with_chosen_flow(request, folders, gates)
     generations, networks = _prepare(request, folders, gates)
-    # Several comparisons may need the same base at once, so they lock its folder only while they score it.
-    own_names = request.names if request.reports else [model.name for model in request.models]
-    with _claimed(request, own_names):
-        for name in request.names if request.shard.rank == 0 else ():
-            make_room_for_result(request.out / name)
+
+    # A comparison writes no `reports`. Several comparisons may need the same base at once, so they lock the result of a
+    # folder of media only while they score it.
+    names_to_lock = request.names if request.reports else [model.name for model in request.models]
+    with _locked(request, names_to_lock):
+        if request.shard.rank == 0:
+            for name in request.names:
+                make_room_for_result(request.out / name)
         yield Session(request, folders, {generation.model.name: generation for generation in generations}, networks)
 
 
@@ -93,8 +97,8 @@ class Session:
     request: Request
     folders: Sequence[SampleFolder]
     generations: Mapping[str, Generation]
-    networks: dict[str, Any]  # only their failures, while they are not loaded
-    has_networks: bool = False  # whether all ranks have loaded them
+    networks: dict[str, Any]
+    has_networks: bool = False
     results: dict[str, Result] = field(default_factory=dict)
     speeds: dict[str, Speed | None] = field(default_factory=dict)
     generated: dict[str, Round | None] = field(default_factory=dict)
@@ -103,6 +107,7 @@ class Session:
 
     @property
     def all_work(self) -> Work:
+        """The single round of an ordinary run: all models with all their prompts, and all folders."""
         return Work(dict.fromkeys(self.generations), self.folders)
 
     @property
@@ -126,58 +131,80 @@ class Session:
     def generate(self, work: Work, bars: Progress) -> None:
         """Load one model after the other, and time it while generate.py makes its missing samples."""
         request = self.request
-        if self.has_networks and shares_gpu(request):
-            self.networks, self.has_networks = lasting_failures(self.networks), False
+        if self.has_networks and shares_gpu(request):  # the networks leave the GPU to the models
+            self.networks = lasting_failures(self.networks)
+            self.has_networks = False
             give_back_memory()
-        names = [name for name, round in work.models.items() if (name, round) not in self.generated.items()]
-        if self.generated:  # loading may take minutes, so the model that is in memory continues
-            in_memory = request.shard.gather([name for name in names if is_in_memory(self.generations[name].model)])[0]
-            names.sort(key=lambda name: name not in in_memory)
-        for name in names:
-            generation, round = self.generations[name], work.models[name]
+        for name in self._models_to_sample(work):
+            generation = self.generations[name]
+            round = work.models[name]
             if round:
                 ids = ids_in(round, generation.prompts, request.suite, request.batch_size)
                 generation = replace(generation, round_ids=ids)
             rounds = self.earlier_rounds.setdefault(name, EarlierRounds())
-            rounds.is_warm &= is_in_memory(generation.model)
+            if not is_in_memory(generation.model):  # it is loaded anew, and has to warm up again
+                rounds.is_warm = False
             bar = add_bar(bars, f"{name}: samples{_rank_note(request)}")
-            with working_on(name, has_options=True):  # only a sample shows whether a model can follow some of them
+            # Only a sample shows whether a model can follow some of the options.
+            with working_on(name, has_options=True):
                 self.speeds[name] = _generate_model(generation, request, bar, self.warned, rounds)
             self.generated[name] = round
+
+    def _models_to_sample(self, work: Work) -> list[str]:
+        """Return the models that have not reached their round yet. Loading a model may take minutes, so the models that
+        rank 0 still has in memory from an earlier round come first."""
+        names = []
+        for name, round in work.models.items():
+            if name not in self.generated or self.generated[name] != round:
+                names.append(name)
+        if self.generated:
+            in_memory_here = [name for name in names if is_in_memory(self.generations[name].model)]
+            in_memory = self.request.shard.gather(in_memory_here)[0]
+            names.sort(key=lambda name: name not in in_memory)
+        return names
 
     def folders_to_score(self, work: Work, bars: Progress) -> list[tuple[SampleFolder, Update]]:
         """Load the metrics' networks, and return each folder with its progress bar. The base comes first, because other
         results refer to it. The other ranks score their shares in this call, and get no folder."""
         request, shard = self.request, self.request.shard
-        if shard.rank >= shard.count:  # it was started with the others, but is not connected
+        if shard.rank >= shard.count:  # this process was started with the others, but is not connected to them
             return []
         if shard.rank == 0:
             self._warn_of_whole_results(work)
         self._load_networks(may_continue=any(round and round.is_early for round in work.models.values()))
+
         generated = [_samples_of(self.generations[name], request, self.speeds) for name in work.models]
         folders = sorted([*generated, *work.folders], key=lambda folder: folder.name != self.base)
-        flops = sum(map(flops_of_folder, folders)) if shard.rank == 0 and "raft" in self.networks else 0
-        if time := raft_time(flops, request.device):
-            _log_above_bars(f"{time} Clips that it has measured before take no time.")
+        self._log_raft_time(folders)
         with_bars = list(zip(folders, _scoring_bar(request, folders, bars), strict=True))
         if shard.rank == 0:
             return with_bars
         for folder, bar in with_bars:
-            with self.scoring(folder, bar):
+            with self.scoring(folder, bar):  # entering the block scores this rank's share
                 pass
         return []
+
+    def _log_raft_time(self, folders: Sequence[SampleFolder]) -> None:
+        """Tell the user on rank 0 how long RAFT will take for these folders, if that is long."""
+        flops = 0.0
+        if self.request.shard.rank == 0 and "raft" in self.networks:
+            flops = sum(map(flops_of_folder, folders))
+        if sentence := raft_time(flops, self.request.device):
+            _log_above_bars(f"{sentence} Clips that it has measured before take no time.")
 
     @contextmanager
     def scoring(self, folder: SampleFolder, bar: Update) -> Iterator[tuple[Scorer, Update]]:
         """The scorer and the progress bar for a folder. In a distributed run, the ranks have filled the scorer's cache
         before this block begins."""
-        request, shard, is_foreign = self.request, self.request.shard, folder.name not in self.generations
-        is_shared = shard.rank == 0 and is_foreign and not request.reports
-        lock = lock_folder(request.out / folder.name, log) if is_shared else nullcontext()
-        with lock, working_on(folder.path if is_foreign else folder.name), during("measuring"), ordinary_modes():
+        request, shard = self.request, self.request.shard
+        is_media = folder.name not in self.generations
+        needs_lock = shard.rank == 0 and is_media and not request.reports  # `started` has locked all other folders
+        lock = lock_folder(request.out / folder.name, log) if needs_lock else nullcontext()
+        with lock, working_on(folder.path if is_media else folder.name), during("measuring"), ordinary_modes():
             scorer = make_scorer(request, self.networks, folder.domain)
             if shard.count > 1:
-                scorer, bar = score_on_all_ranks(folder, scorer, shard, bar), no_progress
+                scorer = score_on_all_ranks(folder, scorer, shard, bar)
+                bar = no_progress
             yield scorer, bar
 
     def prompts_with_samples(self, name: str) -> int:
@@ -196,8 +223,10 @@ class Session:
     def _warn_of_whole_results(self, work: Work) -> None:
         """The first round replaces a student's earlier result, which a table or a comparison may need whole."""
         for name, round in work.models.items():
-            is_first = round and round.is_early and name != self.request.base and name not in self.results
-            if round and is_first and self.prompts_with_samples(name) >= round.planned:
+            if round is None or not round.is_early:
+                continue
+            is_first_of_student = name != self.request.base and name not in self.results
+            if is_first_of_student and self.prompts_with_samples(name) >= round.planned:
                 replaced = f"has a result of all {round.planned} prompts, which the rounds replace"
                 advice = "to get it back without sampling, repeat the command without --until-decided"
                 warn(f"{self.request.out / name} {replaced}; {advice}")
@@ -213,10 +242,11 @@ class Session:
         shard.wait()  # rank 0 has written the manifests
         if self.has_networks:
             return
-        failures = shard.gather(failures_in(self.networks))[0]
-        if shares_gpu(request) or shard.rank > 0:
+        failures = shard.gather(failures_in(self.networks))[0]  # those of rank 0
+        if shares_gpu(request) or shard.rank > 0:  # otherwise the networks are still loaded from their trial
             self.networks = load_networks(request, self.folders, earlier=failures)
-        of_first_rank = shard.gather(list(self.networks))[0]  # a larger GPU may have room for more
+        # All ranks keep only the networks of rank 0, although a rank with a larger GPU may have loaded more.
+        of_first_rank = shard.gather(list(self.networks))[0]
         self.networks = {name: network for name, network in self.networks.items() if name in of_first_rank}
         self.has_networks = True
 
@@ -235,20 +265,29 @@ def _prepare(
     if shard.rank == 0:
         check_sizes(request, networks)
         check_weights(request, folders, networks, gates)
-        networks |= try_networks(request, networks) if request.models else {}
-        announce(request, networks, folders)
+        if request.models:
+            networks |= try_networks(request, networks)
+        check_gated_metrics(request, networks, folders)
+        log_matching(request, folders)
     if shares_gpu(request):
         networks = lasting_failures(networks)
         give_back_memory()
     if suite.first_frames:
-        edits = any(model.frames == 1 for model in request.models)
-        if edits and request.prompts and shard.rank == 0 and (warning := unused_sources(request.prompts)):
-            warn(warning)
-        generations = [
-            with_first_frames(generation, request.first_frames, request.prompts, request.limit, request.out, shard)
-            for generation in generations
-        ]
+        generations = _with_input_images(generations, request)
     return generations, networks
+
+
+def _with_input_images(generations: Sequence[Generation], request: Request) -> list[Generation]:
+    """Return the generations with an image for each prompt: the first frame of its clip, or the image to edit."""
+    edits = any(model.frames == 1 for model in request.models)
+    if edits and request.prompts and request.shard.rank == 0:
+        warning = unused_sources(request.prompts)
+        if warning:
+            warn(warning)
+    return [
+        with_first_frames(generation, request.first_frames, request.prompts, request.limit, request.out, request.shard)
+        for generation in generations
+    ]
 
 
 def _generate_model(
@@ -258,23 +297,32 @@ def _generate_model(
     `warned`, and printed only once."""
     from pdmd.sample import unread_text  # imports torch
 
-    model, folder = loaded(generation.model), request.out / generation.model.name
+    model = loaded(generation.model)
+    folder = request.out / generation.model.name
     prompts = [(f"prompt {prompt.id}", prompt.text) for prompt in generation.prompts.prompts]
     for warning in [*unread_text(model, prompts), *shape_warnings(model, generation.prompts)]:
         if request.shard.rank == 0 and warning not in warned:
             warn(warning)
         warned.add(warning)
+
     generation = replace(generation, model=model, batch_size=1 if takes_no_batches(model) else generation.batch_size)
     earlier = earlier_result(folder)
-    speed = earlier.speed if earlier else None
-    note = (lambda text: None) if request.quiet else _log_above_bars
+    earlier_speed = earlier.speed if earlier else None
+    log_line = (lambda text: None) if request.quiet else _log_above_bars
     try:
-        return generate_and_time(generation, folder, progress, request.shard, speed, note, rounds)
+        return generate_and_time(generation, folder, progress, request.shard, earlier_speed, log_line, rounds)
     except Exception as error:
-        activity = error.activity if isinstance(error, OutOfMemory) else "sampling" if out_of_memory(error) else None
+        activity = _activity_without_memory(error)
         if activity not in ("sampling", "decoding"):
             raise
         raise UserError(f"out of memory during: {activity}; {_less_memory(generation)}") from error
+
+
+def _activity_without_memory(error: Exception) -> str | None:
+    """Return what a model was doing when it ran out of memory, or None if the error is of another kind."""
+    if isinstance(error, OutOfMemory):
+        return error.activity
+    return "sampling" if out_of_memory(error) else None
 
 
 def _log_above_bars(line: str) -> None:
@@ -305,8 +353,8 @@ def _teacher_of_a_world(request: Request) -> str | None:
 
 
 @contextmanager
-def _claimed(request: Request, names: Sequence[str]) -> Iterator[None]:
-    """Rank 0 locks the folders of these results inside this block."""
+def _locked(request: Request, names: Sequence[str]) -> Iterator[None]:
+    """Lock the folders of the results with these names inside this block. Only rank 0 holds the locks."""
     with ExitStack() as stack:
         if request.shard.rank == 0:
             for name in names:
@@ -316,10 +364,12 @@ def _claimed(request: Request, names: Sequence[str]) -> Iterator[None]:
 
 def _scoring_bar(request: Request, all_media: Sequence[SampleFolder], bars: Progress) -> Sequence[Update]:
     """One bar for all folders, with a function for each folder that updates it."""
-    kind, names = "images" if request.suite.frames == 1 else "clips", ", ".join(media.name for media in all_media)
+    kind = "images" if request.suite.frames == 1 else "clips"
+    names = ", ".join(media.name for media in all_media)
     sizes = [len(media.samples) for media in all_media]
     return add_joint_bar(bars, f"measuring {kind} of {names}{_rank_note(request)}", sizes)
 
 
 def _rank_note(request: Request) -> str:
+    """Return the note for the title of a progress bar in a distributed run, where only rank 0 shows its progress."""
     return f", process 1 of {request.shard.count}" if request.shard.count > 1 else ""

@@ -32,10 +32,11 @@ def _one_or_more(name: str, values: Any, convert: Callable[[str, Any], T]) -> li
     """The values of a setting that the command line may repeat. A single value needs no list."""
     if isinstance(values, set | frozenset):  # its order changes between runs
         values = sorted(values, key=str)
-    is_one = (
-        isinstance(values, str | os.PathLike) or not isinstance(values, Iterable) or getattr(values, "ndim", 1) == 0
-    )
-    return [convert(name, values)] if is_one else as_list(name, values, convert)
+    if isinstance(values, str | os.PathLike) or not isinstance(values, Iterable):
+        return [convert(name, values)]
+    if getattr(values, "ndim", 1) == 0:  # a scalar of NumPy or torch
+        return [convert(name, values)]
+    return as_list(name, values, convert)
 
 
 def _as_pattern(name: str, pattern: object) -> str:
@@ -65,6 +66,7 @@ def _as_weights(name: str, weights: Any) -> dict[str, Path]:
     return named_files(name, texts)
 
 
+#: Each converter with the names of its settings, separated by spaces.
 _SETTINGS_BY_CONVERTER: dict[Callable[[str, Any], Any], str] = {
     as_text: "action command domain dynamic_degree flow flow_chooser negative_prompt scheduler",
     as_name: "base",
@@ -86,8 +88,18 @@ _SETTINGS_BY_CONVERTER: dict[Callable[[str, Any], Any], str] = {
     partial(_one_or_more, convert=as_int): "steps untrained_calls",
     partial(_one_or_more, convert=as_float): "lora_strength",
 }
-#: By a setting's name. Those that are pdmd's own objects, such as `codec`, have none.
-CONVERTERS = {name: convert for convert, names in _SETTINGS_BY_CONVERTER.items() for name in names.split()}
+
+
+def _converters_by_setting() -> dict[str, Callable[[str, Any], Any]]:
+    converters = {}
+    for convert, names in _SETTINGS_BY_CONVERTER.items():
+        for name in names.split():
+            converters[name] = convert
+    return converters
+
+
+#: The converter of each setting. A setting that is one of pdmd's own objects, such as `codec`, has no converter.
+CONVERTERS = _converters_by_setting()
 
 
 def converted(settings: Mapping[str, Any]) -> dict[str, Any]:

@@ -23,8 +23,9 @@ if TYPE_CHECKING:
 
 #: If all samples are there, one batch is generated again to time it, unless that is known to take longer than this.
 LONGEST_RETIMING_SECONDS = 60
-#: This many samples are also timed without a batch. A CPU makes only one, unless a sample takes under QUICK_SECONDS.
-UNBATCHED_SAMPLES, QUICK_SECONDS = 3, 0.1
+#: This many samples are also timed one by one. A CPU times only one, unless a sample takes under QUICK_SECONDS.
+UNBATCHED_SAMPLES = 3
+QUICK_SECONDS = 0.1
 
 
 @runtime_checkable
@@ -74,10 +75,12 @@ def generate_and_time(
     if rounds.speed is None:
         rounds.speed = _time_first_round(generation, out, progress, shard, earlier, log, rounds)
         return rounds.speed
+
+    # A later round adds its batches to the same stopwatch. The times of single samples stay those of the first round.
     with timing(model, rounds.stopwatch) as stopwatch:
-        batches = len(stopwatch.batches)
+        batches_before = len(stopwatch.batches)
         generate(generation, out, progress, shard, continues=True, is_warm=rounds.is_warm)
-    if len(stopwatch.batches) > batches:
+    if len(stopwatch.batches) > batches_before:
         rounds.speed = replace(
             speed_of(model, stopwatch, generation.batch_size, rounds.speed.first_sample),
             unbatched_denoising_seconds=rounds.speed.unbatched_denoising_seconds,
@@ -104,9 +107,10 @@ def _time_first_round(
     with timing(model) as stopwatch:
         rounds.stopwatch = stopwatch
         generate(generation, out, progress, shard, log)
-        first_sample, device = generation.identity(*first_batch[0]), hardware(model.device)
-        if not stopwatch.samples:
-            still_holds = earlier and (earlier.first_sample, earlier.hardware) == (first_sample, device)
+        first_sample = generation.identity(*first_batch[0])  # a hash that covers the model and its settings
+        device = hardware(model.device)
+        if not stopwatch.samples:  # all samples were reused
+            still_holds = earlier and earlier.first_sample == first_sample and earlier.hardware == device
             if earlier and still_holds and earlier.seconds * earlier.batch_size > LONGEST_RETIMING_SECONDS:
                 return earlier
             next(generate_batches(generation, [first_batch]))

@@ -39,23 +39,38 @@ class Memory:
             repeats_warnings = group.was_loaded and not group.runs_user_code
             with redirect_stderr(io.StringIO()) if repeats_warnings else nullcontext():
                 self.models = group.load()
-            self.group, group.was_loaded = group, True
+            self.group = group
+            group.was_loaded = True
         return self.models
 
     def describe(self, group: Group) -> list[LazyModel]:
         """Load a group, so that its errors show before any work, and return what is known of its models."""
-        described = []
+        lazy_models = []
         for index, model in enumerate(self.models_of(group)):
-            outline = model.name, model.domain, model.first_frames, model.fps, model.frames, model.identity
-            sampling, size = getattr(model, "sampling", ""), getattr(model, "size", (0, 0))
-            described.append(LazyModel(*outline, sampling, size, takes_no_batches(model), self, group, index))
-        return described
+            lazy_model = LazyModel(
+                name=model.name,
+                domain=model.domain,
+                first_frames=model.first_frames,
+                fps=model.fps,
+                frames=model.frames,
+                identity=model.identity,
+                sampling=getattr(model, "sampling", ""),
+                size=getattr(model, "size", (0, 0)),
+                one_at_a_time=takes_no_batches(model),
+                memory=self,
+                group=group,
+                index=index,
+            )
+            lazy_models.append(lazy_model)
+        return lazy_models
 
     def free(self) -> None:
         """Give back the memory of the models, and of the metrics' networks of an earlier suite."""
         import torch
 
-        had_models, self.group, self.models = bool(self.models), None, ()
+        had_models = bool(self.models)
+        self.group = None
+        self.models = ()
         if had_models or torch.cuda.is_available():
             give_back_memory()
 

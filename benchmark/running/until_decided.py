@@ -28,21 +28,24 @@ from .session import Session, Work
 def rounds_until_decided(session: Session, gates: Gates | None) -> Iterator[Work]:
     """The work of each round; the caller does it before it asks for the next. A base that is sampled gets no more
     prompts than its students need. Folders of other tools are scored whole, in the first round."""
-    request, base = session.request, str(session.request.base)
+    request = session.request
+    base = str(request.base)
     students = [name for name in session.generations if name != request.base]
-    samples_base = len(students) < len(request.models)
-    rounds = rounds_of(max(len(generation.prompts.prompts) for generation in session.generations.values()))
+    is_base_sampled = len(students) < len(request.models)
+    prompt_count = max(len(generation.prompts.prompts) for generation in session.generations.values())
+    rounds = rounds_of(prompt_count)
     assert request.base_file
     _log(request, _plan(rounds, request.base or str(request.base_file.parent)))
 
-    prompts_of_base = 0
+    prompts_of_base = 0  # how many prompts the base has got so far; it may be ahead of the students
     for round in rounds:
         models = dict.fromkeys(students, round)
-        if samples_base and prompts_of_base < round.prompts:
+        if is_base_sampled and prompts_of_base < round.prompts:
             models[base] = round if prompts_of_base else _first_round_of_base(session, rounds)
             prompts_of_base = models[base].prompts
         yield Work(models, session.folders if round is rounds[0] else [])
-        students = request.shard.gather(_undecided(session, students, gates))[0]
+        undecided = _judge_students(session, students, gates)
+        students = request.shard.gather(undecided)[0]  # all ranks follow the verdicts of rank 0
         if not students:
             break
     if request.shard.rank == 0 and request.reports:
@@ -54,17 +57,22 @@ def rounds_until_decided(session: Session, gates: Gates | None) -> Iterator[Work
 def _first_round_of_base(session: Session, rounds: Sequence[Round]) -> Round:
     """The round with which a sampled base starts. Other students' results may depend on the base's earlier result, so
     the base keeps all its prompts, unless their samples are gone or are another model's."""
-    request, name = session.request, str(session.request.base)
+    request = session.request
+    name = str(request.base)
     if request.media:  # these folders are judged on all prompts
         return rounds[-1]
     with session.progress_bars() as bars:
         session.generate(Work({name: rounds[0]}), bars)  # this sets aside what another model has left
-    prompts = request.shard.gather(session.prompts_with_samples(name))[0]
-    return next((round for round in reversed(rounds) if round.prompts <= prompts), rounds[0])
+    prompts_with_samples = request.shard.gather(session.prompts_with_samples(name))[0]
+    for round in reversed(rounds):
+        if round.prompts <= prompts_with_samples:
+            return round
+    return rounds[0]
 
 
-def _undecided(session: Session, students: Sequence[str], gates: Gates | None) -> list[str]:
-    """Judge the students, and return those that need another round. Only rank 0 judges."""
+def _judge_students(session: Session, students: Sequence[str], gates: Gates | None) -> list[str]:
+    """Judge the students, and return those that need another round. The verdict of each other student is saved in its
+    result. Only rank 0 judges; the other ranks return an empty list."""
     request = session.request
     if request.shard.rank > 0:
         return []

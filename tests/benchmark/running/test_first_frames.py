@@ -15,7 +15,7 @@ from pdmd.benchmark.commands.dry_run.sources import find_without_weights
 from pdmd.benchmark.generating.generation import Generation
 from pdmd.benchmark.results import schema
 from pdmd.benchmark.run import Request, run_suite
-from pdmd.benchmark.running.first_frames import Renders, attach, check_model, described, named_files, prepare
+from pdmd.benchmark.running.first_frames import Renders, attach, check_model, first_frame_prompt, named_files, prepare
 from pdmd.benchmark.samples.manifest import read_manifest
 from pdmd.benchmark.suites import FIRST_FRAMES, get_suite, load_prompts
 from pdmd.errors import UserError
@@ -59,7 +59,7 @@ def test_other_first_frames_are_the_models_own_of_the_description(make_renderer,
     prepare(Generation(SUITE, replace(pairs, prompts=pairs.prompts[:2]), model, batch_size=2), tmp_path)
     assert model.asked == [(p.image, p.number) for p in pairs.prompts[:2]]
     with pytest.raises(UserError, match="prompt x has no 'image'"):
-        described(replace(pairs.prompts[0], id="x", image=None), "open")
+        first_frame_prompt(replace(pairs.prompts[0], id="x", image=None), "open")
 
 
 @pytest.fixture
