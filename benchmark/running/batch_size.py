@@ -1,4 +1,4 @@
-"""How many samples a benchmark generates at once, unless the user says."""
+"""Chooses how many samples `pdmd bench` generates at once, if the user gives no --batch-size."""
 
 from __future__ import annotations
 
@@ -15,9 +15,12 @@ SHARE_OF_GPU = 1 / 8
 
 
 def default_batch_size(models: Sequence[LazyModel], frames: int | None, device: str) -> int:
-    """One batch size for all models. `frames` is the suite's length of a sample; None stands for each model's own.
+    """Return one batch size for all models: BATCH_SIZE, halved until a batch of the largest samples fits on the GPU.
 
-    The batch size is part of a sample's identity. So it depends on a GPU's total memory, and not on what is free now.
+    `frames` is the suite's length of a sample, or None for each model's own length.
+
+    Another batch size gives other samples, which a repeated run could not reuse. So the choice depends on a GPU's total
+    memory, and not on the memory that is free at the moment.
     """
     if any(model.one_at_a_time for model in models):
         return 1

@@ -1,9 +1,15 @@
-"""The first frames of the image-to-video suite: for each prompt, an image of what its `image` field describes. A model
-that edits images gets its inputs for the diversity suite in the same way.
+"""Provides the input image of each prompt: the first frame in the image-to-video suite, or the image that an editing
+model edits in the diversity suite. This file calls both "first frames".
 
-The built-in world renders its first frames. Other first frames come from a text-to-image or text-to-video model, which
-gets the description as its prompt. They are generated like samples: resumable, sharded across ranks, and hashed in
-manifest.jsonl.
+A benchmark calls `with_first_frames`, which takes them from one of three sources:
+
+1. The folder of --first-frames (`attach`).
+2. The image files that the user's prompt file names (`named_files`).
+3. The renderer of a test world, which is a built-in toy domain such as `sprites` (`Renders`).
+
+To fill such a folder, `pdmd bench prepare-i2v` calls `prepare`. A prompt's `image` field describes its first frame in
+words, and a text-to-image or text-to-video model gets this description as its prompt. The frames are generated like
+samples: resumable, sharded across ranks, and hashed in manifest.jsonl.
 """
 
 from __future__ import annotations
@@ -53,7 +59,8 @@ IMAGE_MODEL = HUB_IDS["flux.2-klein-base-4b"]
 
 
 class Renders:
-    """A test world as a model. It shows what the prompt states, and the seed decides the rest."""
+    """A test world's renderer with the interface of a model. A sample shows what its prompt states, and the seed
+    decides the rest."""
 
     name = "renders"
     first_frames = False
@@ -73,7 +80,7 @@ class Renders:
     def generate(
         self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: object = None
     ) -> np.ndarray:
-        """Pixels, uint8 (n, frames, H, W, 3)."""
+        """Return the rendered pixels, uint8 (n, frames, H, W, 3)."""
         length = frames or self.frames
         return np.stack([self.renderer.render(text, seed, length) for text, seed in zip(prompts, seeds, strict=True)])
 
@@ -96,9 +103,10 @@ def first_frame_prompt(prompt: Prompt, domain: str) -> Prompt:
 
 
 def prepare(generation: Generation, out: Path, progress: Update = no_progress, shard: Shard = ALONE) -> list[Sample]:
-    """Generate the first frames of these prompts that `out` does not hold yet: media/ID-SEED.png. Returns the manifest.
+    """Generate the first frames that `out` does not hold yet, as media/ID-SEED.png, and return the manifest.
 
-    Raises UserError if a prompt describes no first frame, or if the model itself needs a first frame.
+    `generation.model` makes them, except in a test world, where they are rendered. Raises UserError if a prompt
+    describes no first frame, or if the model itself needs a first frame.
     """
     prompts = _with_descriptions(generation)
     frame_prompts = tuple(first_frame_prompt(prompt, prompts.domain) for prompt in prompts.prompts)
@@ -113,7 +121,8 @@ def prepare(generation: Generation, out: Path, progress: Update = no_progress, s
 
 
 def _with_descriptions(generation: Generation) -> PromptSet:
-    """The prompts. In a suite of images, a prompt that describes no image to edit is its own description."""
+    """Return the generation's prompts. In a suite of images, a prompt that does not describe an image to edit gets its
+    own text as that description."""
     prompts = generation.prompts
     if generation.suite.frames != 1:
         return prompts
@@ -121,10 +130,12 @@ def _with_descriptions(generation: Generation) -> PromptSet:
 
 
 def named_files(prompts: PromptSet, file: Path | None, edits: bool = False) -> PromptSet | None:
-    """The prompts with their images, if the user's prompt `file` names images as a file of training prompts does; None
-    if it describes them. A model that `edits` gets the file's sources, if it has any, and not their results.
+    """Return the prompts with the image files that the user's prompt `file` names, as a file of training prompts does.
 
-    Raises UserError if only some of the images exist, or if one is unreadable.
+    Returns None without a file, or if the file only describes its images in words. A file for editing may have columns
+    for both the source and the result of each edit. A model that `edits` then gets the sources.
+
+    Raises UserError if only some of the images exist, or if an image is unreadable.
     """
     if file is None:
         return None
@@ -169,8 +180,8 @@ def _missing_image(file: Path, prompt: Prompt, name: str) -> str:
 
 
 def unused_sources(file: Path) -> str:
-    """A warning if a model that edits starts from a file's `image`, although another column may be meant as the source.
-    Otherwise empty."""
+    """Return a warning if a model that edits would start from the column `image` of a prompt file, although another
+    column of image files may be meant as the source. Otherwise return an empty string."""
     rows = read_rows(file)
     unused = [] if source_images(rows) else unused_columns(rows, DESCRIBED)
     if not unused:
@@ -180,7 +191,10 @@ def unused_sources(file: Path) -> str:
 
 
 def shape_warnings(model: Any, prompts: PromptSet) -> list[str]:
-    """A warning that counts the images of another shape than the samples, in place of that of pdmd's own models."""
+    """Return a warning if some first frames have another aspect ratio than the model's samples, and otherwise [].
+
+    pdmd's own models would warn of such an image themselves. This warning counts all such images, and replaces theirs.
+    """
     if not hasattr(model, "has_warned_of_shape"):
         return []
     if not all(model.size):  # a side is 0 if only a sample would show it
@@ -204,10 +218,12 @@ def _first_frame(names: Sequence[str], folder: Path) -> FirstFrame:
 
 
 def attach(prompts: PromptSet, folder: Path, command: str = "") -> PromptSet:
-    """The prompts with their first frames from a folder, by its manifest or by file name (ID.png, ID-SEED.png).
-    A prompt that describes no first frame is matched by its own text. `command` completes a folder that has a manifest.
+    """Return the prompts with their first frames from a folder.
 
-    Raises UserError if a frame is missing, unreadable, damaged, or belongs to another prompt.
+    The frames are found by the folder's manifest, or else by their names (ID.png or ID-SEED.png). `command` is the
+    command that completes a folder with a manifest; it is suggested if a frame is missing.
+
+    Raises UserError if a frame is missing, unreadable or damaged, or if it belongs to another prompt.
     """
     frame_prompts = {}
     for prompt in prompts.prompts:  # a prompt that describes no first frame is matched by its own text
@@ -245,9 +261,12 @@ def _missing_frame(folder: Path, prompt: Prompt, matched: Match, command: str) -
 
 
 def check_model(suite: Suite, model: Model, folder: Path | None, prompts: Path | None, limit: int | None) -> None:
-    """Check that a model fits a suite. Raises UserError if the suite needs clips and the model makes images, if only
-    one of the two uses first frames, or if first frames are needed but there is no `folder`, no renderer, and no
-    file of `prompts` that names them."""
+    """Raise UserError unless a model fits a suite, and can get the first frames that it needs.
+
+    A suite of clips needs a model that makes clips. Either both the suite and the model use first frames, or neither
+    does. First frames can come from the `folder`, from a test world's renderer, or from the files that the file of
+    `prompts` names.
+    """
     if suite.frames is None and model.frames == 1:
         raise UserError(f"model {model.name} makes single images, but suite {suite.name} needs clips")
     knows_its_inputs = not model.identity.get(UNKNOWN_PARAMETERS)
@@ -266,7 +285,11 @@ def check_model(suite: Suite, model: Model, folder: Path | None, prompts: Path |
 
 
 def _how_to_supply(suite: Suite, model: Model, file: Path | None, limit: int | None) -> str:
-    """The error for a benchmark without first frames. Only those that the prompts describe can be generated."""
+    """Return the error for a benchmark that lacks first frames, with advice on how to supply them.
+
+    The usual advice is a command that generates them. That works only if the prompts describe their first frames, so a
+    user's prompt `file` is first checked for image files that do not exist, and for prompts without a description.
+    """
     prompts = load_prompts(suite, model.domain, file, limit).prompts
     problem = f"suite {suite.name} needs --first-frames {FOLDER} for {model.name}"
     if file is not None:
@@ -286,7 +309,7 @@ def _how_to_supply(suite: Suite, model: Model, file: Path | None, limit: int | N
 
 
 def prepare_command(suite: Suite, model: Model, prompts: Path | None, limit: int | None, out: Path) -> str:
-    """The command that makes the first frames for a model's benchmark, on that model's device."""
+    """Return the command that makes the first frames for a model's benchmark, on that model's device."""
     # A test world's built-in teacher has the same name as the world.
     maker = model.domain if domain_of(model.domain).renderer else IMAGE_MODEL
     words = ["pdmd", "bench", "prepare-i2v", "--model", maker, "--out", str(out)]
@@ -309,8 +332,11 @@ def with_first_frames(
     out: Path,
     shard: Shard = ALONE,
 ) -> Generation:
-    """The generation with a first frame for each prompt: from `folder`, from the files that `prompt_file` names, or
-    rendered into `out`/first-frames."""
+    """Return the generation with a first frame for each prompt.
+
+    The frames come from `folder` if it is given, and otherwise from the files that `prompt_file` names. Failing both,
+    the prompts are those of a test world, and the frames are rendered into `out`/first-frames.
+    """
     if folder is None:
         prompts = named_files(generation.prompts, prompt_file, edits=generation.model.frames == 1)
         if prompts:

@@ -1,5 +1,12 @@
-"""What is compared chooses the estimators: a stored base, or else the gates. Only if neither does, it matters which
-weights a machine has. This is the one rule for `pdmd bench`, `pdmd compare` and Python. It downloads nothing."""
+"""Makes sure that a run measures in the same way as the result that it will be compared with.
+
+The base is the result that the others are judged against, and a stored base is a base that an earlier run has measured.
+A gate is a limit on how much worse than the base one metric may be. Values can be compared only if they come from the
+same estimator and the same weights. Optical flow, for example, is estimated either by RAFT or by a version of DIS.
+
+So a stored base chooses the estimators, or else the gates do. Only if neither chooses does it matter which weights a
+machine has. This is the one rule for `pdmd bench`, `pdmd compare` and Python. Nothing is downloaded here.
+"""
 
 from __future__ import annotations
 
@@ -24,8 +31,11 @@ from .request import Request, suite_in
 
 
 def with_chosen_flow(request: Request, folders: Sequence[SampleFolder], gates: Gates | None) -> Request:
-    """The request with the version of DIS that its stored base or its `gates` call for; `check_weights` insists on
-    RAFT. Raises UserError if the options, the base and the gates call for different estimators."""
+    """Return the request with the version of DIS that its stored base or its `gates` call for.
+
+    If they call for RAFT, the request stays as it is, and `check_weights` later insists on RAFT's weights. Raises
+    UserError if the options, the base and the gates call for different estimators.
+    """
     base = _stored_base(request)
     asked_flow = RAFT if request.dynamic_degree == "vbench" else request.flow
     base_flow = flow_of(base) if base else None
@@ -95,8 +105,11 @@ def _gates_call_for_dis(flow_gates: Sequence[Gate]) -> bool:
 def check_weights(
     request: Request, folders: Sequence[SampleFolder], networks: Mapping[str, Any], gates: Gates | None
 ) -> None:
-    """Raises UserError unless the loaded `networks` include those that the stored base and the gates call for, with
-    the base's weights. Prints which of the paper's metrics a model will lack."""
+    """Raise UserError unless the loaded `networks` include those that the stored base and the gates call for, with the
+    same weights as the base. Also print which of the paper's metrics a model will lack.
+
+    In SOURCES, the networks of the paper's metrics are marked as `required`.
+    """
     wanted = networks_of_metrics(request, folders)
     lacking = [name for name in SOURCES if name in wanted and name not in networks]
     if base := _stored_base(request):
@@ -166,7 +179,7 @@ def _how_to_get(names: Sequence[str]) -> str:
 
 
 def _stored_base(request: Request) -> SavedResult | None:
-    """The base, if this run does not measure it."""
+    """Return the base's earlier result; None if there is no base, or if this run measures the base itself."""
     file = request.base_file
     if file is None or request.base in request.names:
         return None

@@ -1,4 +1,10 @@
-"""Loads the metrics of `--metric FILE.py:NAME` and of `metrics=[...]`, and refuses those that cannot work."""
+"""Loads the metrics of `--metric FILE.py:NAME` and of `metrics=[...]`, and refuses those that cannot work.
+
+A Request calls `load_metrics` when it is made. The user gives either a plain function of one sample, or a MetricSpec,
+which also says what the values mean. Each becomes a UserMetric (scoring/call_user_metrics.py) with two kinds of
+checksum. Its `cache_key` decides whether cached scores can be reused. Its `code` (metric_code.py) is stored in the
+result, and decides whether two results have measured the same thing.
+"""
 
 from __future__ import annotations
 
@@ -42,15 +48,18 @@ PROVENANCE_KEYS = "accepted causes command created flow git judging name package
 
 
 class LoadedFile(NamedTuple):
-    """A file that has run, and the `directory` in which its functions are called if that is not the job's."""
+    """A Python file that has run. `directory` is the working directory that it has chosen for the calls of its
+    functions, or None if that is the job's directory."""
 
     module: ModuleType
     directory: Path | None
 
 
 def load_metrics(metrics: Sequence[Any]) -> tuple[UserMetric, ...]:
-    """The metrics that texts FILE.py:NAME, functions and MetricSpecs stand for. Each file runs once. Raises UserError
-    for a metric that cannot be loaded or measured."""
+    """Return a UserMetric for each of the `metrics`: a text FILE.py:NAME, a function, a MetricSpec or a UserMetric.
+
+    Each file runs only once. Raises UserError for a metric that cannot be loaded or measured.
+    """
     loaded_files: dict[Path, LoadedFile] = {}
     by_name: dict[str, UserMetric] = {}
     imported_before = list(sys.modules.values())
@@ -67,7 +76,8 @@ def load_metrics(metrics: Sequence[Any]) -> tuple[UserMetric, ...]:
 
 
 def file_and_name(text: str) -> tuple[Path, str]:
-    """Raises UserError unless the text is FILE.py:NAME, and the file exists."""
+    """Return the file and the name in a text FILE.py:NAME. Raises UserError for any other text, and if the file does
+    not exist."""
     match = FUNCTION_NAME.fullmatch(text)
     if not match:
         hint = "pdmd's own metrics come with their suites" if text in METRICS else "such as my_metrics.py:redness"
@@ -81,8 +91,10 @@ def file_and_name(text: str) -> tuple[Path, str]:
 def _from_file(
     text: str, loaded_files: dict[Path, LoadedFile], imported_before: Sequence[ModuleType], wanted_names: Sequence[str]
 ) -> UserMetric:
-    """Python does not import a module twice. If the file needs one that a program or a notebook has imported already,
-    the code that runs may not be the code on disk, so its scores stay out of the cache."""
+    """Load the metric FILE.py:NAME. Its file is run and added to `loaded_files`, unless it is there already.
+
+    `imported_before` are the modules from before any metric was loaded, and `wanted_names` the NAMEs of all metrics.
+    """
     file, name = file_and_name(text)
     if file not in loaded_files:
         loaded_files[file] = _load(file, wanted_names)
@@ -135,7 +147,8 @@ def _with_declarations(code: MetricCode, metric: Any) -> MetricCode:
 
 
 def _weights_beside(files: Sequence[Path]) -> list[tuple[str, int, int]]:
-    """The name, size and time of all weights in these files' folders. Code may load weights without naming them."""
+    """Return the name, size and modification time of all weights in the folders of these files. They all count, because
+    code may load weights without naming them."""
     described = []
     for folder in dict.fromkeys(file.parent for file in files):
         described += [(path.name, path.stat().st_size, path.stat().st_mtime_ns) for path in weights_in(folder)]
@@ -155,7 +168,10 @@ def _is_any_imported(files: Sequence[Path], modules: Sequence[ModuleType]) -> bo
 
 
 def _from_memory(metric: Any) -> UserMetric:
-    """A function in memory may depend on any variable, so its scores are never taken from the cache."""
+    """Return the UserMetric for a function or a MetricSpec that a program has passed.
+
+    Such a function may depend on any variable. So it gets a random cache key, and no score of an earlier run is reused.
+    """
     formula: Any = metric
     if isinstance(metric, MetricSpec):
         formula = metric.of_sample or metric.of_seeds or metric.of_flow
@@ -172,7 +188,7 @@ def _from_memory(metric: Any) -> UserMetric:
 
 
 def _checksum_of(formula: Callable[..., Any]) -> str:
-    """Of a function's code, and of the numbers and texts among its defaults and in its closure."""
+    """Return the checksum of a function's code, and of the numbers and texts among its defaults and in its closure."""
     try:
         code: object = inspect.getsource(formula)
     except (OSError, TypeError):  # it was typed at Python's prompt
@@ -187,7 +203,10 @@ def _checksum_of(formula: Callable[..., Any]) -> str:
 
 
 def _checked_spec(metric: Any, name: str, source: str) -> MetricSpec:
-    """The row of a MetricSpec or of a plain function. Raises UserError if pdmd could not measure or judge it."""
+    """Return the MetricSpec of a user's metric. A plain function gets a spec without a unit and without a gate.
+
+    `source` is what messages call the metric. Raises UserError if pdmd could not measure or judge the metric.
+    """
     if name in _taken_names() or name.endswith(DIS):
         raise UserError(f"{source}: pdmd has a metric, a count or a column that is named like this; rename your metric")
     if not isinstance(metric, MetricSpec):
@@ -227,7 +246,8 @@ def _with_fitting_max_margin(metric: MetricSpec) -> MetricSpec:
 
 
 def _taken_names() -> set[str]:
-    """A metric's name becomes a column of items.csv, the name of a check, and a key in the provenance."""
+    """Return the names that a user's metric must not have. A metric's name becomes a column of items.csv, the name of a
+    check, and a key in the provenance, so it must not clash with any of these."""
     # The statistics of artefacts are columns too. Their names are found by running them over a tiny random clip.
     statistics = ClipStatistics(np.random.default_rng(0).integers(0, 256, (3, 64, 64, 3), np.uint8), None)
     for _ in statistics:
@@ -237,7 +257,7 @@ def _taken_names() -> set[str]:
 
 
 def check_measured(saved: SavedResult, metrics: Sequence[UserMetric]) -> None:
-    """Raises UserError unless a stored result has each of these metrics, from the same code and with the same gate."""
+    """Raise UserError unless a stored result has each of these metrics, from the same code and with the same gate."""
     for metric in metrics:
         mismatch = _mismatch(saved, metric)
         if mismatch:

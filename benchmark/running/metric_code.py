@@ -1,8 +1,18 @@
-"""What the values of a user's metric depend on: its file, the modules that it imports, and the weights that they name.
+"""Computes the checksums that tell whether two results have measured a user's metric with the same code.
 
-Both checksums are of syntax trees, so they stay the same after a new comment, docstring, type hint, layout or margin.
-`checksum` leaves out only the unused definitions of the metric's file; baselines hold it, so it must never change.
-`reached` also leaves out the unused definitions of imported modules, and the setup of objects such as a model.
+load_user_metrics.py calls `code_in_file` or `code_in_memory`, and the MetricCode that they return is stored in the
+result. It covers what the metric's values depend on: its file, the user's modules that the file imports, and the files
+of weights that they name.
+
+The checksums are taken of syntax trees, so they stay the same after a new comment, docstring, type hint, layout or
+margin. Each file is cut into its top-level statements, and a statement that only defines names which the metric never
+uses is left out. For example, adding a second metric to the file does not change the first metric's checksums.
+
+There are two checksums, which differ in how much they leave out:
+
+checksum  leaves out only the unused definitions of the metric's own file. Users' stored baselines hold this checksum,
+          so the way in which it is computed must never change
+reached   also leaves out the unused definitions of imported modules, and the setup of unused objects such as a model
 """
 
 from __future__ import annotations
@@ -41,7 +51,8 @@ from ..results.stored_user_metrics import MetricCode
 DESCRIPTIVE_FIELDS = frozenset(
     "better worse interval scale title when_low ends max_margin diagnosis secondary max_sound_rise margin".split()
 )
-#: Any other decorator may register its definition somewhere, so that it is used without being named.
+#: The decorators that have no side effects. Any other decorator may register its definition somewhere, so that the
+#: definition is used without being named.
 PLAIN_DECORATORS = frozenset("dataclass cache lru_cache contextmanager no_grad inference_mode".split())
 #: These calls only build their result, so they do not count if nothing uses it.
 PLAIN_CALLS = ("MetricSpec", "replace", "partial")
@@ -51,19 +62,25 @@ ImportStatement = ast.Import | ast.ImportFrom
 
 
 def code_in_file(file: Path, name: str, version: str) -> MetricCode:
-    """The code behind a top-level name of a file that has run."""
+    """Return the checksums and the weights of the metric that has this top-level `name` in a file. The file must have
+    run. `version` is only passed on into the result."""
     checksum, weights = _checksum_and_weights(file.resolve(), name, only_reached=False)
     reached, used = _checksum_and_weights(file.resolve(), name, only_reached=True)
     return MetricCode(version, checksum, weights, reached=reached, unreached_weights=sorted({*weights} - {*used}))
 
 
 def _checksum_and_weights(file: Path, name: str, only_reached: bool) -> tuple[str, dict[str, str]]:
+    """Return a checksum of the statements that the metric `name` needs, and the sha256 of the weights that they name,
+    by file name. It is the checksum `reached` if `only_reached` is set, and otherwise `checksum`."""
+    # 1. The statements of the metric's own file, without those that the metric does not use.
     root, fields = package_root(file), DESCRIPTIVE_FIELDS | {"version"} if only_reached else DESCRIPTIVE_FIELDS
     statements = _statements(syntax_tree(file), name, fields)
     defined = _names_set_up(statements) if only_reached else {each: _names_defined_by(each) for each in statements}
     statements = without_unused(defined, {name}, _names_in)
 
+    # 2. The statements of the helpers, which are the user's modules that the remaining statements import.
     def find(module: str) -> list[Path]:
+        """Return the folders that have a module. The file's folder and its package's root are tried first."""
         return folders_among([file.parent, root], module) or folders_with(module)
 
     helpers = users_imports(file, root, find, imports_in(statements), with_packages=False)
@@ -72,15 +89,27 @@ def _checksum_and_weights(file: Path, name: str, only_reached: bool) -> tuple[st
         reached = set(without_unused(ChainMap(*map(_names_set_up, by_file.values())), words_in(statements), words_in))
         for helper in helpers:
             by_file[helper] = [statement for statement in by_file[helper] if statement in reached]
+
+    # 3. The weights that any of these statements name, relative to their file or to the working directory.
     weights: dict[str, str] = {}
     for path, of_file in (file, statements), *by_file.items():
         weights |= _named_weights(of_file, [path.parent, Path()])
+
+    # 4. One checksum of all files. For `reached`, a helper of which nothing remains does not count.
     counted = filter(None, by_file.values()) if only_reached else by_file.values()
     return json_sha256(sorted(map(_checksum, [statements, *counted]))), weights
 
 
 def code_in_memory(formula: Callable[..., Any], version: str) -> MetricCode:
-    """The code of a function, a partial or a callable object, with the numbers and texts that are bound to it."""
+    """Return the checksums of a function, a partial or a callable object that a program has passed as a metric.
+
+    A top-level definition of a module is treated like a metric in a file. Of any other definition, such as a nested
+    function or a function in the main script, only its own source counts. Without any source, `version` serves as the
+    checksum.
+
+    The numbers and texts that are bound to the formula count too, such as the 0.5 in `partial(redness, threshold=0.5)`.
+    `reached` leaves out the variables that the function itself assigns to, because a counter of calls is no setting.
+    """
     definition, bound = definition_of(formula), _bound_values(formula)
     try:
         file, source = inspect.getsourcefile(inspect.unwrap(definition)), inspect.getsource(definition)
@@ -94,8 +123,10 @@ def code_in_memory(formula: Callable[..., Any], version: str) -> MetricCode:
                 bound += [*enumerate(definition.__defaults__ or ()), *variables.items()]
     except (OSError, TypeError, SyntaxError):  # it was typed at Python's prompt
         code = MetricCode(version, version)
+
+    # Add the bound values: `checksum` gets all of them, and `reached` gets those that are not counters.
     instructions = dis.get_instructions(definition) if inspect.isfunction(definition) else ()
-    assigned = {step.argval for step in instructions if step.opname in ("STORE_GLOBAL", "STORE_DEREF")}  # counters
+    assigned = {step.argval for step in instructions if step.opname in ("STORE_GLOBAL", "STORE_DEREF")}
     values = plain_values(value for _, value in bound)
     constants = plain_values(value for name, value in bound if name not in assigned)
     checksum = json_sha256([code.checksum, values]) if values else code.checksum
@@ -104,14 +135,16 @@ def code_in_memory(formula: Callable[..., Any], version: str) -> MetricCode:
 
 
 def definition_of(formula: Any) -> Any:
-    """The function or class that has a callable's code and name."""
+    """Return the function or class that has a callable's code and name: the function behind a partial, or the class of
+    a callable object."""
     while isinstance(formula, partial):
         formula = formula.func
     return formula if hasattr(formula, "__name__") else type(formula)
 
 
 def _bound_values(formula: Any) -> list[tuple[int | str, object]]:
-    """Each value with its variable's name, or with its position among a partial's arguments."""
+    """Return the values that a callable carries with it: a partial's arguments, a function's closure, or an object's
+    public attributes. Each comes as (name, value); a partial's arguments have their position in place of a name."""
     if isinstance(formula, partial):
         keywords = [value for _, value in sorted(formula.keywords.items())]
         return [*enumerate([*formula.args, *keywords]), *_bound_values(formula.func)]
@@ -122,6 +155,7 @@ def _bound_values(formula: Any) -> list[tuple[int | str, object]]:
 
 
 def plain_values(values: Iterable[object]) -> list[str]:
+    """Return the repr of each number and text among the values. All other values are skipped."""
     return [repr(value) for value in values if isinstance(value, int | float | str)]
 
 
@@ -130,8 +164,12 @@ def weights_in(folder: Path) -> list[Path]:
 
 
 def _named_weights(statements: Sequence[ast.stmt], folders: Sequence[Path]) -> dict[str, str]:
-    """The sha256 of each file of weights that a string in these statements names, relative to one of the `folders` or
-    to a folder that another string names. If no file in such a folder is named, all its weights count."""
+    """Return the sha256 of each file of weights that a string in these statements names, by the file's name.
+
+    A string may name a file relative to one of the `folders`, or relative to a folder that another string names. For
+    example, `Path("models") / "judge.pt"` names models/judge.pt. If the code names a folder but no weights in it, all
+    weights in that folder count.
+    """
     constants = [node.value for node in ast.walk(ast.Module(list(statements), [])) if isinstance(node, ast.Constant)]
     texts = [text for text in dict.fromkeys(constants) if isinstance(text, str) and text.strip("./")]
     named_folders = [folder / text for folder, text in product(folders, texts) if os.path.isdir(folder / text)]
@@ -144,8 +182,12 @@ def _named_weights(statements: Sequence[ast.stmt], folders: Sequence[Path]) -> d
 
 
 def _statements(tree: ast.Module, metric: str = "", fields: Set[str] = DESCRIPTIVE_FIELDS) -> list[ast.stmt]:
-    """The statements that run when a module is imported, with one for each imported name. Docstrings, the type hints of
-    functions and these `fields` of each MetricSpec are left out."""
+    """Return the top-level statements that run when a module is imported, without the parts that change no value.
+
+    Docstrings, the type hints of functions and these `fields` of each MetricSpec are removed from `tree` in place. An
+    import of several names becomes one statement for each name, so that unused names can be left out. `metric` is the
+    metric's name if this is the metric's own file.
+    """
     copies = _copies_of_specs(tree, metric)
     for node in ast.walk(tree):
         if isinstance(node, ast.Module | Definition) and ast.get_docstring(node) is not None:
@@ -166,7 +208,8 @@ def _statements(tree: ast.Module, metric: str = "", fields: Set[str] = DESCRIPTI
 
 
 def _function_called(node: ast.expr) -> str:
-    """The name of the function if the node is a call; empty otherwise. PLAIN_CALLS are named without their modules."""
+    """Return the name of the function that a node calls, or an empty string if the node is no call. The PLAIN_CALLS are
+    named without their modules, so `functools.partial(f)` gives "partial"."""
     name = source_of(node.func) if isinstance(node, ast.Call) else ""
     if name.endswith(".MetricSpec"):
         return "MetricSpec"
@@ -174,8 +217,11 @@ def _function_called(node: ast.expr) -> str:
 
 
 def _copies_of_specs(tree: ast.Module, metric: str) -> list[ast.expr]:
-    """The top-level calls of `replace` that make the `metric`, or that copy a MetricSpec of this module. Any other such
-    call may copy another dataclass, whose `scale` changes the values."""
+    """Return the top-level calls of `replace` that make a MetricSpec, such as `strict = replace(redness, margin=0.1)`.
+
+    These are the calls that make the `metric` itself, or that copy a MetricSpec of this module. Any other call of
+    `replace` may copy another dataclass, in which a field such as `scale` does change the values.
+    """
     specs: set[str] = set()
     copies: list[ast.expr] = []
     for statement in tree.body:
@@ -192,7 +238,11 @@ def _copies_of_specs(tree: ast.Module, metric: str) -> list[ast.expr]:
 
 
 def _names_defined_by(statement: ast.stmt) -> set[str]:
-    """The names of an import, a function, a class, a constant or a MetricSpec; empty for any other statement."""
+    """Return the names that a statement defines, if defining them is all that it does.
+
+    That holds for an import, a function, a class, a constant or a MetricSpec. Such a statement can be left out if its
+    names are unused. For any other statement the set is empty, which means that the statement always counts.
+    """
     if isinstance(statement, Definition):
         decorators = {source_of(node).partition("(")[0].rpartition(".")[2] for node in statement.decorator_list}
         return {statement.name} if decorators <= PLAIN_DECORATORS else set()
@@ -209,7 +259,13 @@ def _names_defined_by(statement: ast.stmt) -> set[str]:
 
 
 def _names_set_up(statements: Sequence[ast.stmt]) -> dict[ast.stmt, set[str]]:
-    """Also the names that `pipe = load()`, `pipe.to(device)` or `make.fps = 8` may change, with any object in them."""
+    """Return for each statement the names that it defines or sets up. The checksum `reached` leaves a statement out if
+    all of its names are unused.
+
+    This extends `_names_defined_by` to the statements that set up an object, such as `pipe = load()`, `pipe.to(device)`
+    or `make.fps = 8`. Such a statement may change every object that it mentions, so it gets the names of all of them.
+    """
+    # `objects` collects the names to which the result of a call, or a dict, has been assigned so far.
     names, objects = {each: _names_defined_by(each) for each in statements}, set[str]()
     functions = {each.name for each in statements if isinstance(each, Definition)}
     imported = set[str]().union(*(names[each] for each in statements if isinstance(each, ast.ImportFrom)))
@@ -235,14 +291,15 @@ def _names_in(nodes: Sequence[Any]) -> set[str]:
 
 
 def _checksum(statements: Sequence[ast.stmt]) -> str:
-    """The order of imports does not count, since formatters sort them."""
+    """Return the checksum of one file's statements. The order of imports does not count, since formatters sort them."""
     imports = [repr(_canonical(each)) for each in statements if isinstance(each, ImportStatement)]
     others = [_canonical(each) for each in statements if not isinstance(each, ImportStatement)]
     return json_sha256([sorted(set(imports)), others])
 
 
 def _canonical(node: object) -> object:
-    """A syntax tree as JSON. Unlike `ast.dump`, it is the same in all versions of Python, which add empty fields."""
+    """Return a syntax tree as JSON values. Unlike `ast.dump`, this is the same in all versions of Python, because it
+    leaves out empty fields, of which newer versions add more."""
     if isinstance(node, list):
         return [_canonical(item) for item in node]
     if not isinstance(node, ast.AST):

@@ -1,4 +1,12 @@
-"""Sets up the scoring of a request: loads the metrics' networks, and checks that they can measure its samples."""
+"""Sets up the scoring of a request: loads the metrics' networks, and checks that they can measure its samples.
+
+session.py calls these functions before the first sample is generated, so that a problem shows before hours of sampling.
+Throughout this file, `networks` maps a name such as "raft" to the loaded network.
+
+The networks of the paper's metrics are required, so their failure ends the run. All others are optional. If an optional
+network fails, a NetworkError takes its place in `networks`, and the run continues without its metrics. A network whose
+weights are simply absent has no entry.
+"""
 
 from __future__ import annotations
 
@@ -51,12 +59,15 @@ def load_networks(
     device: str | None = None,
     earlier: Mapping[str, Any] | None = None,
 ) -> dict[str, Any]:
-    """Load the networks that the metrics need, by name, on the `device` or else on the request's. Networks without
-    weights are left out, and an optional network that cannot be downloaded or loaded has a NetworkError in its place.
-    A second call takes the `earlier` failures, which are not tried again, and downloads nothing.
+    """Load the networks that the metrics need, and return them by name. `matched` are the request's folders of media,
+    and `device` replaces the request's device.
 
-    Raises UserError for bad weights of the paper's metrics or from `request.weights`, and if VBench is asked for but
-    is not installed or has no weights.
+    An optional network that cannot be downloaded or loaded has a NetworkError in its place. When the networks are
+    loaded a second time, pass the `earlier` failures. These networks are then not tried again, and nothing is
+    downloaded.
+
+    Raises UserError for bad weights of the paper's metrics or from `request.weights`. It is also raised if VBench is
+    asked for, but is not installed or has no weights.
     """
     needed = _needed_networks(request, matched)
     device = device or request.device
@@ -79,8 +90,11 @@ def load_networks(
 
 
 def fetching_the_rest(requests: Sequence[Request], run: Callable[[Request], list[Path]]) -> list[Path]:
-    """Return what `run` gives for the first request. If a download fails in it, still download the other networks of
-    all requests, such as those of a later suite. The user then has to copy only the missing file by hand."""
+    """Return `run(requests[0])`, where `requests` are this suite's request and those of the suites that follow.
+
+    If a download fails during that run, the other networks of all requests are still downloaded before the error is
+    raised. The user then has to copy only the one missing file by hand.
+    """
     try:
         return run(requests[0])
     except FetchError as error:
@@ -102,8 +116,11 @@ def fetching_the_rest(requests: Sequence[Request], run: Callable[[Request], list
 
 
 def _needed_networks(request: Request, matched: Sequence[SampleFolder]) -> set[str | None]:
-    """The vision-language model is slow on a CPU and fills most of a small GPU, so on these devices it is used only if
-    `request.weights` names it."""
+    """Return the names of the networks to load. They are those of the metrics, apart from the vision-language model.
+
+    That model is slow on a CPU and fills most of a small GPU, so on these devices it is used only if `request.weights`
+    names it.
+    """
     needed = networks_of_metrics(request, matched)
     if "qwen_vl" not in request.weights and not has_room(request.device):
         needed.discard("qwen_vl")
@@ -111,7 +128,7 @@ def _needed_networks(request: Request, matched: Sequence[SampleFolder]) -> set[s
 
 
 def networks_of_metrics(request: Request, matched: Sequence[SampleFolder]) -> set[str | None]:
-    """The names of the networks that a request's metrics use."""
+    """Return the names of the networks that a request's metrics use. None stands for metrics without a network."""
     domains = {model.domain for model in request.models}
     domains.update(media.domain for media in matched)
     scorer = _scorer_without_networks(request)
@@ -153,8 +170,11 @@ def _load_network(name: str, paths: Mapping[str, Path], download: Path | UserErr
 
 @ordinary_modes()
 def try_networks(request: Request, networks: Mapping[str, Any]) -> dict[str, NetworkError]:
-    """Run each network on two frames of the models' largest size. Returns the optional networks that have failed, and
-    raises UserError if another one fails. A lack of memory only gets a warning, since it may pass."""
+    """Run each network on two random frames of the models' largest size, and return the failures of optional networks.
+
+    Raises UserError if a required network fails. A lack of memory gets only a warning, since more memory may be free by
+    the time that the samples are scored.
+    """
     sizes = [_size_of(model) for model in request.models]
     known_sizes = [size for size in sizes if size]
     height, width = max(known_sizes, key=math.prod, default=UNKNOWN_SIZE)
@@ -186,7 +206,7 @@ def _size_of(model: object) -> tuple[int, int] | None:
 
 
 def has_room(device: str) -> bool:
-    """Whether a device is a GPU of at least GPU_BYTES."""
+    """Return whether a device is a GPU with at least GPU_BYTES of memory in all."""
     if not device.startswith("cuda"):
         return False
     import torch
@@ -195,7 +215,7 @@ def has_room(device: str) -> bool:
 
 
 def has_free_room(device: str) -> bool:
-    """Whether a device is a GPU on which GPU_BYTES are free, so that the networks fit beside what it holds."""
+    """Return whether a device is a GPU on which GPU_BYTES are free, so that the networks fit beside what it holds."""
     if not has_room(device):
         return False
     import torch
@@ -210,7 +230,8 @@ def _scorer_without_networks(request: Request) -> Scorer:
 
 
 def make_scorer(request: Request, networks: Mapping[str, Any], domain: str) -> Scorer:
-    """The scorer for a domain's samples. Raises UserError if the suite needs both clips and images."""
+    """Return the scorer for a domain's samples. A scorer of clips also gets DIS, which estimates optical flow if RAFT
+    is not loaded. Raises UserError if the suite needs both clips and images."""
     failures = failures_in(networks)
     usable = {name: network for name, network in networks.items() if name not in failures}
     scorer = replace(_scorer_without_networks(request), networks=usable, failures=failures)
@@ -223,7 +244,11 @@ def make_scorer(request: Request, networks: Mapping[str, Any], domain: str) -> S
 
 
 def check_sizes(request: Request, networks: Mapping[str, Any]) -> None:
-    """Raises UserError if only a test world's own metrics would measure a model, and they cannot read its size."""
+    """Raise UserError if nothing useful could be measured on a model of a built-in test world.
+
+    The world's reader, which recognises what a sample shows, takes only one size. At any other size, the model needs a
+    metric that is neither the world's own nor one of key frames, such as sharpness.
+    """
     for model in request.models:
         reader = domain_of(model.domain).reader
         size = _size_of(model)
@@ -280,8 +305,11 @@ def log_matching(request: Request, folders: Sequence[SampleFolder]) -> None:
 
 
 def _check_user_metrics(request: Request, scorer: Scorer, media: SampleFolder) -> None:
-    """Warn of each metric of --metric that a folder cannot get. Raises UserError if the metric has a gate, unless it is
-    meant for another suite."""
+    """Warn of each metric of --metric that a folder cannot get.
+
+    If the metric has a margin, and so a gate, raise UserError instead. The exception is a metric that is meant for
+    another suite, such as a metric of flow in a suite of images.
+    """
     measured = [metric.user for metric in scorer.metrics_for(media)]
     for metric in request.metrics:
         if metric in measured:
@@ -294,13 +322,17 @@ def _check_user_metrics(request: Request, scorer: Scorer, media: SampleFolder) -
 
 
 def shares_gpu(request: Request) -> bool:
-    """Whether the models need the GPU first. The metrics' networks are then loaded again once they have left it."""
+    """Return whether the models and the metrics' networks need the same GPU. The models then have it first, and the
+    networks are loaded again once the models have left it."""
     return bool(request.models) and request.device != "cpu"
 
 
 def networks_for_trial(request: Request, folders: Sequence[SampleFolder]) -> dict[str, Any]:
-    """The metrics' networks on their device. The models leave it meanwhile if they can; if they leave no room, the
-    networks are tried on the CPU."""
+    """Load the metrics' networks, so that they can be checked before any sample is generated.
+
+    The models leave the GPU meanwhile, if they can be loaded again. If there is still no room, the networks are loaded
+    on the CPU.
+    """
     if shares_gpu(request) and all(map(can_unload, request.models)):
         unload(request.models)
     try:
@@ -312,7 +344,7 @@ def networks_for_trial(request: Request, folders: Sequence[SampleFolder]) -> dic
 
 
 def lasting_failures(networks: Mapping[str, Any]) -> dict[str, Any]:
-    """The failures of the networks, except those that more free memory may cure."""
+    """Return the failures among the networks, except those that more free memory may cure."""
     return {name: error for name, error in failures_in(networks).items() if not error.lacks_memory}
 
 
@@ -330,7 +362,8 @@ def _why_unfit(metric_spec: MetricSpec, request: Request) -> str:
 
 
 def same_seed_rule(request: Request) -> Rule | None:
-    """For --same-seed: the rule that holds each sample against the base's, with LPIPS if its weights are there."""
+    """Return the rule by which --same-seed compares each sample with the base's sample from the same seed. It includes
+    LPIPS if LPIPS's weights are there. Returns None without that option."""
     if not request.same_seed:
         return None
     bases = [base for base in (request.base, request.stored_base) if base]

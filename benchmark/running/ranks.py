@@ -1,9 +1,9 @@
 """Shares the measuring of a folder among the ranks of a distributed run.
 
 Each rank measures some of the samples, and sends their scores to rank 0 as entries of the score cache. Rank 0 then
-measures the folder as one process does, and finds the scores there. An entry's key covers the files, the weights and
-the versions, so the result is that of one process. Rank 0 itself measures what another rank could not read, or had too
-little memory for.
+measures the whole folder as a single process would, and finds the scores in that cache. An entry's key covers the
+files, the weights and the versions, so the result is the same as that of a single process. If another rank could not
+read a sample, or had too little memory for it, rank 0 measures that sample itself.
 """
 
 from __future__ import annotations
@@ -47,7 +47,8 @@ def score_on_all_ranks(media: SampleFolder, scorer: Scorer, shard: Shard, progre
 
 
 def _ranks_like_the_first(media: SampleFolder, scorer: Scorer, shard: Shard) -> list[int]:
-    """The ranks that would measure the same numbers as rank 0. Warns of the others."""
+    """Return the ranks that have the same networks and libraries as rank 0, and so would measure the same numbers. Rank
+    0 warns if there are others."""
     dinov2 = scorer.content_encoder
     own_setup = [scorer.provenance(media), dinov2.provenance() if dinov2 else None, provenance.packages()]
     setups = shard.gather(own_setup)

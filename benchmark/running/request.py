@@ -1,4 +1,10 @@
-"""What a benchmark run measures, and how."""
+"""The Request, which says what a benchmark run measures, and how.
+
+The commands and the Python functions turn their options into a Request, and run.py carries it out. A run measures two
+kinds of things: `models`, whose samples it generates, and `media`, which are folders of samples that other tools have
+made. Each of them gets a subfolder of `out` for its result. One result may be the base, against which the others are
+judged. A gate is a limit on how much worse than the base a metric may be.
+"""
 
 from __future__ import annotations
 
@@ -143,7 +149,8 @@ class Request:
         return self.out / self.base / "result.json" if self.base else None
 
     def table_rows(self, files: Sequence[Path]) -> list[Path]:
-        """The result.json of each row in the table of all results, from the run's `files` in the order of `names`."""
+        """Return the result.json of each row in the table of all results. `files` are this run's results, in the order
+        of `names`. The list is empty if the run writes no reports."""
         if not files or not self.reports:
             return []
         model_files = files[: len(self.models)]
@@ -154,7 +161,8 @@ class Request:
         return rows
 
     def match_media(self, alone: bool = True) -> list[SampleFolder]:
-        """The folders of `media`, matched to prompts. Raises UserError if a folder's files cannot be matched."""
+        """Return the folders of `media`, with their files matched to prompts. `alone` is false if the folders are going
+        to be paired with each other. Raises UserError if a folder's files cannot be matched."""
         patterns = [parse_pattern(text) if text else None for text in self.name_patterns] or [None]
         matched = []
         for folder, pattern in zip(self.media, cycle(patterns)):  # a single pattern serves all folders
@@ -166,7 +174,7 @@ class Request:
 
 
 def suite_in(folder: Path) -> str | None:
-    """The suite of the result in a folder; None if it holds no readable one."""
+    """Return the suite of the result in a folder, or None if the folder holds no readable result."""
     try:
         return schema.load(folder / "result.json").suite
     except UserError:
@@ -174,9 +182,11 @@ def suite_in(folder: Path) -> str | None:
 
 
 def distinct_names(folders: Sequence[Path], out: Path | None = None) -> list[str]:
-    """A distinct name for each folder. Equal names get their parents' names as a prefix: a-clips, b-clips.
+    """Return a distinct name for each folder of media, which is usually the folder's own name.
 
-    So does a name that is already taken in `out`, by the result of another folder, by a model or by the first frames.
+    If two names are equal, all folders get the names of their parents as a prefix. For example, a/clips and b/clips
+    become a-clips and b-clips. The same happens if a name is taken in `out`: by the result of another folder, by a
+    model, or by the first frames.
     """
     paths = [folder.resolve().parts[1:] for folder in folders]
     max_depth = max(map(len, paths), default=0)
@@ -191,10 +201,11 @@ def distinct_names(folders: Sequence[Path], out: Path | None = None) -> list[str
 
 
 def _is_taken(place: Path, folder: Path | None) -> bool:
-    """Whether writing to `place` would overwrite an unrelated result. `folder` is what will be measured, or None for a
-    model.
+    """Return whether writing a result into `place` would overwrite an unrelated result.
 
-    The result of another folder counts as long as that folder exists. A model's result counts only against a folder.
+    `folder` is the folder of media that will be measured, or None for a model. A model's earlier result may be replaced
+    by that of any model, but not by that of a folder. A folder's earlier result may be replaced only by measuring the
+    same folder again, or once that folder is gone.
     """
     file = place / "result.json"
     try:

@@ -1,6 +1,13 @@
-"""What a benchmark run has to look after besides its steps: checks, locks, ranks, the GPU's memory and progress bars.
+"""Looks after everything around the steps of a benchmark run: checks, locks, ranks, GPU memory and progress bars.
 
-All ranks of a distributed run call every method. They share the generating and the scoring, and rank 0 writes.
+`make_results` in run.py opens a Session with `started`. It then calls `generate` and `folders_to_score`, and scores
+each folder inside `scoring`. An ordinary run does this once. With --until-decided it does so in several rounds, each
+with more prompts, and a Work says what one round covers.
+
+The base is the result that the others are judged against. `networks` are those of the metrics, such as RAFT. On a GPU
+they take turns with the models that are sampled.
+
+In a distributed run, all ranks make the same calls. They share the generating and the scoring, and rank 0 writes.
 """
 
 from __future__ import annotations
@@ -58,20 +65,26 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Work:
-    """What one round does. `models` are generated and scored, each up to its Round, or wholly if that is None. The
-    `folders` of other tools are only scored."""
+    """What one round does.
+
+    `models` names the models that are sampled and scored. Each has the Round up to which it is sampled, or None for all
+    its prompts at once. `folders` hold the samples of other tools, which are only scored.
+    """
 
     models: Mapping[str, Round | None]
     folders: Sequence[SampleFolder] = ()
 
     def is_final(self, name: str) -> bool:
-        """Whether no later round can change this result."""
+        """Return whether no later round can change the result of this model or folder."""
         return self.models.get(name) is None
 
 
 @contextmanager
 def started(request: Request, matched: Sequence[SampleFolder], gates: Gates | None) -> Iterator[Session]:
-    """Check a request, and lock the folders of its results inside this block. Raises UserError for bad input."""
+    """Check a request, and yield its Session. The folders of its results stay locked inside the block.
+
+    `matched` are the request's folders of media, with their files matched to prompts. Raises UserError for bad input.
+    """
     if request.until_decided and request.base_file is None:
         raise UserError("until_decided needs a base; give the request a `base` or a `stored_base`")
     folders = [folder.named(name) for folder, name in zip(matched, request.media_names, strict=True)]
@@ -92,7 +105,18 @@ def started(request: Request, matched: Sequence[SampleFolder], gates: Gates | No
 
 @dataclass
 class Session:
-    """A benchmark run that has started. Rank 0 keeps each model's and each folder's latest result in `results`."""
+    """A benchmark run that has started. All mappings but `networks` are by the name of a model or folder.
+
+    folders         the folders of other tools' samples
+    generations     what each model has to generate
+    networks        the metrics' networks. While they are not loaded, this holds only their failures
+    has_networks    whether all ranks have loaded the networks
+    results         the latest result of each model and folder; only rank 0 has them
+    speeds          each model's speed; None if it was not timed
+    generated       the round up to which each model has been sampled; None for all its prompts
+    earlier_rounds  the timing of each model's rounds so far
+    warned          the warnings about prompts that have been given, so that none is repeated
+    """
 
     request: Request
     folders: Sequence[SampleFolder]
@@ -112,7 +136,7 @@ class Session:
 
     @property
     def base(self) -> str | None:
-        """The name of the result that a test world's Fréchet distance refers to."""
+        """The name of the result that the Fréchet distance of a built-in test world refers to."""
         return self.request.base or _teacher_of_a_world(self.request)
 
     @property
@@ -164,8 +188,11 @@ class Session:
         return names
 
     def folders_to_score(self, work: Work, bars: Progress) -> list[tuple[SampleFolder, Update]]:
-        """Load the metrics' networks, and return each folder with its progress bar. The base comes first, because other
-        results refer to it. The other ranks score their shares in this call, and get no folder."""
+        """Load the metrics' networks, and return each folder to score with its progress bar.
+
+        The base comes first, because the other results refer to it. Only rank 0 gets the folders. The other ranks score
+        their shares during this call, and get an empty list.
+        """
         request, shard = self.request, self.request.shard
         if shard.rank >= shard.count:  # this process was started with the others, but is not connected to them
             return []
@@ -194,8 +221,11 @@ class Session:
 
     @contextmanager
     def scoring(self, folder: SampleFolder, bar: Update) -> Iterator[tuple[Scorer, Update]]:
-        """The scorer and the progress bar for a folder. In a distributed run, the ranks have filled the scorer's cache
-        before this block begins."""
+        """Yield the scorer and the progress bar for a folder, which is then scored inside the block.
+
+        In a distributed run, all ranks score their shares before the block begins, and the scorer has these scores in
+        its cache.
+        """
         request, shard = self.request, self.request.shard
         is_media = folder.name not in self.generations
         needs_lock = shard.rank == 0 and is_media and not request.reports  # `started` has locked all other folders
@@ -208,7 +238,8 @@ class Session:
             yield scorer, bar
 
     def prompts_with_samples(self, name: str) -> int:
-        """How many prompts of a model's result still have the files of all seeds; 0 without a readable result."""
+        """Return how many prompts of a model's stored result still have the files of all their seeds; 0 if there is no
+        readable result."""
         try:
             saved = read_saved(self.request.out / name)
             count = 0
@@ -221,7 +252,8 @@ class Session:
             return 0
 
     def _warn_of_whole_results(self, work: Work) -> None:
-        """The first round replaces a student's earlier result, which a table or a comparison may need whole."""
+        """Warn if a student's first round replaces an earlier result of all prompts. A table or a comparison may still
+        need that whole result."""
         for name, round in work.models.items():
             if round is None or not round.is_early:
                 continue
@@ -232,8 +264,11 @@ class Session:
                 warn(f"{self.request.out / name} {replaced}; {advice}")
 
     def _load_networks(self, may_continue: bool) -> None:
-        """Wait for all ranks, and load the metrics' networks on this rank's device. The models leave a GPU first. If
-        sampling `may_continue`, they stay where there is room, or where loading would run a user's code again."""
+        """Wait for all ranks, and load the metrics' networks on this rank's device.
+
+        Usually the models leave the GPU first. If sampling `may_continue` in a later round, they stay in two cases:
+        there is room for both, or loading them again would run a user's code a second time.
+        """
         request, shard = self.request, self.request.shard
         if shares_gpu(request):
             stays = may_continue and (has_free_room(request.device) or not all(map(can_unload, request.models)))
@@ -254,8 +289,11 @@ class Session:
 def _prepare(
     request: Request, folders: Sequence[SampleFolder], gates: Gates | None
 ) -> tuple[list[Generation], dict[str, Any]]:
-    """What each model has to generate, and the metrics' networks on rank 0. If the models need the GPU first, only the
-    networks' lasting failures are kept. Raises UserError for bad input."""
+    """Load and check everything that could fail before the first sample. Raises UserError for bad input.
+
+    Returns what each model has to generate, and the metrics' networks, which only rank 0 loads here. If the models need
+    the GPU first, the networks are freed again, and only their lasting failures are returned.
+    """
     suite, shard = request.suite, request.shard
     networks = networks_for_trial(request, folders) if shard.rank == 0 else {}
     generations = []
@@ -293,8 +331,11 @@ def _with_input_images(generations: Sequence[Generation], request: Request) -> l
 def _generate_model(
     generation: Generation, request: Request, progress: Update, warned: set[str], rounds: EarlierRounds
 ) -> Speed | None:
-    """Load a model, generate its missing samples, and return its speed. Warnings about the prompts are added to
-    `warned`, and printed only once."""
+    """Load a model, generate its missing samples, and return its speed.
+
+    Warnings about the prompts are added to `warned`, and printed only once. Running out of memory while sampling or
+    decoding raises UserError, with advice.
+    """
     from pdmd.sample import unread_text  # imports torch
 
     model = loaded(generation.model)
@@ -326,26 +367,28 @@ def _activity_without_memory(error: Exception) -> str | None:
 
 
 def _log_above_bars(line: str) -> None:
-    """`log` has a console of its own, which would write into the line of a progress bar."""
+    """Print a line while progress bars are shown. `log` has a console of its own, which would write into the line of a
+    bar."""
     print(visible(line), file=sys.stderr)
 
 
 def _samples_of(generation: Generation, request: Request, speeds: Mapping[str, Speed | None]) -> SampleFolder:
-    """The samples that a model has generated, with its speed and its input images."""
+    """Return the folder of samples that a model has generated, with the model's speed and its input images."""
     name = generation.model.name
     inputs = {prompt.id: prompt.first_frame.path for prompt in generation.prompts.prompts if prompt.first_frame}
     return replace(read_media(request.out / name, request.suite.name), speed=speeds[name], inputs=inputs)
 
 
 def _less_memory(generation: Generation) -> str:
-    """What to change so that a model's samples take less memory, as far as it is not done already."""
+    """Return advice on how a model's samples could take less memory: a smaller batch, or else a smaller size."""
     if generation.batch_size > 1:
         return f"repeat the command with --batch-size {generation.batch_size // 2}"
     return f"{generation.model.name} makes one sample at a time; free some memory, or lower --height and --width"
 
 
 def _teacher_of_a_world(request: Request) -> str | None:
-    """The first model that is a test world's teacher. The Fréchet distance compares the other models with it."""
+    """Return the name of the first model that is a built-in test world's teacher, or None if there is no such model.
+    The Fréchet distance compares the other models with it."""
     for model in request.models:
         if domain_of(model.domain).is_world and model.identity.get("kind") == "teacher":
             return model.name
@@ -363,7 +406,7 @@ def _locked(request: Request, names: Sequence[str]) -> Iterator[None]:
 
 
 def _scoring_bar(request: Request, all_media: Sequence[SampleFolder], bars: Progress) -> Sequence[Update]:
-    """One bar for all folders, with a function for each folder that updates it."""
+    """Add one progress bar for all folders, and return a function for each folder that updates the bar."""
     kind = "images" if request.suite.frames == 1 else "clips"
     names = ", ".join(media.name for media in all_media)
     sizes = [len(media.samples) for media in all_media]

@@ -1,4 +1,9 @@
-"""The type of each setting that the benchmark's Python functions take by keyword. io/arguments.py converts them."""
+"""Converts and checks the settings that a program passes by keyword to the benchmark's Python functions.
+
+A program may pass a str for a path, or a single value where a list is expected. CONVERTERS has a function for each
+setting that turns such a value into the type that pdmd uses. A converter takes the setting's name and its value, and
+raises UserError for a value of the wrong type. The general converters are in pdmd/io/arguments.py.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +34,7 @@ T = TypeVar("T")
 
 
 def _one_or_more(name: str, values: Any, convert: Callable[[str, Any], T]) -> list[T]:
-    """The values of a setting that the command line may repeat. A single value needs no list."""
+    """Return the converted values of a setting that the command line may repeat. A single value needs no list."""
     if isinstance(values, set | frozenset):  # its order changes between runs
         values = sorted(values, key=str)
     if isinstance(values, str | os.PathLike) or not isinstance(values, Iterable):
@@ -40,24 +45,26 @@ def _one_or_more(name: str, values: Any, convert: Callable[[str, Any], T]) -> li
 
 
 def _as_pattern(name: str, pattern: object) -> str:
-    """A folder without a pattern of names has None or an empty one."""
+    """Return the pattern of a folder's file names. None becomes the empty string, which stands for no pattern."""
     return "" if pattern is None else as_text(name, pattern)
 
 
 def _as_gates(name: str, gates: object) -> object:
-    """A file of gates. `pdmd.results` also takes parsed gates."""
+    """Return the path of a file of gates. Gates that are parsed already, which `pdmd.results` also takes, stay as they
+    are."""
     return gates if is_dataclass(gates) else as_path(name, gates)
 
 
 def _as_timesteps(name: str, timesteps: Any) -> str:
-    """Timesteps as the command line has them."""
+    """Return timesteps as the command line has them. For example, [1000, 750.0] becomes "1000,750"."""
     if isinstance(timesteps, str):
         return timesteps
     return ",".join(str(t).removesuffix(".0") for t in _one_or_more(name, timesteps, as_float))
 
 
 def _as_weights(name: str, weights: Any) -> dict[str, Path]:
-    """Files by the name of their network, from a mapping, or from texts NAME=PATH as on the command line."""
+    """Return files of weights by the name of their network. They are given as a mapping, or as texts NAME=PATH as on
+    the command line."""
     if hasattr(weights, "items"):
         return {as_text(name, key): as_path(f"{name}[{key!r}]", file) for key, file in weights.items()}
     texts = list(weights) if isinstance(weights, list | tuple) else [weights]
@@ -103,7 +110,8 @@ CONVERTERS = _converters_by_setting()
 
 
 def converted(settings: Mapping[str, Any]) -> dict[str, Any]:
-    """The settings in Python's own types, without those that are None. Raises UserError for a value of another type."""
+    """Return the settings in the types that pdmd uses, without those that are None. Raises UserError for a value of the
+    wrong type."""
     values = {}
     for name, value in settings.items():
         if value is not None:
@@ -112,7 +120,8 @@ def converted(settings: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def checked(function: str, settings: Mapping[str, Any], known: Iterable[str]) -> dict[str, Any]:
-    """The `converted` settings of a function. Raises UserError if one is not `known`."""
+    """Return the `converted` settings that were passed to the named `function`. Raises UserError if a setting is not
+    among the `known` names."""
     names = list(dict.fromkeys(known))
     for name in settings:
         check_known(f"{function}: unknown setting {name!r}", name, names)

@@ -1,4 +1,9 @@
-"""Times a model while it generates a suite's samples. Samples that are already there are never timed."""
+"""Times a model while it generates a suite's samples, to give the speed that its result reports.
+
+session.py calls `generate_and_time` in place of a plain `generate`. Only the batches that are really generated are
+timed, and never the samples that are reused from an earlier run. With --until-decided, a model is sampled in several
+rounds, and its speed is taken over all of them.
+"""
 
 from __future__ import annotations
 
@@ -40,13 +45,17 @@ class Timed(Protocol):
 
     @property
     def network_calls(self) -> int | None:
-        """Those of one sample; None if they are not known."""
+        """The number of network calls (NFE) for one sample; None if it is not known."""
 
 
 @dataclass
 class EarlierRounds:
-    """What a model's earlier rounds in this process have left: the `stopwatch` with their batches, and the `speed` so
-    far. `is_warm` says that the model has not been loaded again since it last made a batch."""
+    """The timing of a model's earlier rounds in this process.
+
+    stopwatch  has timed the batches of these rounds
+    speed      the speed so far; None before the first round
+    is_warm    whether the model has stayed in memory since its last batch, and so needs no warm-up
+    """
 
     stopwatch: Stopwatch | None = None
     speed: Speed | None = None
@@ -62,10 +71,12 @@ def generate_and_time(
     log: Callable[[str], object] = lambda text: None,
     rounds: EarlierRounds | None = None,
 ) -> Speed | None:
-    """Generate the missing samples and return the model's speed. `earlier` is the speed in the folder's last result.
-    A benchmark of several rounds passes the same `rounds` each time, and gets the speed over all of them.
+    """Generate the missing samples, and return the model's speed.
 
-    Returns None on all ranks but the first, and for a model of a class that pdmd does not know.
+    `earlier` is the speed in the folder's last result. A benchmark of several rounds passes the same `rounds` each
+    time, which is updated here, and gets the speed over all rounds so far.
+
+    Returns None on all ranks but the first, and for a model that is not `Timed`.
     """
     model = generation.model
     if not isinstance(model, Timed) or shard.rank > 0:
@@ -99,7 +110,11 @@ def _time_first_round(
     log: Callable[[str], object],
     rounds: EarlierRounds,
 ) -> Speed:
-    """Generate the missing samples of a whole run or of its first round. If none is missing, a batch is timed again."""
+    """Generate the missing samples of a whole run or of its first round, and return the model's speed.
+
+    If no sample is missing, the first batch is generated again, only to time it. That is skipped if the `earlier` speed
+    still holds, and shows that a batch takes long.
+    """
     from pdmd.sample.stopwatch import hardware  # imports torch
 
     model = cast(Timed, generation.model)
@@ -121,7 +136,8 @@ def _time_first_round(
 
 
 def _with_unbatched(speed: Speed, generation: Generation, model: Timed) -> Speed:
-    """Time a few single samples too, so that the model can be compared with one that takes no batches."""
+    """Return the speed with the times of a few single samples added, so that the model can be compared with a model
+    that takes no batches."""
     from pdmd.sample.stopwatch import DECODER, DENOISING
 
     count = UNBATCHED_SAMPLES if speed.seconds < QUICK_SECONDS or model.device.type != "cpu" else 1
@@ -137,7 +153,8 @@ def _with_unbatched(speed: Speed, generation: Generation, model: Timed) -> Speed
 
 @contextmanager
 def timing(model: Timed, stopwatch: Stopwatch | None = None) -> Iterator[Stopwatch]:
-    """In this context, the stopwatch times everything that the model generates. By default it is a new one."""
+    """Yield a stopwatch that times everything that the model generates inside the block. Pass a `stopwatch` to continue
+    with it; by default a new one is made."""
     from pdmd.sample.stopwatch import Stopwatch
 
     model.stopwatch = stopwatch or Stopwatch(model.device)
@@ -148,7 +165,8 @@ def timing(model: Timed, stopwatch: Stopwatch | None = None) -> Iterator[Stopwat
 
 
 def speed_of(model: Timed, stopwatch: Stopwatch, batch_size: int, first_sample: str) -> Speed:
-    """The speed of a model, by a stopwatch that has timed at least one batch."""
+    """Return the speed of a model, from a stopwatch that has timed at least one batch. `first_sample` is the hash of
+    everything that determines the suite's first sample, by which a later run can tell that the speed still holds."""
     from pdmd.sample.stopwatch import DECODER, DENOISING, TEXT_ENCODER, hardware
 
     seconds = stopwatch.seconds_a_sample()

@@ -1,4 +1,11 @@
-"""Keeps one model in memory at a time. The others are known by what they generate, and are loaded in their turn."""
+"""Keeps only one model in memory at a time, so that a benchmark can compare models that do not fit there together.
+
+`pdmd bench` makes one Memory, and a Group for each set of models that are loaded together. `Memory.describe` loads a
+group once, and returns a LazyModel for each of its models. A LazyModel stands in for the real model: it knows the
+model's name, size and identity, and loads the model again when a sample is needed.
+
+The functions at the end take any model. A model that is not a LazyModel is always in memory.
+"""
 
 from __future__ import annotations
 
@@ -17,8 +24,12 @@ if TYPE_CHECKING:  # folders of media need no torch
 
 @dataclass(eq=False)
 class Group:
-    """Models that share their networks, such as a teacher and its untrained rows. `load` makes them.
-    `runs_user_code` says whether it does, because what that code prints is never hidden."""
+    """Models that share their networks and so are loaded together, such as a teacher and its undistilled baselines.
+
+    load            loads the models, and returns them
+    runs_user_code  whether `load` runs a user's code, whose output is never hidden
+    was_loaded      whether `load` has been called before, and so has printed its warnings already
+    """
 
     load: Callable[[], Sequence[Model]]
     runs_user_code: bool = False
@@ -26,14 +37,14 @@ class Group:
 
 
 class Memory:
-    """Holds the models of one group."""
+    """Holds the `models` of the one `group` that is loaded."""
 
     def __init__(self) -> None:
         self.group: Group | None = None
         self.models: Sequence[Model] = ()
 
     def models_of(self, group: Group) -> Sequence[Model]:
-        """The group's models. Those of another group are freed before they are loaded."""
+        """Return a group's models. If another group is in memory, it is freed before this group is loaded."""
         if group is not self.group:
             self.free()
             repeats_warnings = group.was_loaded and not group.runs_user_code
@@ -44,7 +55,7 @@ class Memory:
         return self.models
 
     def describe(self, group: Group) -> list[LazyModel]:
-        """Load a group, so that its errors show before any work, and return what is known of its models."""
+        """Load a group, so that its errors show before any work, and return a LazyModel for each of its models."""
         lazy_models = []
         for index, model in enumerate(self.models_of(group)):
             lazy_model = LazyModel(
@@ -77,9 +88,16 @@ class Memory:
 
 @dataclass(eq=False)
 class LazyModel:
-    """A model that may not be in memory: the one at `index` in its `group`. Its name, domain and frame rate may be
-    changed. `sampling` says how it is sampled, and `one_at_a_time` whether it takes no batches. `size` is the height
-    and width of its samples, with 0 where they are not known."""
+    """Stands in for a model that may not be in memory: the model at `index` in its `group`.
+
+    The other fields are copied from that model. The `name`, `domain` and `fps` may be changed here, and `load` passes
+    them on to the real model.
+
+    first_frames   whether the model starts from an input image
+    sampling       how it is sampled, in words
+    size           the height and width of its samples, with 0 where they are not known
+    one_at_a_time  whether it takes no batches
+    """
 
     name: str
     domain: str
@@ -112,12 +130,12 @@ def is_in_memory(model: Model) -> bool:
 
 
 def can_unload(model: Model) -> bool:
-    """Whether a model can be loaded again without running a user's code, which may not expect a second run."""
+    """Return whether a model can be loaded again without running a user's code, which may not expect a second run."""
     return isinstance(model, LazyModel) and not model.group.runs_user_code
 
 
 def unload(models: Sequence[Model]) -> None:
-    """Free those of the models that can be loaded again."""
+    """Free the memory of the lazy models among these models. They are loaded again when they are needed."""
     for memory in {model.memory for model in models if isinstance(model, LazyModel)}:
         memory.free()
 
@@ -130,5 +148,6 @@ def give_back_memory() -> None:
 
 
 def loaded(model: Model) -> Model:
-    """The model, in memory. Drop the result before the next model is loaded."""
+    """Return the real model, which is loaded if necessary. Drop it before the next model is loaded, or its memory
+    cannot be freed."""
     return model.load() if isinstance(model, LazyModel) else model

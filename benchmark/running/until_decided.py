@@ -1,7 +1,10 @@
-"""`pdmd bench --until-decided`: the rounds of a run, which end for each student once its verdict is clear.
+"""Plans the rounds of `pdmd bench --until-decided`, which stops sampling a student once its verdict is clear.
 
-Each round samples and scores further prompts, and judges every student that is still undecided. A student's result
-names its round, so any later comparison applies that round's rule, and gives the same verdict.
+Each round samples and scores further prompts. It then judges every student that is still undecided against the base,
+usually the teacher, by the gates, which limit how much worse each metric may be. A student's result names its round, so
+any later comparison applies that round's rule, and gives the same verdict.
+
+run.py takes the work of each round from `rounds_until_decided`. The sizes of the rounds are in samples/rounds.py.
 """
 
 from __future__ import annotations
@@ -26,8 +29,11 @@ from .session import Session, Work
 
 
 def rounds_until_decided(session: Session, gates: Gates | None) -> Iterator[Work]:
-    """The work of each round; the caller does it before it asks for the next. A base that is sampled gets no more
-    prompts than its students need. Folders of other tools are scored whole, in the first round."""
+    """Yield the work of each round. The caller must do that work before it asks for the next round.
+
+    A base that is sampled in this run gets no more prompts than its students need. Folders of other tools are scored
+    whole, in the first round. The models' reports are written after the last round.
+    """
     request = session.request
     base = str(request.base)
     students = [name for name in session.generations if name != request.base]
@@ -55,8 +61,12 @@ def rounds_until_decided(session: Session, gates: Gates | None) -> Iterator[Work
 
 
 def _first_round_of_base(session: Session, rounds: Sequence[Round]) -> Round:
-    """The round with which a sampled base starts. Other students' results may depend on the base's earlier result, so
-    the base keeps all its prompts, unless their samples are gone or are another model's."""
+    """Return the round with which a sampled base starts.
+
+    The results of other students may depend on the base's earlier result, so that result should not shrink. The base
+    therefore starts with the largest round whose samples it still has. Samples that are gone, or that another model has
+    made, do not count.
+    """
     request = session.request
     name = str(request.base)
     if request.media:  # these folders are judged on all prompts
@@ -93,7 +103,7 @@ def _judge_students(session: Session, students: Sequence[str], gates: Gates | No
 
 
 def _with_stop(result: Result, comparison: Comparison) -> Result:
-    """A student's result with the reason why it has stopped."""
+    """Return a student's result with the verdict that has ended its rounds, in its provenance."""
     stop = {
         "verdict": comparison.verdict,
         "failed": comparison.failed,
@@ -104,7 +114,8 @@ def _with_stop(result: Result, comparison: Comparison) -> Result:
 
 
 def _plan(rounds: Sequence[Round], base: str) -> str:
-    """Such as "judging against baseline after 16 and 21 prompts; a model can only pass in the last round"."""
+    """Return the line that announces the rounds, such as "judging against baseline after 16 and 21 prompts; a model can
+    only pass in the last round"."""
     plan = f"judging against {base} after {with_and([str(round.prompts) for round in rounds])} prompts"
     if len(rounds) == 1:
         return f"{plan}, which are too few to stop early"
@@ -114,7 +125,7 @@ def _plan(rounds: Sequence[Round], base: str) -> str:
 
 
 def _open_checks(comparison: Comparison) -> str:
-    """What holds up a verdict, such as "optical flow, flicker"."""
+    """Return the checks that hold up a verdict, such as "optical flow, flicker"."""
     if TOO_EARLY in comparison.checks:
         return TOO_EARLY.text
     names = [check_title(check) for check in comparison.checks if check.holds_up]
