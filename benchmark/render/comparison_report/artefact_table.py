@@ -18,53 +18,73 @@ def artefact_table(by_label: Mapping[str, SavedResult], comparisons: Mapping[str
     """The artefact table of these results, the base first. A student's paired counts from `comparisons`, which are by
     label, replace its unpaired counts, so that the table agrees with the headlines."""
     unpaired = unpaired_table(by_label)
-    columns = {label: dict(column) for label, column in unpaired.columns.items()}
-    base = next(iter(by_label.values()))
+    columns = dict(unpaired.columns)
+    base, *_ = by_label.values()
     for label, comparison in comparisons.items():
-        base_ids = ids_in_base(base, comparison)
-        for check, count in comparison.with_evidence(ArtefactCount):
-            if check.is_repeat or (is_read_exactly(count.name, base) and not count.notable):
-                continue
-            has_failed = check.status == FAILED
-            judged = _model_count(count, has_failed and not count.joint, comparison, base_ids)
-            judged = replace(judged, is_part=count.joint is not None)
-            columns[label][count.says] = _merged(judged, columns[label].get(count.says))
-            if count.joint:  # its parts name the samples
-                joint = _model_count(count.joint, has_failed, comparison, base_ids)
-                columns[label][count.joint.says] = replace(joint, prompts=(), files=(), stands_out=False)
+        columns[label] = _with_paired_counts(columns[label], base, comparison)
     return replace(unpaired, columns=columns)
 
 
+def _with_paired_counts(
+    unpaired: Mapping[str, ModelCount], base: SavedResult, comparison: Comparison
+) -> dict[str, ModelCount]:
+    """Return a student's column, with the comparison's counts in place of the `unpaired` counts.
+
+    A column's keys describe the artefacts, such as "stand still". Artefacts that were judged together get a further
+    entry for their joint count, and only that entry is marked as failed.
+    """
+    column = dict(unpaired)
+    base_ids = ids_in_base(base, comparison)
+    for check, count in comparison.with_evidence(ArtefactCount):
+        if check.is_repeat:  # another count has a better name for the same fault
+            continue
+        if is_read_exactly(count.name, base) and not count.notable:  # a metric says exactly what this count guesses
+            continue
+        has_failed = check.status == FAILED
+        paired = _model_count(count, has_failed and not count.joint, comparison, base_ids)
+        paired = replace(paired, is_part=count.joint is not None)
+        column[count.says] = _merged(paired, column.get(count.says))
+        if count.joint:  # it lists no samples, because the entries of its parts do
+            joint = _model_count(count.joint, has_failed, comparison, base_ids)
+            column[count.joint.says] = replace(joint, prompts=(), files=(), stands_out=False)
+    return column
+
+
 def _model_count(count: ArtefactCount, failed: bool, comparison: Comparison, base_ids: Mapping[str, str]) -> ModelCount:
+    """Convert a comparison's count to an entry of the table. `base_ids` maps its prompts to their ids in the base."""
     return ModelCount(
         name=count.name,
         affected=count.student,
         total=count.of,
-        prompts=[base_ids.get(key, key) for key in count.prompts],
-        files=_names(count.prompts, comparison),
+        prompts=[base_ids.get(prompt_id, prompt_id) for prompt_id in count.prompts],
+        files=_labels_of(count.prompts, comparison),
         in_base=count.base,
         stands_out=count.stands_out,
         failed=failed,
     )
 
 
-def _names(prompts: Sequence[str], comparison: Comparison) -> list[str]:
-    """The student's file for each prompt, or the prompt's id unless exactly one of its files was compared."""
+def _labels_of(prompt_ids: Sequence[str], comparison: Comparison) -> list[str]:
+    """Return a label for each prompt.
+
+    If the comparison used exactly one of the student's files for a prompt, the label is that file's name. Otherwise it
+    is the prompt's id.
+    """
     _, student = comparison.results.samples
-    files: dict[str, list[str]] = {key: [] for key in prompts}
+    files_by_prompt: dict[str, list[str]] = {prompt_id: [] for prompt_id in prompt_ids}
     for row in student.rows:
-        if row["id"] in files:
-            files[row["id"]].append(row["file"])
-    return [names[0] if len(names) == 1 else key for key, names in files.items()]
+        if row["id"] in files_by_prompt:
+            files_by_prompt[row["id"]].append(row["file"])
+    return [files[0] if len(files) == 1 else prompt_id for prompt_id, files in files_by_prompt.items()]
 
 
-def _merged(judged: ModelCount, unpaired: ModelCount | None) -> ModelCount:
+def _merged(paired: ModelCount, unpaired: ModelCount | None) -> ModelCount:
     """The comparison's count, with the file names of the `unpaired` count if both counts cover the same samples. A
     blank or noisy sample counts even if the comparison has left it out."""
     if unpaired is None:
-        return judged
-    if judged.name in (BLANK, STATIC) and unpaired.affected > judged.affected:
-        return replace(unpaired, failed=judged.failed, in_pairs=judged)
-    if unpaired.affected == judged.affected and set(unpaired.prompts) == set(judged.prompts):
-        return replace(judged, files=unpaired.files)
-    return judged
+        return paired
+    if paired.name in (BLANK, STATIC) and unpaired.affected > paired.affected:
+        return replace(unpaired, failed=paired.failed, in_pairs=paired)
+    if unpaired.affected == paired.affected and set(unpaired.prompts) == set(paired.prompts):
+        return replace(paired, files=unpaired.files)
+    return paired

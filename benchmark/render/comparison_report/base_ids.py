@@ -13,10 +13,12 @@ from ...results.saved import SavedResult
 
 def ids_in_base(base: SavedResult, comparison: Comparison) -> dict[str, str]:
     """The id that each prompt of the comparison has in this `base`; empty if the comparison has kept the base's ids."""
-    if not comparison.results.base.renamed:
+    compared_base = comparison.results.base
+    if not compared_base.renamed:
         return {}
-    by_file = {row["file"]: row["id"] for row in base.items}
-    return {key: by_file[file] for key, file in comparison.results.base.first("file").items()}
+    stored_id_by_file = {row["file"]: row["id"] for row in base.items}
+    first_file_by_id = compared_base.first("file")
+    return {compared_id: stored_id_by_file[file] for compared_id, file in first_file_by_id.items()}
 
 
 def with_ids_of_base(student: SavedResult, base: SavedResult, comparison: Comparison) -> SavedResult:
@@ -25,5 +27,6 @@ def with_ids_of_base(student: SavedResult, base: SavedResult, comparison: Compar
     if not (results.base.renamed or results.student.renamed):
         return student
     base_ids = ids_in_base(base, comparison)
-    by_file = {row["file"]: base_ids.get(row["id"], row["id"]) for row in results.student.items}
-    return student.with_samples([replace(sample, id=by_file.get(sample.file, sample.id)) for sample in student.samples])
+    new_id_by_file = {row["file"]: base_ids.get(row["id"], row["id"]) for row in results.student.items}
+    samples = [replace(sample, id=new_id_by_file.get(sample.file, sample.id)) for sample in student.samples]
+    return student.with_samples(samples)

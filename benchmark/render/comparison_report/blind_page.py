@@ -31,31 +31,42 @@ def write_blind_page(results: AlignedResults, page: Path, question: str = QUESTI
     """Write the page. The clips are embedded if they total at most EMBED_LIMIT bytes, and otherwise go into a folder
     next to the page. Returns a line that says where they are."""
     pairs = blind_pairs(results)
-    folder = page.with_name(f"{page.stem}_clips")
+    clips_folder = page.with_name(f"{page.stem}_clips")
     page.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=page.parent, prefix=".clips") as scratch:
         copies: dict[str, Path] = {}
         for pair in pairs:
-            copies |= _copies(pair, Path(scratch))
-        size = sum(copy.stat().st_size for copy in copies.values())
-        linked = size > EMBED_LIMIT
-        if linked:
-            _move([*copies.values()], folder)
-            links = {name: markup.relative_url(folder / copy.name, page.parent) for name, copy in copies.items()}
+            copies |= _write_copies(pair, Path(scratch))
+        total_bytes = sum(copy.stat().st_size for copy in copies.values())
+        is_linked = total_bytes > EMBED_LIMIT
+        if is_linked:
+            _move_copies(list(copies.values()), clips_folder)
+            urls = {name: markup.relative_url(clips_folder / copy.name, page.parent) for name, copy in copies.items()}
         else:
-            links = {name: markup.data_uri(copy.read_bytes(), MIME[copy.suffix]) for name, copy in copies.items()}
-    write_output(page, _render(pairs, links, question, linked))
-    identical = len({row["id"] for row in results.samples[0].rows}) - len(pairs)
-    without = f", without {identical} whose files are the same" * (identical > 0)
-    summary = f"{len(pairs)} pairs{without}, {size / 1e6:.1f} MB"
-    if linked:
-        return f"{summary}: more than {EMBED_LIMIT / 1e6:.0f} MB, so they are in {folder.name}; send it with the page"
-    return f"{summary}, all inside the page"
+            urls = {name: markup.data_uri(copy.read_bytes(), MIME[copy.suffix]) for name, copy in copies.items()}
+    write_output(page, _render(pairs, urls, question, is_linked))
+    return _summary(results, len(pairs), total_bytes, clips_folder if is_linked else None)
 
 
-def _copies(pair: BlindPair, folder: Path) -> dict[str, Path]:
-    """Copies of both files in one format, without the metadata in which many tools name the model."""
-    copies = {name: folder / (name + (".mp4" if pair.moving else ".png")) for name in pair.files}
+def _summary(results: AlignedResults, pair_count: int, total_bytes: int, clips_folder: Path | None) -> str:
+    """Return a line such as "12 pairs, 3.4 MB, all inside the page". Embedded clips have no `clips_folder`."""
+    base_samples, _ = results.samples
+    identical = len({row["id"] for row in base_samples.rows}) - pair_count
+    without = f", without {identical} whose files are the same" if identical > 0 else ""
+    summary = f"{pair_count} pairs{without}, {total_bytes / 1e6:.1f} MB"
+    if clips_folder is None:
+        return f"{summary}, all inside the page"
+    return f"{summary}: more than {EMBED_LIMIT / 1e6:.0f} MB, so they are in {clips_folder.name}; send it with the page"
+
+
+def _write_copies(pair: BlindPair, folder: Path) -> dict[str, Path]:
+    """Write a copy of both files of a pair into `folder`, and return the copies by their anonymous names.
+
+    Both copies have the same format, and lack the metadata in which many tools name the model. Clips are encoded again
+    unless browsers can play both as they are.
+    """
+    suffix = ".mp4" if pair.moving else ".png"
+    copies = {name: folder / (name + suffix) for name in pair.files}
     both_playable = pair.moving and all(_plays_at(path, pair.size) for path in pair.files.values())
     for name, path in pair.files.items():
         if not pair.moving:
@@ -80,13 +91,13 @@ def _repack(path: Path, copy: Path) -> None:
     with opened_video(path) as (source, stream), av.open(str(copy), "w") as target:
         track = add_stream_like(target, stream)
         for packet in source.demux(stream):
-            if packet.dts is not None:  # the last one is empty
+            if packet.dts is not None:  # the last packet is empty
                 packet.stream = track
                 target.mux(packet)
 
 
-def _move(copies: Sequence[Path], folder: Path) -> None:
-    """Move copies into a folder, and delete those of an earlier page."""
+def _move_copies(copies: Sequence[Path], folder: Path) -> None:
+    """Move the copies into a folder, and delete the copies that an earlier page has left there."""
     folder.mkdir(exist_ok=True)
     for earlier in folder.iterdir():
         if COPY_NAME.fullmatch(earlier.name):
@@ -95,17 +106,20 @@ def _move(copies: Sequence[Path], folder: Path) -> None:
         os.replace(copy, folder / copy.name)
 
 
-def _render(pairs: Sequence[BlindPair], links: Mapping[str, str], question: str, linked: bool) -> str:
+def _render(pairs: Sequence[BlindPair], urls: Mapping[str, str], question: str, is_linked: bool) -> str:
+    """Return the HTML of the page. `urls` has the URL of each copy, by its anonymous name."""
     shown = []
     for pair in pairs:
-        clips = [{"id": name, "src": links[name]} for name in sorted(pair.files)]  # this order hides the models
+        clips = [{"id": name, "src": urls[name]} for name in sorted(pair.files)]  # this order hides the models
         shown.append({"prompt": visible(pair.prompt), "clips": clips, "moving": pair.moving, "small": pair.small})
-    identity = " ".join([question, *sorted(links)])
+    # The browser stores the votes under this key, so another question or other clips start without votes.
+    identity = " ".join([question, *sorted(urls)])
+    storage_key = f"pdmd {hashlib.sha256(identity.encode()).hexdigest()}"
     return markup.render(
         "blind.html.j2",
-        linked,
-        "blind.css.j2",
-        "blind.js.j2",
+        is_linked,
+        style="blind.css.j2",
+        script="blind.js.j2",
         title=question,
-        content={"key": f"pdmd {hashlib.sha256(identity.encode()).hexdigest()}", "question": question, "pairs": shown},
+        content={"key": storage_key, "question": question, "pairs": shown},
     )

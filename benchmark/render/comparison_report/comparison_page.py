@@ -41,25 +41,30 @@ MAX_NAME_BYTES = 100  # of a model's name in a page's file name; file systems al
 SHOWN_PROMPTS = 3  # with the greatest losses of a metric, and as many with the greatest gains
 
 
+# The page.
+
+
 def exhibits(comparison: Comparison, folder: Path | None) -> dict[str, Any]:
     """What comparison.html.j2 needs, for a page that is saved in `folder`. Without a folder, it links to no clip."""
     base, student = f"base: {comparison.base.model}", f"student: {comparison.student.model}"
-    means: dict[str, dict[str, dict[str, float]]] = {base: {}, student: {}}
-    for change in comparison.changes if comparison.has_prompts else ():
-        means[base][change.metric] = {prompt.id: prompt.base for prompt in change.prompts}
-        means[student][change.metric] = {prompt.id: prompt.student for prompt in change.prompts}
-    sides = {base: comparison.results.base, student: comparison.results.student}
-    artefacts = artefact_table(sides, {student: comparison})
-    opening = choose_opening(sides, ordinary_prompts(sides, means, artefacts), opening_evidence(comparison), student)
+    means: dict[str, dict[str, dict[str, float]]] = {base: {}, student: {}}  # by model, metric and prompt id
+    if comparison.has_prompts:
+        for change in comparison.changes:
+            means[base][change.metric] = {prompt.id: prompt.base for prompt in change.prompts}
+            means[student][change.metric] = {prompt.id: prompt.student for prompt in change.prompts}
+    results = {base: comparison.results.base, student: comparison.results.student}
+    artefacts = artefact_table(results, {student: comparison})
+    ordinary = ordinary_prompts(results, means, artefacts)
+    opening = choose_opening(results, ordinary, opening_evidence(comparison), student)  # the samples at the top
     return {
         "word": word,
         "words": words,
         "tables": tables,
         "forest": forest,
         "decay": decay_plot(comparison),
-        "flows": flow_plot(sides),
+        "flows": flow_plot(results),
         "artefacts": artefacts,
-        **gallery(sides, means, folder, prompts_to_show(comparison), opening),
+        **gallery(results, means, folder, prompts_to_show(comparison), opening),
     }
 
 
@@ -76,10 +81,6 @@ def file_name(names: Sequence[str]) -> str:
     return f"compare-{'-'.join(short_names)}.html"
 
 
-def failures_first(comparison: Comparison) -> list[Change]:
-    return sorted(comparison.changes, key=lambda change: change.metric not in comparison.failed)
-
-
 def opening_evidence(comparison: Comparison) -> dict[str, str]:
     """The id of the prompt that best shows what the headline is about, with the reason. Empty if no sample shows it."""
     if comparison.verdict == UNDECIDED:
@@ -87,17 +88,26 @@ def opening_evidence(comparison: Comparison) -> dict[str, str]:
         return {prompts[0]: reason[0].upper() + reason[1:]} if prompts else {}
     if not comparison.has_prompts:
         return {}
-    by_loss = {}
-    for change in comparison.changes:
-        if change.metric in comparison.failed and change.prompts and change.prompts[0].loss > 0:
-            by_loss = {change.prompts[0].id: f"Greatest loss of {title(change.metric)}"}
-            break
+    greatest_loss = _greatest_failed_loss(comparison)
     for count in sorted(comparison.faults, key=lambda count: count.base):
-        if count.base and by_loss:
+        if count.base and greatest_loss:
             break  # both samples of a pair may have this artefact, so the loss is clearer
         if count.status == FAILED and count.name != MISSING and count.prompts:
             return {count.prompts[0]: f"{count.what.capitalize()} that {count.says}"}
-    return by_loss
+    return greatest_loss
+
+
+def _greatest_failed_loss(comparison: Comparison) -> dict[str, str]:
+    """Return {prompt id: reason} for the greatest loss in the first failed metric that has a loss, or else {}."""
+    for change in comparison.changes:
+        if change.metric in comparison.failed and _has_loss(change):
+            return {change.prompts[0].id: f"Greatest loss of {title(change.metric)}"}
+    return {}
+
+
+def _has_loss(change: Change) -> bool:
+    """Return whether the student is worse than the base in at least one prompt."""
+    return bool(change.prompts) and change.prompts[0].loss > 0
 
 
 def prompts_to_show(comparison: Comparison) -> list[PromptGroup]:
@@ -105,20 +115,23 @@ def prompts_to_show(comparison: Comparison) -> list[PromptGroup]:
     greatest gains. What failed comes first, and each prompt comes once. Samples without prompts are shown in order."""
     if not comparison.has_prompts:
         return first_samples(comparison.results.student)
-    counts = [count for check, count in comparison.with_evidence(ArtefactCount) if not check.is_repeat]
-    candidates = [(count.name, str(count), count.prompts) for count in counts if count.stands_out]
+    groups: list[tuple[str, str, tuple[str, ...]]] = []  # the check's name, the heading, and the prompt ids
+    for check, count in comparison.with_evidence(ArtefactCount):
+        if count.stands_out and not check.is_repeat:
+            groups.append((count.name, str(count), count.prompts))
     for change in comparison.changes:
-        name, reason = title(change.metric), spec_in(comparison.results.student.result, change.metric).when_low
-        lost = f"Greatest losses: {name}" + (f" ({reason})" if reason else "")
-        rises = tuple(p.id for p in reversed(change.prompts) if p.loss < 0)
-        candidates.append((change.metric, lost, tuple(p.id for p in change.prompts if p.loss > 0)))
-        candidates.append((change.metric, f"Greatest {_rises(change, comparison)}: {name}", rises))
-    candidates.sort(key=lambda candidate: candidate[0] not in comparison.failed)
-    return each_once([(heading, prompts) for _, heading, prompts in candidates], SHOWN_PROMPTS)
+        name = title(change.metric)
+        meaning = spec_in(comparison.results.student.result, change.metric).when_low
+        losses = tuple(prompt.id for prompt in change.prompts if prompt.loss > 0)
+        gains = tuple(prompt.id for prompt in reversed(change.prompts) if prompt.loss < 0)
+        groups.append((change.metric, f"Greatest losses: {name}" + (f" ({meaning})" if meaning else ""), losses))
+        groups.append((change.metric, f"Greatest {_gains_or_rises(change, comparison)}: {name}", gains))
+    groups.sort(key=lambda group: group[0] not in comparison.failed)
+    return each_once([(heading, prompts) for _, heading, prompts in groups], SHOWN_PROMPTS)
 
 
-def _rises(change: Change, comparison: Comparison) -> str:
-    """The word for a metric's better values. They are no gains if damage may have caused them."""
+def _gains_or_rises(change: Change, comparison: Comparison) -> str:
+    """Return the word for a metric's better values: "gains", or the neutral "rises" if damage may have caused them."""
     limit = gate_spec_in(comparison.results.student.result, change.metric).max_sound_rise
     if limit is None:
         return "gains"
@@ -132,18 +145,34 @@ def forest(row: tables.TableRow) -> dict[str, float] | None:
     change, so that a small change looks small. None if the row has no interval."""
     if row.interval is None or row.change is None:
         return None
-    ends, allowed = (row.interval.low, row.interval.high), row.allowed or 0.0
-    on_the_bad_side = [end for end in ends if end * allowed >= 0]
-    least = allowed or (words.LARGE_CHANGE - 1) * (row.means[0] if row.means and row.scale != Ratio.name else 1.0)
-    reach = 1.1 * max(map(abs, (*on_the_bad_side, least, row.change))) or 1.0
+    allowed = row.allowed or 0.0
+    # The axis has room for the change, the gate's margin, and the ends on the bad side (both ends without a gate).
+    bad_ends = [end for end in (row.interval.low, row.interval.high) if end * allowed >= 0]
+    least_reach = allowed or _large_change(row)
+    reach = 1.1 * max(abs(value) for value in (*bad_ends, least_reach, row.change)) or 1.0
 
-    def place(change: float) -> float:
+    def position(change: float) -> float:
         return round(min(100.0, max(0.0, 50 + 50 * change / reach)), 2)
 
-    places = {"low": place(ends[0]), "high": place(ends[1]), "estimate": place(row.change)}
-    if allowed:
-        places |= {"start": place(allowed), "end": 100.0} if allowed < 0 else {"start": 0.0, "end": place(allowed)}
-    return places
+    positions = {
+        "low": position(row.interval.low),
+        "high": position(row.interval.high),
+        "estimate": position(row.change),
+    }
+    if allowed < 0:
+        positions |= {"start": position(allowed), "end": 100.0}
+    elif allowed > 0:
+        positions |= {"start": 0.0, "end": position(allowed)}
+    return positions
+
+
+def _large_change(row: tables.TableRow) -> float:
+    """Return a large change in the row's unit. An axis without a gate has room for it, so small changes look small."""
+    base = row.means[0] if row.means and row.scale != Ratio.name else 1.0
+    return (words.LARGE_CHANGE - 1) * base
+
+
+# The notebook.
 
 
 def shown(comparison: Comparison) -> Comparison:
@@ -152,17 +181,20 @@ def shown(comparison: Comparison) -> Comparison:
 
 
 def notebook_cell(comparison: Comparison) -> str:
+    """Return the HTML for a notebook: the headline, a list of the summary's other lines, and the worst pair."""
     headline, *answers = map(visible, comparison.summary)
-    listed = Markup("").join(Markup("<li>{}</li>").format(answer) for answer in answers)
-    return str(Markup("<p><b>{}</b></p><ul>{}</ul>{}").format(headline, listed, worst_pair(comparison)))
+    items = Markup("").join(Markup("<li>{}</li>").format(answer) for answer in answers)
+    return str(Markup("<p><b>{}</b></p><ul>{}</ul>{}").format(headline, items, worst_pair(comparison)))
 
 
 def worst_pair(comparison: Comparison) -> Markup:
     """Both samples of the prompt with the greatest loss, preferring a metric that failed. Empty if nothing was lost
     or the samples are gone."""
-    change = next((c for c in failures_first(comparison) if c.prompts and c.prompts[0].loss > 0), None)
-    if change is None or not comparison.has_prompts:
+    failures_first = sorted(comparison.changes, key=lambda change: change.metric not in comparison.failed)
+    with_loss = [change for change in failures_first if _has_loss(change)]
+    if not with_loss or not comparison.has_prompts:
         return Markup("")
+    change = with_loss[0]
     worst = change.prompts[0]
     html = Markup("<p>Greatest loss in {}: {}</p>").format(title(change.metric), visible(worst.prompt or worst.id))
     base, student = comparison.results.base, comparison.results.student

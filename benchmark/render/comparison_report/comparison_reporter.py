@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import fields, is_dataclass, replace
 from pathlib import Path
 from typing import Any, ClassVar
@@ -30,7 +31,7 @@ RECORDED = (
     *("notes", "summary", "first", "same_files", "faults", "people", "coverage", "speedup", "distance", "caveats"),
     *("background", "tone", "follows_its_base", "shares_first_frames"),
 )
-#: The attributes of its parts that only serve the wording.
+#: The attributes of a comparison's parts that only serve the wording, and stay out of the JSON.
 NOT_RECORDED = "wording", "joint"
 #: What the JSON calls these attributes. Up to version 0.2.0 they had these names in Python too, and still answer to
 #: them.
@@ -52,7 +53,8 @@ class ComparisonReporter(Reporter[Comparison]):
         folder: Path | None = None,
     ) -> None:
         super().__init__(comparison, fail_if_undecided)
-        self.has_page, self.folder = has_page, folder
+        self.has_page = has_page
+        self.folder = folder
 
     @property
     def suite(self) -> str:
@@ -61,6 +63,7 @@ class ComparisonReporter(Reporter[Comparison]):
     def findings(self, medium: Medium) -> Findings:
         """A narrow terminal's table lacks the two means."""
         comparison = self.comparison
+        is_narrow = medium == Medium.NARROW_TERMINAL
         is_brief = self.has_page and medium in (Medium.TERMINAL, Medium.NARROW_TERMINAL)
         headline = headline_of(comparison)
         answers = _answers_beside_the_table(comparison, headline, is_brief or medium == Medium.PAGE)
@@ -69,8 +72,11 @@ class ComparisonReporter(Reporter[Comparison]):
             *tables.table_rows(comparison),
             *tables.speed_rows(comparison),
         ]
-        cells = [tables.HEAD, *(row.cells for row in table_rows)]
-        head, *rows = [(row[0], *row[3:]) if medium == Medium.NARROW_TERMINAL else row for row in cells]
+        cells: list[Sequence[str]] = [tables.HEAD, *(row.cells for row in table_rows)]
+        if is_narrow:  # there is no room for the columns "base" and "student"
+            cells = [(row[0], *row[3:]) for row in cells]
+        head, *rows = cells
+        # Markdown has the background notes in a folded section instead.
         background = [] if is_brief or medium == Medium.MARKDOWN else words.background(comparison)
         return Findings(
             headline=headline.in_full(comparison),
@@ -80,35 +86,40 @@ class ComparisonReporter(Reporter[Comparison]):
             rows=rows,
             failed_rows=[index for index, row in enumerate(table_rows) if row.status == FAILED],
             wrapping_columns=(),
-            legend=tables.legend(comparison, has_means=medium != Medium.NARROW_TERMINAL),
+            legend=tables.legend(comparison, has_means=not is_narrow),
             notes=[*words.notes(comparison), *background],
             next_step=next_step(comparison),
-            folded=_folded(comparison) if medium == Medium.MARKDOWN else (),
+            folded=_folded_sections(comparison) if medium == Medium.MARKDOWN else (),
         )
 
     def script_lines(self) -> list[str]:
+        """Return the line with the failed gates that scripts look for in piped output, if any gate failed."""
         gates = failed_gates(self.comparison)
         return [f"FAILED: {', '.join(map(words.with_gate, gates))}"] if gates else []
 
     def cases(self) -> list[Check]:
-        cases, first = _cases(self.comparison), self.comparison.first
-        if first is not None:
-            cases += [replace(case, since_first=True) for case in _cases(first)]
+        """Return the test cases for JUnit XML: the checks against the base, then against the first baseline."""
+        cases = _junit_cases(self.comparison)
+        if self.comparison.first is not None:
+            cases += [replace(case, since_first=True) for case in _junit_cases(self.comparison.first)]
         return cases
 
     def record(self) -> dict[str, Any]:
         """Programs split `failures` at the first colon, so each starts with its gate's name."""
         comparison = self.comparison
-        return {
+        record: dict[str, Any] = {
             "failures": [answer.under(answer.name) for answer in words.answers(comparison) if answer.status == FAILED],
             "next_step": next_step(comparison),
             "titles": {name: title(name) for name in (*comparison.scales, *comparison.statuses)},
             "answer": gained_and_kept(comparison),
-            **_plain(comparison),
-            **({"round": _plain(comparison.round)} if comparison.round else {}),
+            **_as_json(comparison),
         }
+        if comparison.round:
+            record["round"] = _as_json(comparison.round)
+        return record
 
     def exhibits(self) -> dict[str, Any]:
+        """Return the variables that the page's template needs besides the comparison and its findings."""
         return comparison_page.exhibits(self.comparison, self.folder) | {"headline": headline_of(self.comparison)}
 
 
@@ -121,7 +132,7 @@ def _answers_beside_the_table(comparison: Comparison, headline: Headline, is_bri
     for answer in words.each_count_once(answers):
         if isinstance(answer.evidence, ArtefactCount):
             line = _line_of_count(answer, answer.evidence, headline, is_brief)
-        elif answer.name == SPEED and not answer.status:
+        elif answer.name == SPEED and not answer.status:  # the table has the speed, unless there is a problem
             line = comparison.speedup.problem if comparison.speedup else ""
         else:
             line = "" if answer.name in in_table else str(answer)
@@ -138,26 +149,29 @@ def _line_of_count(check: Check, count: ArtefactCount, headline: Headline, is_br
     the count. Empty for a small rise in an artefact that the base has too. With `is_brief`, also empty for new but rare
     artefacts other than blank samples."""
     examples = listed(count.as_judged.prompts)
-    row_says_all = check.holds_up and not (count.joint or (check.fault and check.fault.is_suspicion))
-    if count.brief in headline.reason or row_says_all:
+    is_suspicion = check.fault is not None and check.fault.is_suspicion
+    table_says_all = check.holds_up and not count.joint and not is_suspicion
+    if count.brief in headline.reason or table_says_all:
         return f"{count.title}: {examples}"
-    return f"{count.brief}: {examples}" if count.notable or (count.stands_out and not is_brief) else ""
+    if count.notable or (count.stands_out and not is_brief):
+        return f"{count.brief}: {examples}"
+    return ""
 
 
-def _folded(comparison: Comparison) -> list[tuple[str, str]]:
-    """The sections at the end of the Markdown: each heading, and the Markdown below it."""
+def _folded_sections(comparison: Comparison) -> list[tuple[str, str]]:
+    """Return the collapsible sections at the end of the Markdown, each as a heading and the Markdown below it."""
     gates = markdown_table(tables.GATE_HEAD, tables.gate_rows(comparison))
     sections = [("Gates in numbers", f"{gates}\n\n{escape(tables.gate_legend(comparison))}")]
-    risen = []
+    slight_rises = []
     for check, count in comparison.with_evidence(ArtefactCount):
         if count.student > count.base and not (count.notable or check.is_repeat):
-            risen.append(check.text)
-    if risen:
-        sections.append(("Artefacts that rose only slightly", markdown_list(risen)))
+            slight_rises.append(check.text)
+    if slight_rises:
+        sections.append(("Artefacts that rose only slightly", markdown_list(slight_rises)))
     for change in comparison.changes:
         rows = _changed_most(change)
         if rows and comparison.has_prompts:
-            heading = f"Prompts that changed most: {words.with_gate(change.metric)}"  # jobs look for the gate here
+            heading = f"Prompts that changed most: {words.with_gate(change.metric)}"  # CI jobs look for the gate here
             sections.append((heading, markdown_table(["id", "prompt", "base", "student"], rows)))
     origins = [f"{what}: {origin}" for what, origin in tables.origins(comparison)]
     sections.append(("What was compared, and how", markdown_list([*words.background(comparison), *origins])))
@@ -165,41 +179,46 @@ def _folded(comparison: Comparison) -> list[tuple[str, str]]:
 
 
 def _changed_most(change: Change) -> list[list[str]]:
-
-    def row(prompt: PromptChange) -> list[str]:
-        text = prompt.prompt if len(prompt.prompt) <= PROMPT_LENGTH else prompt.prompt[: PROMPT_LENGTH - 1] + "…"
-        return [prompt.id, text, f"{prompt.base:.4g}", f"{prompt.student:.4g}"]
-
-    lost = [p for p in change.prompts if p.loss > 0][:SHOWN_PROMPTS]
-    gained = [p for p in change.prompts if p.loss < 0][-SHOWN_PROMPTS:]
-    return [row(prompt) for prompt in (*lost, *gained)]
+    """Return table rows for the prompts with a metric's greatest losses, followed by those with its greatest gains."""
+    losses = [prompt for prompt in change.prompts if prompt.loss > 0][:SHOWN_PROMPTS]
+    gains = [prompt for prompt in change.prompts if prompt.loss < 0][-SHOWN_PROMPTS:]
+    return [_prompt_row(prompt) for prompt in (*losses, *gains)]
 
 
-def _cases(comparison: Comparison) -> list[Check]:
-    """A test case for each gate and each count against the base."""
-    texts = {answer.name: answer.text for answer in words.current_answers(comparison) if answer.fault is None}
-    cases, headline = [], headline_of(comparison)
-    for check, evidence in comparison.with_evidence(object):
+def _prompt_row(prompt: PromptChange) -> list[str]:
+    text = prompt.prompt if len(prompt.prompt) <= PROMPT_LENGTH else prompt.prompt[: PROMPT_LENGTH - 1] + "…"
+    return [prompt.id, text, f"{prompt.base:.4g}", f"{prompt.student:.4g}"]
+
+
+def _junit_cases(comparison: Comparison) -> list[Check]:
+    """Return each check against the base, with the `text` and the `details` of its test case in JUnit XML."""
+    sentences = {answer.name: answer.text for answer in words.current_answers(comparison) if answer.fault is None}
+    headline = headline_of(comparison)
+    cases = []
+    for check in comparison.checks:
+        if check.since_first:
+            continue
         text, details = check.text, ""
-        if isinstance(evidence, Outcome) and check.status != NOT_MEASURED:
-            text, scale = texts[check.name], comparison.scales.get(check.name, "")
-            details = tables.gate_in_words(evidence, scale)
+        if isinstance(check.evidence, Outcome) and check.status != NOT_MEASURED:
+            text = sentences[check.name]
+            details = tables.gate_in_words(check.evidence, comparison.scales.get(check.name, ""))
         if check.would_fail:
             details = "it would fail, but the gates switch it off"
         if check.holds_up:
-            details = "; ".join(filter(None, [details, f"overall {headline}"]))
-        text = text if check.status == FAILED else f"{text}: {check.status}"
+            details = f"{details}; overall {headline}" if details else f"overall {headline}"
+        if check.status != FAILED:
+            text += f": {check.status}"
         if comparison.round:
             text += f" (after {comparison.round})"
         cases.append(replace(check, text=text, details=details))
     return cases
 
 
-def _plain(part: Any) -> Any:
-    """A comparison or a part of it, in the types and with the keys of JSON."""
+def _as_json(part: Any) -> Any:
+    """Convert a comparison, or any part of it, to lists and dicts with the keys of the JSON."""
     if isinstance(part, tuple | list):
-        return [_plain(item) for item in part]
+        return [_as_json(item) for item in part]
     if not is_dataclass(part):
         return part
     names = RECORDED if isinstance(part, Comparison) else [field.name for field in fields(part)]
-    return {JSON_KEYS.get(name, name): _plain(getattr(part, name)) for name in names if name not in NOT_RECORDED}
+    return {JSON_KEYS.get(name, name): _as_json(getattr(part, name)) for name in names if name not in NOT_RECORDED}

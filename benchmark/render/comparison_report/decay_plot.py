@@ -29,20 +29,31 @@ class DecayPlot:
 
 def decay_plot(comparison: Comparison) -> DecayPlot | None:
     """The median curves of both models; None unless the comparison names decay."""
-    results, student = comparison.results, comparison.results.samples[1]
-    is_named = any(count.name == DRIFTING and count.notable for count in comparison.faults)
-    decay = decaying(student) if is_named and has_decay_curves(results) else None
+    results = comparison.results
+    reports_decay = any(count.name == DRIFTING and count.notable for count in comparison.faults)
+    if not reports_decay or not has_decay_curves(results):
+        return None
+    _, student_samples = results.samples
+    decay = decaying(student_samples)
     if decay is None:
         return None
-    worst, curves, strips = int(decay.excess.argmax()), {}, {}
-    for side, saved, rows in ("base", results.base, student.partners), ("student", results.student, student.rows):
-        length, unit = duration_of(rows[worst])
-        median = np.median([curve for curve in map(decay.kind.curve, rows) if curve is not None], axis=0)
-        curves[f"{side}: {saved.name}"] = (length * TIMES).tolist(), median.tolist()
+
+    worst = int(decay.excess.argmax())  # the index of the student's clip that decays most
+    sides = [
+        ("base", results.base, student_samples.partners),  # the base's clip for each of the student's clips
+        ("student", results.student, student_samples.rows),
+    ]
+    curves, strips = {}, {}
+    for side, saved, clips in sides:
+        length, time_unit = duration_of(clips[worst])
+        clip_curves = [decay.kind.curve(clip) for clip in clips]
+        median = np.median([curve for curve in clip_curves if curve is not None], axis=0)
+        curves[f"{side}: {saved.name}"] = (length * TIMES).tolist(), median.tolist()  # TIMES run from 0 to 1
         try:
-            frames = preview_of(saved.file_of(rows[worst])).strip
+            frames = preview_of(saved.file_of(clips[worst])).strip
         except UserError:
-            continue  # the gallery says why
-        strips[f"{side}: {rows[worst]['file']}"] = picture_uri(side_by_side(list(frames)))
+            continue  # the page's gallery says why the clip cannot be shown
+        strips[f"{side}: {clips[worst]['file']}"] = picture_uri(side_by_side(list(frames)))
+    # The mark is where the decay typically sets in. `length` and `time_unit` are those of the student's worst clip.
     plot = time_plot(curves, 2 * decay.kind.limit, mark=decay.onset * length)
-    return DecayPlot(plot, f"{decay.kind.unit} in the median clip, by {unit}", strips)
+    return DecayPlot(plot, f"{decay.kind.unit} in the median clip, by {time_unit}", strips)

@@ -32,57 +32,62 @@ def advice_for(comparisons: Mapping[str, Comparison], command: str, pace: float)
     """One thing to do about each model that did not pass. Models that get the same advice share a line. `command` has
     just made the results, at this `pace`."""
     labels_by_advice: dict[str, list[str]] = {}
-    covered_by = _covered_by(comparisons, command)
+    neediest = _neediest_of_benchmark(comparisons, command)
     for label in comparisons:
-        if advice := next_step(comparisons[covered_by.get(label, label)], command, pace, ways=1):
+        comparison = comparisons[neediest.get(label, label)]
+        if advice := next_step(comparison, command, pace, max_remedies=1):
             labels_by_advice.setdefault(advice, []).append(label)
     if len(comparisons) == 1:
         return [f"What to do: {advice}" for advice in labels_by_advice]
     return [f"What to do for {', '.join(labels)}: {advice}" for advice, labels in labels_by_advice.items()]
 
 
-def _covered_by(comparisons: Mapping[str, Comparison], command: str) -> dict[str, str]:
-    """One benchmark has one --seeds, so the model that needs the most seeds sets the advice. Returns that model's label
-    for each model of the benchmark that needs more seeds."""
+def _neediest_of_benchmark(comparisons: Mapping[str, Comparison], command: str) -> dict[str, str]:
+    """Map each model that needs more seeds to the model of the same benchmark that needs the most, both by label.
+
+    A benchmark has a single --seeds, so all its undecided models get the advice of that neediest model.
+    """
     seeds = {label: advised_seeds(comparison) for label, comparison in comparisons.items()}
     undecided = [label for label in seeds if seeds[label]]
-    covered_by: dict[str, str] = {}
-    for labels in grouped(undecided, lambda label: command_for_both(comparisons[label], command)).values():
-        covered_by |= dict.fromkeys(labels, max(labels, key=seeds.__getitem__))
-    return covered_by
+    labels_by_command = grouped(undecided, lambda label: command_for_both(comparisons[label], command))
+    neediest: dict[str, str] = {}
+    for labels in labels_by_command.values():
+        neediest |= dict.fromkeys(labels, max(labels, key=lambda label: seeds[label]))
+    return neediest
 
 
 def against_undistilled(rows: Sequence[ModelRow]) -> list[str]:
     """What training gained: a sentence for each model against the cheapest undistilled baseline that keeps as much,
     and one sentence for all models that no baseline matches."""
-    undistilled = [row for row in rows if is_undistilled(row.saved.result)]
-    if not undistilled:
+    baselines = [row for row in rows if is_undistilled(row.saved.result)]
+    if not baselines:
         return []
     models = [row for row in rows if not is_undistilled(row.saved.result) and row.status != FAILED]
     sentences, unmatched = [], []
     for model in models:
-        equals = [row for row in undistilled if keeps_as_much(row, model)]
-        if equals:
-            cheapest = min(equals, key=_calls)
+        as_good = [baseline for baseline in baselines if keeps_as_much(baseline, model)]
+        if as_good:
+            cheapest = min(as_good, key=_nfe)
             gain = speedup(cheapest.speed, model.speed) or "not timed"
             rival = f"{cheapest.label}, the cheapest undistilled baseline that keeps as much"
-            rival += "" if any(SHARPNESS in topic for topic in model.kept) else " (but sharpness was not measured)"
+            if not any(SHARPNESS in topic for topic in model.kept):
+                rival += " (but sharpness was not measured)"
             sentences.append(f"{model.label} against {rival}: {gain}")
         else:
             unmatched.append(model.label)
     if unmatched:
-        most = max(map(_calls, undistilled))
+        most = max(map(_nfe, baselines))
         sentences.append(f"No undistilled baseline with up to {most} NFE keeps as much as {' or '.join(unmatched)}.")
     return sentences
 
 
-def keeps_as_much(row: ModelRow, model: ModelRow) -> bool:
+def keeps_as_much(baseline: ModelRow, model: ModelRow) -> bool:
     """Whether `row` has not failed, and keeps as much as `model` in every topic, including sharpness, up to
     SHARE_TOLERANCE. A share of `model` above 100 % counts as 100 %."""
-    if row.status == FAILED:
+    if baseline.status == FAILED:
         return False
     for topic, kept in model.kept.items():
-        if topic not in row.kept or row.kept[topic].share < min(kept.share, 1) - SHARE_TOLERANCE:
+        if topic not in baseline.kept or baseline.kept[topic].share < min(kept.share, 1) - SHARE_TOLERANCE:
             return False
     return True
 
@@ -91,7 +96,9 @@ def warn_of_fast_base(overview: Overview) -> None:
     """Warn if the base looks like the faster model, because all shares and verdicts are then reversed."""
     base, *others = overview.rows
     for row in others:
-        if not is_undistilled(row.saved.result) and (evidence := _looks_faster(base, row)):
+        if is_undistilled(row.saved.result):
+            continue
+        if evidence := _why_base_looks_faster(base, row):
             warn(
                 f"the base {base.label} looks like the faster model ({evidence}); to judge the others against "
                 f"{row.label}, add --base {shlex.quote(row.label)}"
@@ -99,37 +106,43 @@ def warn_of_fast_base(overview: Overview) -> None:
             return
 
 
-def _looks_faster(base: ModelRow, other: ModelRow) -> str:
-    """What suggests that the base is the faster of two models; empty if nothing does."""
-    if _calls(base) and _calls(other):
-        return f"{_calls(base)} NFE against {_calls(other)}" if _calls(base) < _calls(other) else ""
+def _why_base_looks_faster(base: ModelRow, other: ModelRow) -> str:
+    """Return what suggests that the base is faster than the `other` model, or "" if nothing does.
+
+    The NFE decides if both models have one. Next comes a clear difference in time, and last which model is a teacher.
+    """
+    if _nfe(base) and _nfe(other):
+        return f"{_nfe(base)} NFE against {_nfe(other)}" if _nfe(base) < _nfe(other) else ""
     if base.speed and other.speed:
-        seconds, other_seconds = base.speed.unbatched().seconds, other.speed.unbatched().seconds
-        if other_seconds > CLEARLY_SLOWER * seconds:
-            return f"{rounded(seconds)} s a sample against {rounded(other_seconds)}"
-        if seconds > CLEARLY_SLOWER * other_seconds:
+        base_seconds, other_seconds = base.speed.unbatched().seconds, other.speed.unbatched().seconds
+        if other_seconds > CLEARLY_SLOWER * base_seconds:
+            return f"{rounded(base_seconds)} s a sample against {rounded(other_seconds)}"
+        if base_seconds > CLEARLY_SLOWER * other_seconds:
             return ""
     if is_teacher(other.saved.result) and not is_teacher(base.saved.result):
         return f"only {other.label} is known to be a teacher"
     return ""
 
 
-def _calls(row: ModelRow) -> int:
+def _nfe(row: ModelRow) -> int:
+    """Return the model's network evaluations per sample, or 0 if they are not known."""
     return nfe_of(row.saved.result)
 
 
 def differences(comparison: Comparison) -> list[str]:
     """How two results differ in each metric that has no share in the table, a line each."""
     lines = []
-    for change in map(words.leading, further_changes(comparison)):
+    for change in map(words.with_leading_row, further_changes(comparison)):
         if not (change.judged.interval or change.judged.stopped > 0):
             continue
         line = f"{title(change.metric)}: {words.change_words(change)}"
-        is_guard = spec_in(comparison.results.student.result, change.metric).is_guard
-        if comparison.fails_on_quality and change.losses[1] < 0 and not is_guard:
+        _, most_loss = change.losses
+        is_clear_gain = most_loss < 0
+        measures_quality = spec_in(comparison.results.student.result, change.metric).is_guard
+        if comparison.fails_on_quality and is_clear_gain and not measures_quality:
             line += f", but {words.ARTEFACT_CAVEAT}"
-        lost = [prompt.id for prompt in change.prompts[:NAMED_PROMPTS] if prompt.loss > 0]
-        if change.metric == LIKENESS and lost:  # the page has no values of this metric, since it belongs to two results
-            line += f"; least in {', '.join(lost)}"
+        worst = [prompt.id for prompt in change.prompts[:NAMED_PROMPTS] if prompt.loss > 0]
+        if change.metric == LIKENESS and worst:  # it belongs to two results, so the page has no values of this metric
+            line += f"; least in {', '.join(worst)}"
         lines.append(line)
     return lines

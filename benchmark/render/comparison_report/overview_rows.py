@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from ...judge import Verdict
@@ -26,7 +26,7 @@ from .overview_notes import advice_for, against_undistilled, differences
 
 def model_rows(results: Mapping[str, SavedResult], verdicts: Mapping[str, Verdict]) -> list[ModelRow]:
     """The row of the base, which is the first result, and a row for each verdict."""
-    base_label, base = next(iter(results.items()))
+    (base_label, base), *_ = results.items()
     students = [label for label in verdicts if len(verdicts) == 1 or not is_undistilled(results[label].result)]
     columns = share_columns(verdicts[label].comparison for label in students or verdicts)
     rows = [ModelRow(base_label, base, BASE)]
@@ -36,72 +36,10 @@ def model_rows(results: Mapping[str, SavedResult], verdicts: Mapping[str, Verdic
     return rows
 
 
-def overview_with_sentences(
-    base_row: ModelRow, rows: list[ModelRow], verdicts: Mapping[str, Verdict], command: str, started: float | None
-) -> Overview:
-    """The rows with the headlines above them, and the notes and the advice below. `command` is the benchmark that has
-    just made the results, and `started` is when it began."""
-    base_label, base = base_row.label, base_row.saved
-    results = [row.saved for row in (base_row, *rows)]
-    comparisons = {label: verdict.comparison for label, verdict in verdicts.items()}
-    side_by_side = {base_label: base}
-    for row in rows:
-        side_by_side[row.label] = with_ids_of_base(row.saved, base, comparisons[row.label])
-
-    subjects = [row for row in rows if row.has_answer]
-    answers, script_lines = [], []
-    for row in subjects:
-        comparison = comparisons[row.label]
-        both = f"{row.label} against {base_label}"
-        answers.append(
-            _answer(row.label, comparison) if row.status else Answer(f"{both}: {gained_and_kept(comparison)}")
-        )
-        if gates := failed_gates(comparison):
-            script_lines.append(f"{row.label}: {row.verdict}: {', '.join(map(words.with_gate, gates))}")
-        if row.status and len(subjects) == 1:
-            calls = comparison.speedup.nfe_in_words("calls") if comparison.speedup else ""
-            script_lines.append(f"{both}: {calls or row.verdict}")
-
-    notes = against_undistilled(rows)
-    if any(saved.result.stopped_early for saved in results):
-        notes.append(f"{EARLY_STOP[0].upper()}{EARLY_STOP[1:]}.")
-    judged = {row.label: comparisons[row.label] for row in subjects or rows if row.status}
-    return Overview(
-        rows=[base_row, *rows],
-        answers=answers,
-        artefacts=artefact_table(side_by_side, comparisons),
-        side_by_side=side_by_side,
-        notes=notes,
-        advice=advice_for(judged, command, pace_of(results, started) if started else 0.0),
-        gates=next((verdict.own_gates for verdict in verdicts.values()), ""),
-        script_lines=script_lines,
-        intervals=list(dict.fromkeys(map(about_intervals, judged.values()))),
-    )
-
-
-def _answer(label: str, comparison: Comparison) -> Answer:
-    headline = headline_of(comparison)
-    return Answer(headline.about(label), [remark.text for remark in headline.remarks])
-
-
 def _row(label: str, base: SavedResult, student: SavedResult, verdict: Verdict, has_answer: bool) -> ModelRow:
     """A model's row: its verdict, what it keeps of the base, and what else a reader has to know."""
-    comparison, aligned = verdict.comparison, verdict.aligned
-    details = []
-    if not verdict.status:
-        details += [f"no verdict: {verdict.refusal}", *words.artefacts_in_brief(comparison)]
-    elif not has_answer:
-        headline = headline_of(comparison)
-        details += [str(headline), *(remark.text for remark in headline.remarks)]
-    details += beside_the_shares(comparison)
-    caveats = " ".join(comparison.caveats) if verdict.status else ""
-    details += [note for note in aligned.noise_notes if note not in caveats]
-    if aligned.results.unpaired_seeds:
-        details.append("its shares and its verdict rest on the seeds that both sides have")
-    if not is_undistilled(student.result):  # its name has its solver
-        details += other_sampling(base.result, student.result)
-    if comparison.speedup and comparison.speedup.problem:
-        details.append(comparison.speedup.problem)
+    comparison = verdict.comparison
+    details = _details(base, student, verdict, has_answer)
     base_ids = ids_in_base(base, comparison)
     return ModelRow(
         label,
@@ -116,3 +54,77 @@ def _row(label: str, base: SavedResult, student: SavedResult, verdict: Verdict, 
         has_answer=has_answer,
         evidence={base_ids.get(key, key): reason for key, reason in opening_evidence(comparison).items()},
     )
+
+
+def _details(base: SavedResult, student: SavedResult, verdict: Verdict, has_answer: bool) -> list[str]:
+    """Return what a reader has to know about a model that neither its cells nor a headline above the table say."""
+    comparison, aligned = verdict.comparison, verdict.aligned
+    details = []
+    if not verdict.status:
+        details += [f"no verdict: {verdict.refusal}", *words.artefacts_in_brief(comparison)]
+    elif not has_answer:
+        headline = headline_of(comparison)
+        details += [str(headline), *(remark.text for remark in headline.remarks)]
+    details += beside_the_shares(comparison)
+    said_by_headline = " ".join(comparison.caveats) if verdict.status else ""
+    details += [note for note in aligned.noise_notes if note not in said_by_headline]
+    if aligned.results.unpaired_seeds:
+        details.append("its shares and its verdict rest on the seeds that both sides have")
+    if not is_undistilled(student.result):  # the name of an undistilled baseline already has its solver
+        details += other_sampling(base.result, student.result)
+    if comparison.speedup and comparison.speedup.problem:
+        details.append(comparison.speedup.problem)
+    return details
+
+
+def overview_with_sentences(
+    base_row: ModelRow, rows: list[ModelRow], verdicts: Mapping[str, Verdict], command: str, started: float | None
+) -> Overview:
+    """The rows with the headlines above them, and the notes and the advice below. `command` is the benchmark that has
+    just made the results, and `started` is when it began."""
+    base_label, base = base_row.label, base_row.saved
+    results = [row.saved for row in (base_row, *rows)]
+    comparisons = {label: verdict.comparison for label, verdict in verdicts.items()}
+    side_by_side = {base_label: base}  # all results, with the same ids for samples that belong together
+    for row in rows:
+        side_by_side[row.label] = with_ids_of_base(row.saved, base, comparisons[row.label])
+
+    students = [row for row in rows if row.has_answer]
+    answers = [_answer(row, base_label, comparisons[row.label]) for row in students]
+    script_lines = _script_lines(students, base_label, comparisons)
+    notes = against_undistilled(rows)
+    if any(saved.result.stopped_early for saved in results):
+        notes.append(f"{EARLY_STOP[0].upper()}{EARLY_STOP[1:]}.")
+    judged = {row.label: comparisons[row.label] for row in students or rows if row.status}
+    return Overview(
+        rows=[base_row, *rows],
+        answers=answers,
+        artefacts=artefact_table(side_by_side, comparisons),
+        side_by_side=side_by_side,
+        notes=notes,
+        advice=advice_for(judged, command, pace_of(results, started) if started else 0.0),
+        gates=next((verdict.own_gates for verdict in verdicts.values()), ""),  # all verdicts have the same gates
+        script_lines=script_lines,
+        intervals=list(dict.fromkeys(map(about_intervals, judged.values()))),
+    )
+
+
+def _answer(row: ModelRow, base_label: str, comparison: Comparison) -> Answer:
+    """Return a student's headline with its remarks. Without a verdict, it says what the student gains and keeps."""
+    if not row.status:
+        return Answer(f"{row.label} against {base_label}: {gained_and_kept(comparison)}")
+    headline = headline_of(comparison)
+    return Answer(headline.about(row.label), [remark.text for remark in headline.remarks])
+
+
+def _script_lines(students: Sequence[ModelRow], base_label: str, comparisons: Mapping[str, Comparison]) -> list[str]:
+    """Return the lines that scripts look for: each student's failed gates, and the saving in NFE of a sole student."""
+    lines = []
+    for row in students:
+        comparison = comparisons[row.label]
+        if gates := failed_gates(comparison):
+            lines.append(f"{row.label}: {row.verdict}: {', '.join(map(words.with_gate, gates))}")
+        if row.status and len(students) == 1:
+            calls = comparison.speedup.nfe_in_words("calls") if comparison.speedup else ""
+            lines.append(f"{row.label} against {base_label}: {calls or row.verdict}")
+    return lines

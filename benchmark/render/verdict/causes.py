@@ -19,6 +19,11 @@ from .words import each_count_once, notable_counts
 SINCE_FIRST = " since the first baseline"
 
 
+def since_words(check: Check) -> str:
+    """Return SINCE_FIRST for a check against the first baseline, and "" for a check against the base."""
+    return SINCE_FIRST if check.since_first else ""
+
+
 def ranked_failures(comparison: Comparison) -> list[Check]:
     """The failed checks in order of importance: samples that are missing, show nothing or stand still; artefacts in
     most samples, which a viewer sees first; the suite's main metrics; other artefacts; sharpness; unspecific damage;
@@ -28,20 +33,39 @@ def ranked_failures(comparison: Comparison) -> list[Check]:
 
 
 def _rank(check: Check, suite: str) -> tuple[int, int]:
-    if not isinstance(check.evidence, ArtefactCount) or check.fault is None:
-        return 2 if is_the_question(check.name, suite) else 4 if check.name == SHARPNESS else 6, 0
+    """Return the key by which a failure is sorted. Within a rank, the most frequent artefact comes first.
+
+    0  samples that are missing, show nothing or stand still, and other faults that bring about further failures
+    1  artefacts in most samples, which a viewer sees first
+    2  the suite's main metrics
+    3  other artefacts
+    4  sharpness
+    5  unspecific damage
+    6  the other gates
+    """
+    if not isinstance(check.evidence, ArtefactCount) or check.fault is None:  # a gate
+        if is_main_metric(check.name, suite):
+            return 2, 0
+        return (4, 0) if check.name == SHARPNESS else (6, 0)
     if check.fault.is_root_cause or check.name in TOTAL_FAILURES:
-        return 0, -check.evidence.student
-    return 1 if is_in_most_samples(check) else 5 if check.fault.is_catch_all else 3, -check.evidence.student
+        rank = 0
+    elif is_in_most_samples(check):
+        rank = 1
+    elif check.fault.is_catch_all:
+        rank = 5
+    else:
+        rank = 3
+    return rank, -check.evidence.student
 
 
 def open_checks(comparison: Comparison) -> list[Check]:
+    """Return the failed and undecided checks that keep the comparison from passing."""
     return [check for check in comparison.checks if check.holds_up and not check.is_repeat]
 
 
 def leading_count(comparison: Comparison) -> tuple[Check, ArtefactCount] | None:
     """The count that an undecided comparison is about, if it has one. Visible artefacts come before any estimate."""
-    for check in *open_checks(comparison), *notable_counts(comparison):
+    for check in [*open_checks(comparison), *notable_counts(comparison)]:
         if isinstance(check.evidence, ArtefactCount):
             return check, check.evidence
     return None
@@ -52,18 +76,25 @@ def ranked_estimates(comparison: Comparison) -> list[Estimate]:
     estimates = []
     for check in open_checks(comparison):
         if judged := judged_change(check, comparison):
-            estimates.append(estimate_of(*judged, SINCE_FIRST * check.since_first))
-    return sorted(estimates, key=lambda e: (-e.concern, not is_the_question(e.change.metric, comparison.suite)))
+            change, outcome, source = judged
+            estimates.append(estimate_of(change, outcome, source, since_words(check)))
+
+    def rank(estimate: Estimate) -> tuple[int, bool]:
+        return -estimate.concern, not is_main_metric(estimate.change.metric, comparison.suite)
+
+    return sorted(estimates, key=rank)
 
 
 def judged_change(check: Check, comparison: Comparison) -> tuple[Change, Outcome, Comparison] | None:
     """The change that a gate has judged, its outcome, and the comparison that has both. None for a count, for the
     speed, and if the gate could not be judged."""
-    judged = comparison.first if check.since_first else comparison
-    if judged is None or not isinstance(check.evidence, Outcome) or not check.evidence.rows:
+    source = comparison.first if check.since_first else comparison
+    if source is None or not isinstance(check.evidence, Outcome) or not check.evidence.rows:
         return None
-    change = next((c for c in judged.changes if c.metric == check.name and c.n and not c.problem), None)
-    return (change, check.evidence, judged) if change else None
+    for change in source.changes:
+        if change.metric == check.name and change.n and not change.problem:
+            return change, check.evidence, source
+    return None
 
 
 def doubtful_prompts(comparison: Comparison) -> tuple[list[str], str]:
@@ -72,24 +103,31 @@ def doubtful_prompts(comparison: Comparison) -> tuple[list[str], str]:
     if not comparison.has_prompts:
         return [], ""
     if leading := leading_count(comparison):
-        count = leading[1].as_judged
-        return [] if count.name == MISSING else list(count.prompts), f"{comparison.results.what} that {count.says}"
-    for estimate in ranked_estimates(comparison)[:1]:
-        if worst := _worst_prompt(estimate.change, comparison):
-            where = f" {AT_EQUAL_CONTRAST}" if estimate.change.judged.name == AT_EQUAL_CONTRAST else ""
-            return [worst], f"greatest loss of {estimate.topic}{where}"
-    return [], ""
+        _, count = leading
+        count = count.as_judged
+        prompts = [] if count.name == MISSING else list(count.prompts)
+        return prompts, f"{comparison.results.what} that {count.says}"
+    estimates = ranked_estimates(comparison)
+    if not estimates:
+        return [], ""
+    estimate = estimates[0]
+    worst = _worst_prompt(estimate.change, comparison)
+    if not worst:
+        return [], ""
+    qualifier = f" {AT_EQUAL_CONTRAST}" if estimate.change.judged.name == AT_EQUAL_CONTRAST else ""
+    return [worst], f"greatest loss of {estimate.topic}{qualifier}"
 
 
 def _worst_prompt(change: Change, comparison: Comparison) -> str:
     """The prompt with the greatest loss in the change's judged row; empty if none has lost anything."""
     losses = {prompt.id: prompt.loss for prompt in change.prompts}
-    if change.judged.name == MEAN:
+    if change.judged.name == MEAN:  # the mean flow depends on absolute losses, not on ratios
         losses = {prompt.id: prompt.base - prompt.student for prompt in change.prompts if prompt.loss > 0}
-    gains = contrast_gain(comparison.results, list(losses)) if change.judged.name == AT_EQUAL_CONTRAST else None
-    if gains is not None:  # the losses are logarithms, and sharpness grows with the square of the contrast
-        losses = {key: losses[key] + 2 * math.log(gain) for key, gain in zip(losses, gains, strict=True)}
-    worst = max(losses, key=losses.__getitem__, default="")
+    elif change.judged.name == AT_EQUAL_CONTRAST:
+        gains = contrast_gain(comparison.results, list(losses))
+        if gains is not None:  # the losses are logarithms, and sharpness grows with the square of the contrast
+            losses = {key: losses[key] + 2 * math.log(gain) for key, gain in zip(losses, gains, strict=True)}
+    worst = max(losses, key=lambda key: losses[key], default="")
     return worst if worst and losses[worst] > 0 else ""
 
 
@@ -101,8 +139,8 @@ def is_in_most_samples(check: Check) -> bool:
     return 2 * (count.student - count.base) > count.of
 
 
-def is_the_question(metric: str, suite: str) -> bool:
-    """Whether a metric measures what the suite asks about."""
+def is_main_metric(metric: str, suite: str) -> bool:
+    """Return whether a metric measures what the suite asks about, as optical flow does for the motion suite."""
     if suite == DIVERSITY.name:
         return metric in (*TOPICS[suite], SIMILARITY, "seeds_alike") or compares_seeds(metric)
     if suite in (MOTION.name, FIRST_FRAMES):

@@ -26,6 +26,7 @@ from .causes import (
     open_checks,
     ranked_estimates,
     ranked_failures,
+    since_words,
 )
 from .key_numbers import Concern, Estimate, estimate_of, failure_words, kept_words, plain_title
 from .next_step import advised_seeds
@@ -33,8 +34,8 @@ from .words import with_and
 
 MAX_WORDS = 25
 OPENING = "motion: student against base: FAILED"  # what precedes a reason in the longest form of a headline
-NAMED_COUNTS = 3  # further counts of artefacts are listed by their titles alone
-LARGE_GAP = 0.1  # share of the student's frames or prompts
+NAMED_COUNTS = 3  # so many further failed counts get a remark each; the rest are listed by their titles alone
+LARGE_GAP = 0.1  # if more than this share of the student's frames or prompts is missing, the headline says so
 VERDICT_VERBS = {PASSED: "passed", UNDECIDED: "is undecided", FAILED: "FAILED"}
 
 
@@ -71,9 +72,13 @@ class Headline:
 
 
 def headline_of(comparison: Comparison) -> Headline:
-    write = {FAILED: _failed, UNDECIDED: _undecided, PASSED: _passed}[comparison.verdict]
-    headline = write(comparison)
-    if comparison.passed and (not_run := not_run_in_brief(comparison.results.student.result)):
+    """Return the headline for the comparison's verdict. A pass also says which paper metrics did not run."""
+    if comparison.verdict == FAILED:
+        return _failed(comparison)
+    if comparison.verdict == UNDECIDED:
+        return _undecided(comparison)
+    headline = _passed(comparison)
+    if not_run := not_run_in_brief(comparison.results.student.result):
         return replace(headline, remarks=[Remark(not_run), *headline.remarks])
     return headline
 
@@ -90,7 +95,8 @@ def with_summary(comparison: Comparison) -> Comparison:
             answers.append(words.line_of(answer))
     first_line = headline.in_full(comparison)
     if gates := failed_gates(comparison):  # scripts look for these names in this line
-        first_line += f"; failed gate{'s' * (len(gates) > 1)} {', '.join(gates)}"
+        noun = "gates" if len(gates) > 1 else "gate"
+        first_line += f"; failed {noun} {', '.join(gates)}"
     return replace(comparison, first=first, summary=(first_line, *caveats, *answers))
 
 
@@ -99,35 +105,36 @@ def failed_gates(comparison: Comparison) -> list[str]:
     return list(dict.fromkeys(check.name for check in comparison.failed_checks if isinstance(check.evidence, Outcome)))
 
 
-def _fits(reason: str) -> bool:
-    return len(f"{OPENING}{reason}".split()) <= MAX_WORDS
-
-
-def _fullest(*reasons: str) -> str:
-    """The first reason that fits, or else the last."""
-    return next(filter(_fits, reasons), reasons[-1])
-
-
-def _after_round(comparison: Comparison) -> str:
-    return f" after {comparison.round}" if comparison.round else ""
-
-
-def _gap(comparison: Comparison, conjunction: str) -> str:
-    """A clause on missing frames or prompts, if enough are missing to explain the numbers; otherwise empty."""
-    gaps = [caveat.claim for caveat in missing_parts(comparison.results) if caveat.share > LARGE_GAP]
-    return f", {conjunction} {gaps[0]}" if gaps else ""
+# The headline of a comparison that failed.
 
 
 def _failed(comparison: Comparison) -> Headline:
+    """Name the most important failure, and leave the other failures to the remarks."""
     cause, *others = ranked_failures(comparison)
-    after, since = _after_round(comparison), SINCE_FIRST * cause.since_first
-    full = f": {_failure(cause, comparison)}{since}"
+    after, since = _after_round(comparison), since_words(cause)
+    failure = f": {_describe_failure(cause, comparison)}{since}"
     if isinstance(cause.evidence, Outcome):
-        clause = _gap(comparison, "and")
+        addition = _missing_clause(comparison, "and")
     else:
-        clause = _second_artefact(others[0]) if others else ""
-    reason = _fullest(after + full + clause, after + full, full, f"{after} on {words.check_title(cause)}{since}")
+        addition = _second_artefact(others[0]) if others else ""
+    title_only = f"{after} on {words.check_title(cause)}{since}"
+    reason = _fullest(after + failure + addition, after + failure, failure, title_only)
     return Headline(FAILED, reason, [*_further_failures(others, cause), *_remarks(comparison)])
+
+
+def _describe_failure(check: Check, comparison: Comparison) -> str:
+    """Say why a check failed, such as "5 of 10 clips stand still"."""
+    if isinstance(check.evidence, ArtefactCount):
+        return check.evidence.brief
+    if judged := judged_change(check, comparison):
+        change, outcome, source = judged
+        if change.judged.status == FAILED:
+            return failure_words(change, outcome, source)
+        estimate = estimate_of(change, outcome, source)  # a non-inferior gate fails without a proven loss
+        return f"{estimate.neutral_words}; {counted(estimate.n, comparison.units)} cannot prove it non-inferior"
+    if check.name == SPEED and comparison.speedup and comparison.speedup.denoising is not None:
+        return "it is not as fast as the gates require"
+    return f"its {plain_title(check.name)} cannot be judged"
 
 
 def _second_artefact(check: Check) -> str:
@@ -137,30 +144,23 @@ def _second_artefact(check: Check) -> str:
     return f", and {check.evidence.student} show {check.evidence.title}"
 
 
-def _failure(check: Check, comparison: Comparison) -> str:
-    if isinstance(check.evidence, ArtefactCount):
-        return check.evidence.brief
-    judged = judged_change(check, comparison)
-    if judged and judged[0].judged.status == FAILED:
-        return failure_words(*judged)
-    if judged:  # a non-inferior gate fails without a proven loss
-        estimate = estimate_of(*judged)
-        return f"{estimate.neutral_words}; {counted(estimate.n, comparison.units)} cannot prove it non-inferior"
-    if check.name == SPEED and comparison.speedup and comparison.speedup.denoising is not None:
-        return "it is not as fast as the gates require"
-    return f"its {plain_title(check.name)} cannot be judged"
-
-
 def _further_failures(failures: Sequence[Check], cause: Check) -> list[Remark]:
     """Remarks on the failures other than `cause`: one for each of the first artefact counts, and one for the rest."""
     current = [check for check in failures if not check.since_first]
-    counts = [check for check in current if isinstance(check.evidence, ArtefactCount)][:NAMED_COUNTS]
-    known = {check.name for check in (cause, *current)}
-    titles = [words.check_title(check) for check in current if check not in counts]
-    titles += [words.check_title(c) + SINCE_FIRST for c in failures if c.since_first and c.name not in known]
+    named_counts = [check for check in current if isinstance(check.evidence, ArtefactCount)][:NAMED_COUNTS]
+    titles = [words.check_title(check) for check in current if check not in named_counts]
+    mentioned = {check.name for check in (cause, *current)}
+    for check in failures:
+        if check.since_first and check.name not in mentioned:
+            titles.append(words.check_title(check) + SINCE_FIRST)
     texts = [f"it also fails on {with_and(titles)}"] if titles else []
-    texts += [f"also failed: {check.evidence.brief}" for check in counts if isinstance(check.evidence, ArtefactCount)]
+    for check in named_counts:
+        assert isinstance(check.evidence, ArtefactCount)
+        texts.append(f"also failed: {check.evidence.brief}")
     return [Remark(text, is_shown_below=True) for text in texts]
+
+
+# The headline of a comparison that passed.
 
 
 def _passed(comparison: Comparison) -> Headline:
@@ -171,40 +171,66 @@ def _passed(comparison: Comparison) -> Headline:
     with_figure = f"{after}: {figure}" if figure else after
     if not remarks:
         return Headline(PASSED, with_figure, [])
-    whole = with_and([remark.text for remark in remarks])
-    if _fits(f"{with_figure}, but {whole}"):
-        return Headline(PASSED, f"{with_figure}, but {whole}", [])
+    all_remarks = with_and([remark.text for remark in remarks])
+    if _fits(f"{with_figure}, but {all_remarks}"):
+        return Headline(PASSED, f"{with_figure}, but {all_remarks}", [])
 
-    unchanged = [Remark(words.UNCHANGED)] * is_unchanged
-    if _fits(f"{after}, but {whole}"):
-        return Headline(PASSED, f"{after}, but {whole}", unchanged)
-    caveats = sum(not remark.is_tone for remark in remarks)  # they precede the tone
-    for named in range(caveats, 0, -1):
-        short = with_and(list(dict.fromkeys(remark.short or remark.text for remark in remarks[:named])))
-        reason = f"{after}, but {short}" + ", among other caveats" * (named < caveats)
+    # The figure has no room beside the remarks. That the student is unchanged must still be said, below the headline.
+    unchanged = [Remark(words.UNCHANGED)] if is_unchanged else []
+    if _fits(f"{after}, but {all_remarks}"):
+        return Headline(PASSED, f"{after}, but {all_remarks}", unchanged)
+    if all(remark.is_tone for remark in remarks):
+        return Headline(PASSED, with_figure, [*remarks, *unchanged])
+    reason, left_over = _short_caveats(after, remarks)
+    return Headline(PASSED, reason, [*left_over, *unchanged])
+
+
+def _short_caveats(after: str, remarks: Sequence[Remark]) -> tuple[str, Sequence[Remark]]:
+    """Return a reason with as many caveats as fit in their short forms, and the remarks that must still follow it.
+
+    The reason begins with `after`. A caveat that it names without the cause follows again in full.
+    """
+    caveats = [remark for remark in remarks if not remark.is_tone]  # they precede the remark on tone
+    for count in range(len(caveats), 0, -1):
+        short_forms = dict.fromkeys(caveat.short or caveat.text for caveat in caveats[:count])
+        reason = f"{after}, but {with_and(list(short_forms))}"
+        if count < len(caveats):
+            reason += ", among other caveats"
         if _fits(reason):
-            with_causes = [remark for remark in remarks[:named] if remark.short]
-            return Headline(PASSED, reason, [*with_causes, *remarks[named:], *unchanged])
-    return Headline(PASSED, f"{after}, but with caveats" if caveats else with_figure, [*remarks, *unchanged])
+            shortened = [caveat for caveat in caveats[:count] if caveat.short]
+            return reason, [*shortened, *remarks[count:]]
+    return f"{after}, but with caveats", remarks
+
+
+# The headline of an undecided comparison.
 
 
 def _undecided(comparison: Comparison) -> Headline:
     """What was seen, and why that decides nothing. Visible artefacts come before an estimate."""
     estimates = ranked_estimates(comparison)
-    if count := leading_count(comparison):
-        return _undecided_with_count(*count, estimates, comparison)
-    if not estimates:
-        return Headline(UNDECIDED, _without_estimate(open_checks(comparison), comparison), _remarks(comparison))
+    if leading := leading_count(comparison):
+        check, count = leading
+        return _undecided_with_count(check, count, estimates, comparison)
+    if estimates:
+        return _undecided_with_estimate(estimates, comparison)
+    return Headline(UNDECIDED, _without_estimate(open_checks(comparison), comparison), _remarks(comparison))
 
-    worst, others = estimates[0], _still_open(estimates[1:], said=estimates[:1])
-    endings, gap = _too_few(worst.n, comparison), _gap(comparison, "but")
+
+def _undecided_with_estimate(estimates: Sequence[Estimate], comparison: Comparison) -> Headline:
+    """Quote the most worrying of the `estimates`, and say that the prompts are too few."""
+    worst = estimates[0]
+    other_estimates = _also_undecided(estimates[1:], in_headline=[worst])
+    ending_with_but, *short_endings = _too_few_endings(worst.n, comparison)
+    missing = _missing_clause(comparison, "but")
     tone = [] if worst.is_from_contrast else words.tone_changes(comparison)
-    if tone:  # a viewer sees it at once, so nothing "looks fine"
-        reason = _fullest(*(f": {worst.neutral_words}, with {tone[0]}{gap}{ending}" for ending in endings[1:]))
+    if tone:  # a viewer sees a change of tone at once, so the headline must not say that anything "looks fine"
+        seen = f": {worst.neutral_words}, with {tone[0]}{missing}"
+        reason = _fullest(*(seen + ending for ending in short_endings))
         if _fits(reason):
-            return Headline(UNDECIDED, reason, [*_remarks(comparison, tone[1:]), *others])
-    reason = _fullest(*(f": {worst.words}{gap}{ending}" for ending in endings[bool(gap) :]))
-    return Headline(UNDECIDED, reason, [*_remarks(comparison), *others])
+            return Headline(UNDECIDED, reason, [*_remarks(comparison, tone[1:]), *other_estimates])
+    endings = short_endings if missing else [ending_with_but, *short_endings]  # one "but" is enough
+    reason = _fullest(*(f": {worst.words}{missing}{ending}" for ending in endings))
+    return Headline(UNDECIDED, reason, [*_remarks(comparison), *other_estimates])
 
 
 def _undecided_with_count(
@@ -213,24 +239,26 @@ def _undecided_with_count(
     """The headline of an undecided comparison with an artefact count. If the artefact has its own advice, the headline
     asks for a look at the samples, not for more prompts. A count that passed shares the headline with a loss that seems
     to exceed its margin."""
-    seen = count.brief + SINCE_FIRST * check.since_first
-    seen += _gap(comparison, "and")
+    seen = count.brief + since_words(check) + _missing_clause(comparison, "and")
     remarks = [remark for remark in _remarks(comparison) if remark.text != count.brief]
     if not check.holds_up and estimates and estimates[0].concern >= Concern.POSSIBLE:
-        loss = f"{estimates[0].words}; too few {comparison.units}"
+        worst = estimates[0]
+        loss = f"{worst.words}; too few {comparison.units}"
         reason = _fullest(f": {seen}, and {loss}", f": {seen}; {loss}")
         if _fits(reason):
-            return Headline(UNDECIDED, reason, [*remarks, *_still_open(estimates[1:], said=estimates[:1])])
-    if check.holds_up and check.fault and check.fault.advice:
+            return Headline(UNDECIDED, reason, [*remarks, *_also_undecided(estimates[1:], in_headline=[worst])])
+    if check.holds_up and check.fault and check.fault.advice:  # more prompts would not decide such a count
         endings = [f"; look at the {comparison.results.what}"]
     else:
-        _, *endings = _too_few(max((change.n for change in comparison.changes), default=0), comparison)
-        endings.insert(0, f", so look at them{endings[0]}")
+        prompt_count = max((change.n for change in comparison.changes), default=0)
+        _, *short_endings = _too_few_endings(prompt_count, comparison)
+        endings = [f", so look at them{short_endings[0]}", *short_endings]
     reason = _fullest(*(f": {seen}{ending}" for ending in (*endings, "")))
-    return Headline(UNDECIDED, reason, [*remarks, *_still_open(estimates)])
+    return Headline(UNDECIDED, reason, [*remarks, *_also_undecided(estimates)])
 
 
 def _without_estimate(checks: Sequence[Check], comparison: Comparison) -> str:
+    """Return the reason for an undecided verdict whose open `checks` have neither a count nor an estimate."""
     if not checks:
         return ": no gate has measured anything"
     if checks[0].name == SPEED and comparison.speedup and comparison.speedup.doubt:
@@ -239,25 +267,65 @@ def _without_estimate(checks: Sequence[Check], comparison: Comparison) -> str:
     return _fullest(f"{_after_round(comparison)}: {checks[0].text}", f" on {titles}")
 
 
-def _still_open(estimates: Sequence[Estimate], said: Sequence[Estimate] = ()) -> list[Remark]:
-    """A remark on each estimate. It names its metric if its topic has been mentioned, also by the estimates that the
-    headline has `said`. A probable loss is worth a line although the table has it."""
-    remarks, topics = [], {estimate.topic for estimate in said}
+def _also_undecided(estimates: Sequence[Estimate], in_headline: Sequence[Estimate] = ()) -> list[Remark]:
+    """Return a remark on each of the `estimates`. A probable loss is worth a line although the table shows it too.
+
+    Several metrics share a topic such as "diversity", and their estimates could seem to contradict each other. So once
+    the headline or a remark has mentioned a topic, later remarks on that topic name their metric.
+    """
+    remarks = []
+    mentioned_topics = {estimate.topic for estimate in in_headline}
     for estimate in estimates:
-        metric = plain_title(estimate.change.metric)
-        text = f"{metric}, {words.change_words(estimate.change)}" if estimate.topic in topics else estimate.words
+        text = estimate.words
+        if estimate.topic in mentioned_topics:
+            text = f"{plain_title(estimate.change.metric)}, {words.change_words(estimate.change)}"
         remarks.append(Remark(f"also undecided: {text}", is_shown_below=estimate.concern < Concern.PROBABLE))
-        topics.add(estimate.topic)
+        mentioned_topics.add(estimate.topic)
     return remarks
 
 
-def _too_few(count: int, comparison: Comparison) -> list[str]:
-    """Endings that say that `count` prompts are too few, and how many seeds would do; the fullest first."""
+def _too_few_endings(count: int, comparison: Comparison) -> list[str]:
+    """Return endings that say that `count` prompts are too few, from the fullest down to an empty ending.
+
+    Only the first ending begins with "but". The first two also say how many seeds to try, if more seeds are advised.
+    """
     too_few = f"{counted(count, comparison.units)} {'is not enough' if count == 1 else 'are too few'}"
     seeds = advised_seeds(comparison)
-    enough = f" (try {seeds} seeds)" if seeds else ""
-    in_brief = f"; too few {comparison.units}"
-    return [f", but {too_few} to be sure{enough}", f"; {too_few}{enough}", f"; {too_few}", in_brief, ""]
+    try_seeds = f" (try {seeds} seeds)" if seeds else ""
+    return [
+        f", but {too_few} to be sure{try_seeds}",
+        f"; {too_few}{try_seeds}",
+        f"; {too_few}",
+        f"; too few {comparison.units}",
+        "",
+    ]
+
+
+# What the headlines of all verdicts share.
+
+
+def _fits(reason: str) -> bool:
+    """Return whether a headline with this reason has at most MAX_WORDS words."""
+    return len(f"{OPENING}{reason}".split()) <= MAX_WORDS
+
+
+def _fullest(*reasons: str) -> str:
+    """The first reason that fits, or else the last."""
+    for reason in reasons:
+        if _fits(reason):
+            return reason
+    return reasons[-1]
+
+
+def _after_round(comparison: Comparison) -> str:
+    """Return a clause on how far sampling got, if the student was sampled in rounds with --until-decided."""
+    return f" after {comparison.round}" if comparison.round else ""
+
+
+def _missing_clause(comparison: Comparison, conjunction: str) -> str:
+    """Return a clause on missing frames or prompts, or "" if too few are missing to explain the numbers."""
+    claims = [caveat.claim for caveat in missing_parts(comparison.results) if caveat.share > LARGE_GAP]
+    return f", {conjunction} {claims[0]}" if claims else ""
 
 
 def _remarks(comparison: Comparison, tone: Sequence[str] | None = None) -> list[Remark]:
@@ -274,6 +342,8 @@ def _remarks(comparison: Comparison, tone: Sequence[str] | None = None) -> list[
         remarks.append(Remark(switched_off))
     for caveat, claim in zip(comparison.caveats, comparison.short_caveats, strict=True):
         remarks.append(Remark(caveat, claim))
-    if changes := words.tone_changes(comparison) if tone is None else tone:
-        remarks.append(Remark(f"it has {with_and(changes)}", is_shown_below=True, is_tone=True))
+    if tone is None:
+        tone = words.tone_changes(comparison)
+    if tone:
+        remarks.append(Remark(f"it has {with_and(tone)}", is_shown_below=True, is_tone=True))
     return remarks

@@ -20,8 +20,8 @@ class Concern(IntEnum):
 
     FINE = 0  # within half of the margin
     BORDERLINE = 1  # within the margin
-    POSSIBLE = 2  # beyond the margin, but the interval includes no loss
-    PROBABLE = 3  # beyond the margin, and some loss is shown
+    POSSIBLE = 2  # beyond the margin, but the interval leaves open whether there is any loss
+    PROBABLE = 3  # beyond the margin, and the interval shows some loss
 
 
 @dataclass(frozen=True)
@@ -39,9 +39,9 @@ class Estimate:
     @property
     def topic(self) -> str:
         """What its words call the metric, such as "motion". Several metrics are about "diversity"."""
-        return (
-            "diversity" if _is_similarity(self.change) else _topic_noun(self.change) or plain_title(self.change.metric)
-        )
+        if _is_similarity(self.change):
+            return "diversity"
+        return _topic_noun(self.change) or plain_title(self.change.metric)
 
 
 def plain_title(metric: str) -> str:
@@ -52,20 +52,100 @@ def plain_title(metric: str) -> str:
 def kept_words(comparison: Comparison) -> str:
     """Such as "it keeps 96 % of the motion (92 to 103)", of the first topic with a gate; empty if no share is known."""
     for noun, change in by_noun(comparison, TABLE_NOUNS).items():
-        kept = share_kept(change) if change.judged.status else None
-        if kept and not (change.metric == SHARPNESS and kept.share > 1) and not comparison.same_files:
+        has_gate = bool(change.judged.status)
+        kept = share_kept(change) if has_gate else None
+        if kept is None or comparison.same_files:
+            continue
+        is_sharper = change.metric == SHARPNESS and kept.share > 1
+        if not is_sharper:
             return f"it keeps {share_words(noun, change, kept)}"
     return ""
 
 
-def is_from_contrast(change: Change, outcome: Outcome) -> bool:
-    """Whether less contrast explains a loss of sharpness: at equal contrast, most of the loss is gone, and the rest is
-    within the margin."""
-    plain, at_equal_contrast = change.by_row("").judged, change.by_row(AT_EQUAL_CONTRAST).judged
-    if at_equal_contrast.name != AT_EQUAL_CONTRAST or plain.status == PASSED or -plain.change <= outcome.margin / 2:
-        return False
-    rest = max(0.0, -at_equal_contrast.change)
-    return rest <= outcome.margin and 1 + plain.change < (1 - rest) ** 2
+def failure_words(change: Change, outcome: Outcome, comparison: Comparison) -> str:
+    """Such as "it keeps only 48 % of the motion (39 to 62)", or "its steadiness fell by 0.07 (0.06 to 0.09)"."""
+    change = words.with_leading_row(change)
+    noun, kept = _topic_noun(change), share_kept(change)
+    if noun and kept:
+        loss = f"it keeps only {share_words(noun, change, kept)}"
+        contrast = _contrast_behind(change, outcome, comparison)
+        if contrast is None or not words.is_clear(contrast):
+            return loss
+        tone = words.tone_words(contrast)
+        return f"it has {tone}, so {loss}" if contrast.change < 0 else f"with {tone}, {loss}"
+    verb = "fell" if change.direction == "higher" else "rose"
+    figure = f"{plain_title(change.metric)} {verb} by {_size(change)} {_qualifier(change)}({words.loss_range(change)})"
+    return f"it lost diversity: {figure}" if _is_similarity(change) else f"its {figure}"
+
+
+def estimate_of(change: Change, outcome: Outcome, comparison: Comparison, since: str = "") -> Estimate:
+    """The estimate of an undecided gate's leading row. `since` follows the figure."""
+    change = words.with_leading_row(change)
+    loss = next(row.loss for row in outcome.rows if row.name == change.judged.name)
+    concern = _concern(loss, outcome.margin, change)
+    contrast = _contrast_behind(change, outcome, comparison)
+    if change.has_still_base:
+        text = neutral_text = words.STILL_BASE
+    elif contrast and contrast.change < 0:
+        has, lowers = ("has", "lowers") if words.is_clear(contrast) else ("may have", "would lower")
+        text = neutral_text = f"it {has} {words.tone_words(contrast)}, which {lowers} its {_topic_noun(change)}{since}"
+    else:
+        text, neutral_text = _about_change(change, since, concern)
+    if contrast and contrast.change > 0:
+        text = neutral_text = f"with {words.tone_words(contrast)}, {neutral_text}"
+    row_has_most_prompts = 2 * change.judged.n > change.n  # a row may skip prompts that stand still
+    n = change.n if row_has_most_prompts else change.judged.n
+    return Estimate(change, n, concern, text, neutral_text, is_from_contrast=contrast is not None)
+
+
+def _concern(loss: float, margin: float, change: Change) -> Concern:
+    if loss > margin:
+        least_loss, _ = change.losses
+        return Concern.PROBABLE if least_loss > 0 else Concern.POSSIBLE
+    return Concern.BORDERLINE if loss > margin / 2 else Concern.FINE
+
+
+def _about_change(change: Change, since: str, concern: Concern) -> tuple[str, str]:
+    """Return the words and the neutral words of an Estimate, as a share of the base if the metric has a share."""
+    noun, share = _topic_noun(change), _share(change)
+    suffix = f" {_qualifier(change)}".rstrip() + since
+    if not noun or share is None:
+        return _about_difference(change, suffix, concern)
+    if change.judged.name == TYPICAL:  # "typical motion" is shorter than "motion in the typical prompt"
+        return _about_share(f"typical {noun}", share, since, concern)
+    return _about_share(noun, share, suffix, concern)
+
+
+def _about_share(noun: str, share: float, suffix: str, concern: Concern) -> tuple[str, str]:
+    """The words and the neutral words for a share of the base."""
+    percent = f"{100 * share:.0f} %"
+    if concern >= Concern.POSSIBLE:
+        lost = "probably lost" if concern == Concern.PROBABLE else "may have lost"
+        text = f"it {lost} {100 * (1 - share):.0f} % of the {noun}{suffix}"
+        return text, text
+    if share > LARGE_CHANGE:
+        text = f"it shows no loss of {noun} ({percent} of the base's{suffix})"
+        return text, f"it has {percent} of the {noun}{suffix}"
+    judgement = "looks fine" if concern == Concern.FINE else "is borderline"
+    return f"its {noun} {judgement} ({percent} kept{suffix})", f"it keeps {percent} of the {noun}{suffix}"
+
+
+def _about_difference(change: Change, suffix: str, concern: Concern) -> tuple[str, str]:
+    """The words and the neutral words for a change that cannot be given as a share of the base."""
+    name, size = plain_title(change.metric), _size(change)
+    past, participle = ("fell", "fallen") if change.judged.change < 0 else ("rose", "risen")
+    judgement = "looks fine" if concern == Concern.FINE else "is borderline"
+    signed = amount(change.judged.change, change.scale, DIGITS, sign="+")
+    neutral_text = f"its {name} {past} by {size}{suffix}"
+    if _is_similarity(change):
+        lost = "probably lost" if concern == Concern.PROBABLE else "may have lost"
+        finding = f"it {lost} diversity" if concern >= Concern.POSSIBLE else f"its diversity {judgement}"
+        return f"{finding} ({name} {signed}{suffix})", neutral_text
+    if concern >= Concern.POSSIBLE:
+        verb = f"probably {past}" if concern == Concern.PROBABLE else f"may have {participle}"
+        text = f"its {name} {verb} by {size}{suffix}"
+        return text, text
+    return f"its {name} {judgement} ({signed}{suffix})", neutral_text
 
 
 def _contrast_behind(change: Change, outcome: Outcome, comparison: Comparison) -> Judged | None:
@@ -76,84 +156,25 @@ def _contrast_behind(change: Change, outcome: Outcome, comparison: Comparison) -
         return None
     if contrast.change < 0:
         return contrast if is_from_contrast(change, outcome) else None
-    is_hidden = -change.by_row("").judged.change <= outcome.margin / 2 < -change.judged.change
-    return contrast if is_hidden and contrast.change > 0 and change.judged.name == AT_EQUAL_CONTRAST else None
+    if contrast.change > 0 and change.judged.name == AT_EQUAL_CONTRAST:
+        plain_loss = -change.by_row("").judged.change
+        loss_at_equal_contrast = -change.judged.change
+        if plain_loss <= outcome.margin / 2 < loss_at_equal_contrast:
+            return contrast
+    return None
 
 
-def failure_words(change: Change, outcome: Outcome, comparison: Comparison) -> str:
-    """Such as "it keeps only 48 % of the motion (39 to 62)", or "its steadiness fell by 0.07 (0.06 to 0.09)"."""
-    change = words.leading(change)
-    noun, kept = _topic_noun(change), share_kept(change)
-    if noun and kept:
-        loss = f"it keeps only {share_words(noun, change, kept)}"
-        contrast = _contrast_behind(change, outcome, comparison)
-        if contrast is None or not words.is_clear(contrast):
-            return loss
-        tone = words.tone_words(contrast)
-        return f"it has {tone}, so {loss}" if contrast.change < 0 else f"with {tone}, {loss}"
-    fell = "fell" if change.direction == "higher" else "rose"
-    figure = f"{plain_title(change.metric)} {fell} by {_size(change)} {_where(change)}({words.loss_range(change)})"
-    return f"it lost diversity: {figure}" if _is_similarity(change) else f"its {figure}"
-
-
-def estimate_of(change: Change, outcome: Outcome, comparison: Comparison, since: str = "") -> Estimate:
-    """The estimate of an undecided gate's leading row. `since` follows the figure."""
-    change = words.leading(change)
-    loss = next(row.loss for row in outcome.rows if row.name == change.judged.name)
-    concern, contrast = _concern(loss, outcome.margin, change), _contrast_behind(change, outcome, comparison)
-    noun, share = _topic_noun(change), _share(change)
-    where = f" {_where(change)}".rstrip() + since
-    if change.has_still_base:
-        texts = (words.STILL_BASE,) * 2
-    elif contrast and contrast.change < 0:
-        has, lowers = ("has", "lowers") if words.is_clear(contrast) else ("may have", "would lower")
-        texts = (f"it {has} {words.tone_words(contrast)}, which {lowers} its {noun}{since}",) * 2
-    elif noun and share is not None and change.judged.name == TYPICAL:  # shorter than "in the typical prompt"
-        texts = _about_share(f"typical {noun}", share, since, concern)
-    elif noun and share is not None:
-        texts = _about_share(noun, share, where, concern)
-    else:
-        texts = _about_difference(change, where, concern)
-    if contrast and contrast.change > 0:
-        texts = (f"with {words.tone_words(contrast)}, {texts[1]}",) * 2
-    n = change.n if 2 * change.judged.n > change.n else change.judged.n  # a row may skip prompts that stand still
-    return Estimate(change, n, concern, *texts, is_from_contrast=contrast is not None)
-
-
-def _concern(loss: float, margin: float, change: Change) -> Concern:
-    if loss > margin:
-        return Concern.PROBABLE if change.losses[0] > 0 else Concern.POSSIBLE
-    return Concern.BORDERLINE if loss > margin / 2 else Concern.FINE
-
-
-def _about_share(noun: str, share: float, where: str, concern: Concern) -> tuple[str, str]:
-    """The words and the neutral words for a share of the base."""
-    percent = f"{100 * share:.0f} %"
-    if concern >= Concern.POSSIBLE:
-        lost = "probably lost" if concern == Concern.PROBABLE else "may have lost"
-        text = f"it {lost} {100 * (1 - share):.0f} % of the {noun}{where}"
-        return text, text
-    if share > LARGE_CHANGE:
-        return f"it shows no loss of {noun} ({percent} of the base's{where})", f"it has {percent} of the {noun}{where}"
-    looks = "looks fine" if concern == Concern.FINE else "is borderline"
-    return f"its {noun} {looks} ({percent} kept{where})", f"it keeps {percent} of the {noun}{where}"
-
-
-def _about_difference(change: Change, where: str, concern: Concern) -> tuple[str, str]:
-    """The words and the neutral words for a change that cannot be given as a share of the base."""
-    name, size = plain_title(change.metric), _size(change)
-    fell, fallen = ("fell", "fallen") if change.judged.change < 0 else ("rose", "risen")
-    looks = "looks fine" if concern == Concern.FINE else "is borderline"
-    signed = amount(change.judged.change, change.scale, DIGITS, sign="+")
-    if _is_similarity(change):
-        lost = "probably lost" if concern == Concern.PROBABLE else "may have lost"
-        seen = f"it {lost} diversity" if concern >= Concern.POSSIBLE else f"its diversity {looks}"
-        return f"{seen} ({name} {signed}{where})", f"its {name} {fell} by {size}{where}"
-    if concern >= Concern.POSSIBLE:
-        verb = f"probably {fell}" if concern == Concern.PROBABLE else f"may have {fallen}"
-        text = f"its {name} {verb} by {size}{where}"
-        return text, text
-    return f"its {name} {looks} ({signed}{where})", f"its {name} {fell} by {size}{where}"
+def is_from_contrast(change: Change, outcome: Outcome) -> bool:
+    """Whether less contrast explains a loss of sharpness: at equal contrast, most of the loss is gone, and the rest is
+    within the margin."""
+    plain, at_equal_contrast = change.by_row("").judged, change.by_row(AT_EQUAL_CONTRAST).judged
+    if at_equal_contrast.name != AT_EQUAL_CONTRAST:  # the metric has no such row
+        return False
+    if plain.status == PASSED or -plain.change <= outcome.margin / 2:  # there is no loss to explain
+        return False
+    remaining_loss = max(0.0, -at_equal_contrast.change)
+    is_mostly_gone = 1 + plain.change < (1 - remaining_loss) ** 2  # over half of the loss, on a logarithmic scale
+    return remaining_loss <= outcome.margin and is_mostly_gone
 
 
 def _is_similarity(change: Change) -> bool:
@@ -169,13 +190,16 @@ def _topic_noun(change: Change) -> str:
 
 
 def _share(change: Change) -> float | None:
-    unit = 1.0 if change.scale == Ratio.name else change.base
-    return max(0.0, 1 + change.judged.change / unit) if unit > 0 else None
+    """Return the judged row's estimate as a share of the base, or None if the base's value is not positive."""
+    base = 1.0 if change.scale == Ratio.name else change.base  # a ratio is already relative to the base
+    return max(0.0, 1 + change.judged.change / base) if base > 0 else None
 
 
 def _size(change: Change) -> str:
+    """Format the judged row's change without its sign, such as "36 %"."""
     return amount(abs(change.judged.change), change.scale, DIGITS)
 
 
-def _where(change: Change) -> str:
+def _qualifier(change: Change) -> str:
+    """Return the words that name the judged row, such as "at equal contrast ", or "" for a plain row."""
     return ROW_WORDS.get(change.judged.name, "")

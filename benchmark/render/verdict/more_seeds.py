@@ -23,17 +23,17 @@ from . import words
 MAX_ADVISED_SEEDS = 16
 #: Nor does it ask for more samples than those seeds make of the 220 prompts of the largest suite.
 MAX_ADVISED_SAMPLES = 220 * MAX_ADVISED_SEEDS
-BENCH = re.compile(r"(python -m )?pdmd(\.exe)? bench\b")
+BENCH_COMMAND = re.compile(r"(python -m )?pdmd(\.exe)? bench\b")
 SEEDS_OPTION = re.compile(r" --seeds[ =]\d+")
 
 
 def seeds_needed(comparison: Comparison) -> int:
     """About how many seeds would decide the gates with the same prompts; 0 if seeds cannot. More seeds only help as far
     as the losses vary by chance and not by prompt."""
-    by_prompt = comparison.results.readable[1]
-    if len(by_prompt) < MIN_PROMPTS or not comparison.has_prompts:
+    prompt_count = _prompt_count(comparison)
+    if prompt_count < MIN_PROMPTS or not comparison.has_prompts:
         return 0
-    return math.ceil(_seeds_now(comparison) * comparison.prompts_needed / len(by_prompt))
+    return math.ceil(_seeds_now(comparison) * comparison.prompts_needed / prompt_count)
 
 
 def next_seeds(comparison: Comparison) -> int:
@@ -47,39 +47,52 @@ def next_seeds(comparison: Comparison) -> int:
 
 def is_out_of_reach(comparison: Comparison) -> bool:
     """Whether a verdict would take more samples than anybody is advised to make."""
-    if not comparison.has_prompts:
-        return comparison.suite != UNCONDITIONAL or words.needed(comparison) > MAX_IMAGES
-    return comparison.prompts_needed * _seeds_now(comparison) > MAX_ADVISED_SAMPLES
+    if comparison.has_prompts:
+        return comparison.prompts_needed * _seeds_now(comparison) > MAX_ADVISED_SAMPLES
+    return comparison.suite != UNCONDITIONAL or words.number_needed(comparison) > MAX_IMAGES
+
+
+def _prompt_count(comparison: Comparison) -> int:
+    """Return the number of prompts whose samples can be read in both results."""
+    _, student_samples_by_prompt = comparison.results.readable
+    return len(student_samples_by_prompt)
+
+
+def _seeds_now(comparison: Comparison) -> int:
+    """Return the smallest number of samples that were compared for any prompt."""
+    _, student_samples_by_prompt = comparison.results.readable
+    return min(map(len, student_samples_by_prompt.values()), default=1)
 
 
 def pace_of(results: Iterable[SavedResult], started: float) -> float:
     """The seconds that a benchmark needs to generate and measure one more sample of each model, estimated from the
     `results` that it has made since the time `started`. 0 if it made no new sample."""
-    sampling, new = [], []
+    sampling_seconds, new_samples = [], []  # one entry for each model
     for saved in results:
         if saved.result.speed and not saved.result.is_baseline:
             files = [saved.home / row["file"] for row in saved.items]
-            sampling.append(saved.result.speed.seconds)
-            new.append(sum(file.is_file() and file.stat().st_mtime >= started for file in files))
-    if not any(new):
+            sampling_seconds.append(saved.result.speed.seconds)
+            new_samples.append(sum(file.is_file() and file.stat().st_mtime >= started for file in files))
+    if not any(new_samples):
         return 0.0
     elapsed = time.time() - started
-    costs = np.add(sampling, max(0.0, elapsed - np.dot(new, sampling)) / sum(new))
-    return float(elapsed * costs.sum() / np.dot(new, costs))  # several ranks take less time than their samples cost
+    overhead = max(0.0, elapsed - np.dot(new_samples, sampling_seconds)) / sum(new_samples)
+    cost_per_sample = np.add(sampling_seconds, overhead)
+    total_cost = np.dot(new_samples, cost_per_sample)
+    # Several ranks take less time than their samples cost, so the costs are scaled to the time that has passed.
+    return float(elapsed * cost_per_sample.sum() / total_cost)
 
 
 def time_for(comparison: Comparison, seeds: int, pace: float) -> str:
     """How long the further `seeds` take at a benchmark's `pace`, such as "about 4 min". Without a pace, only the time
     of sampling is known. Empty if a model was not timed."""
-    samples = (seeds - _seeds_now(comparison)) * len(comparison.results.readable[1])
-    base, student = comparison.results.base.result.speed, comparison.results.student.result.speed
+    further_samples = (seeds - _seeds_now(comparison)) * _prompt_count(comparison)
     if pace:
-        return f"about {duration(samples * pace)}"
-    return f"sampling alone takes {duration(samples * (base.seconds + student.seconds))}" if base and student else ""
-
-
-def _seeds_now(comparison: Comparison) -> int:
-    return min(map(len, comparison.results.readable[1].values()), default=1)
+        return f"about {duration(further_samples * pace)}"
+    base, student = comparison.results.base.result.speed, comparison.results.student.result.speed
+    if base and student:
+        return f"sampling alone takes {duration(further_samples * (base.seconds + student.seconds))}"
+    return ""
 
 
 def command_for_both(comparison: Comparison, running: str = "") -> str:
@@ -91,7 +104,9 @@ def command_for_both(comparison: Comparison, running: str = "") -> str:
     have_same_name = base.result.model == student.result.model  # the models of one run never do
     if have_same_name or base.result.provenance.get("command") != recorded:
         return ""
-    return running or (recorded if _is_found_here(base) and _is_found_here(student) else "")
+    if running:
+        return running
+    return recorded if _is_found_here(base) and _is_found_here(student) else ""
 
 
 def _is_found_here(saved: SavedResult) -> bool:
@@ -105,7 +120,7 @@ def _is_found_here(saved: SavedResult) -> bool:
 def how_to_add_seeds(seeds: int, command: str, cost: str = "") -> str:
     """The advice to repeat a benchmark with this many seeds, whose time is the `cost`. If `command` is a
     `pdmd bench` command, the advice ends with its new form."""
-    cost = cost and f" ({cost})"
-    if BENCH.match(command):
-        return f"sample more seeds{cost}: {SEEDS_OPTION.sub('', command)} --seeds {seeds}"
-    return f"repeat the benchmark of both models with --seeds {seeds}, or seeds={seeds} in Python{cost}"
+    in_brackets = f" ({cost})" if cost else ""
+    if BENCH_COMMAND.match(command):
+        return f"sample more seeds{in_brackets}: {SEEDS_OPTION.sub('', command)} --seeds {seeds}"
+    return f"repeat the benchmark of both models with --seeds {seeds}, or seeds={seeds} in Python{in_brackets}"

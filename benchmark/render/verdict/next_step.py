@@ -16,32 +16,20 @@ from .causes import doubtful_prompts, leading_count, ranked_failures
 from .more_seeds import command_for_both, how_to_add_seeds, is_out_of_reach, next_seeds, time_for
 from .remedies import remedy
 from .sampler_notes import has_other_noise
-from .words import check_title, more_prompts, needed
+from .words import check_title, more_prompts, number_needed
 
 
-def next_step(comparison: Comparison, command: str = "", pace: float = 0.0, ways: int | None = None) -> str:
+def next_step(comparison: Comparison, command: str = "", pace: float = 0.0, max_remedies: int | None = None) -> str:
     """One line that says what to do about the headline's failure, or about an undecided verdict. Empty if it passed.
     `command` is the benchmark that has just made the student's result, at this `pace`. `ways` limits the number of
     a failure's remedies."""
     if comparison.is_unfinished:
         return "continue its benchmark with --until-decided, against this base and with these gates"
+    if comparison.verdict == FAILED:
+        return _after_failure(comparison, max_remedies)
     if comparison.verdict == UNDECIDED:
         return _advice_on_counts(comparison) or _look_and_decide(comparison, command, pace)
-    if comparison.verdict != FAILED:
-        return ""
-    if comparison.failed == [SPEED]:
-        return "time both in one benchmark on an idle device (--with-teacher); or lower min_speedup"
-    if {"content", "stranger"} & set(comparison.failed) and comparison.results.pairing_advice:
-        return comparison.results.pairing_advice
-    failures = ranked_failures(comparison)
-    for check in failures:
-        if check.fault and check.fault.is_root_cause and not check.since_first:
-            return check.fault.advice
-    cause = next(check for check in failures if check.name != SPEED)
-    if isinstance(cause.evidence, Outcome) and cause.evidence.bound is None:
-        unjudged = f"measure {check_title(cause)} in the same way for both models, or take out its gate"
-        return more_prompts(comparison) if cause.evidence.rows else unjudged
-    return _diagnosis(cause, comparison, ways) or _where_to_look(cause, comparison)
+    return ""
 
 
 def advised_seeds(comparison: Comparison) -> int:
@@ -51,50 +39,53 @@ def advised_seeds(comparison: Comparison) -> int:
     return next_seeds(comparison)
 
 
-def _look_and_decide(comparison: Comparison, command: str, pace: float) -> str:
-    """The advice for an undecided verdict: which samples to look at, what their artefact would mean, and how to get a
-    verdict. A benchmark that more seeds will decide needs no look, unless it has an artefact."""
-    to_decide = _before_more_samples(comparison) or _more_samples(comparison, command, pace)
-    prompts, reason = doubtful_prompts(comparison)
-    leading = leading_count(comparison)
-    if not prompts or (advised_seeds(comparison) and not leading):
-        return to_decide
-    look = f"look at {listed(prompts)} ({reason})"
-    if leading and (diagnosis := _diagnosis(leading[0], comparison, ways=1)):
-        look += f". If you see it too, {diagnosis}"
-    return f"{look}. {to_decide[0].upper()}{to_decide[1:]}"
+# The advice after a failure.
 
 
-def _diagnosis(cause: Check, comparison: Comparison, ways: int | None) -> str:
+def _after_failure(comparison: Comparison, max_remedies: int | None) -> str:
+    """Return the advice for the most important failure, unless wrong pairs or a root cause may explain it."""
+    if comparison.failed == [SPEED]:
+        return "time both in one benchmark on an idle device (--with-teacher); or lower min_speedup"
+    shows_other_prompts = "content" in comparison.failed or "stranger" in comparison.failed
+    if shows_other_prompts and comparison.results.pairing_advice:  # the files may be paired wrongly
+        return comparison.results.pairing_advice
+    failures = ranked_failures(comparison)
+    for check in failures:
+        if check.fault and check.fault.is_root_cause and not check.since_first:
+            return check.fault.advice
+    cause = next(check for check in failures if check.name != SPEED)
+    if isinstance(cause.evidence, Outcome) and cause.evidence.bound is None:  # the gate failed without an interval
+        if cause.evidence.rows:  # it has values, but too few
+            return more_prompts(comparison)
+        return f"measure {check_title(cause)} in the same way for both models, or take out its gate"
+    return _diagnosis(cause, comparison, max_remedies) or _where_to_look(cause, comparison)
+
+
+def _diagnosis(cause: Check, comparison: Comparison, max_remedies: int | None) -> str:
     """What a loss or an artefact says about the student, and what to try; empty if nothing is known."""
     if cause.fault and cause.fault.advice:
         return cause.fault.advice
     if _is_accelerated_base(comparison) and not (cause.fault and cause.fault.is_from_training):
         return SAME_SCENES_ADVICE
-    return remedy(cause.name, comparison.results.student.result, ways)
+    return remedy(cause.name, comparison.results.student.result, max_remedies)
 
 
 def _where_to_look(gate: Check, comparison: Comparison) -> str:
     """The advice for a failed gate without a diagnosis."""
-    judged = comparison.first if gate.since_first and comparison.first else comparison
-    change = next(change for change in judged.changes if change.metric == gate.name)
+    source = comparison.first if gate.since_first and comparison.first else comparison
+    change = next(change for change in source.changes if change.metric == gate.name)
     worst = [prompt.id for prompt in change.prompts if prompt.loss > 0]
     return f"look at the samples whose {check_title(gate)} changed most for the worse: {listed(worst)}"
 
 
-def _before_more_samples(comparison: Comparison) -> str:
-    """The advice for an undecided verdict that does not need more samples, or not yet; empty if there is none."""
-    if advice := _advice_on_counts(comparison) or _how_to_convert(comparison):
-        return advice
-    if comparison.has_prompts and comparison.results.has_other_seed_count:
-        return f"give both models the same --seeds{_then_accept(comparison)}"
-    if comparison.has_prompts and _is_accelerated_base(comparison):
-        base, student = comparison.results.rows
-        differ_in_length = any(base[key]["frames"] != student[key]["frames"] for key in base.keys() & student.keys())
-        only_lost_a_frame = differ_in_length and not comparison.results.other_length
-        options = "--same-seed --tolerance 2" + (" --allow length" if only_lost_a_frame else "")
-        return f"{SAME_SCENES}, so add {options}, which judges each pair by the limits for a cache"
-    return ""
+def _is_accelerated_base(comparison: Comparison) -> bool:
+    """Whether the student seems to be its base with a cache, another kernel or fewer bits, and was not trained."""
+    student = comparison.results.student.result
+    is_known_kind = student.generation.get("model", {}).get("kind") == "student" or is_undistilled(student)
+    return comparison.follows_its_base and not is_known_kind
+
+
+# The advice after an undecided verdict.
 
 
 def _advice_on_counts(comparison: Comparison) -> str:
@@ -105,22 +96,42 @@ def _advice_on_counts(comparison: Comparison) -> str:
     return ""
 
 
-def _is_accelerated_base(comparison: Comparison) -> bool:
-    """Whether the student seems to be its base with a cache, another kernel or fewer bits, and was not trained."""
-    student = comparison.results.student.result
-    is_known = student.generation.get("model", {}).get("kind") == "student" or is_undistilled(student)
-    return comparison.follows_its_base and not is_known
+def _look_and_decide(comparison: Comparison, command: str, pace: float) -> str:
+    """The advice for an undecided verdict: which samples to look at, what their artefact would mean, and how to get a
+    verdict. A benchmark that more seeds will decide needs no look, unless it has an artefact."""
+    how_to_decide = _before_more_samples(comparison) or _more_samples(comparison, command, pace)
+    prompts, reason = doubtful_prompts(comparison)
+    artefact = leading_count(comparison)
+    if not prompts or (advised_seeds(comparison) and not artefact):
+        return how_to_decide
+    look = f"look at {listed(prompts)} ({reason})"
+    if artefact:
+        check, _ = artefact
+        if diagnosis := _diagnosis(check, comparison, max_remedies=1):
+            look += f". If you see it too, {diagnosis}"
+    return f"{look}. {how_to_decide[0].upper()}{how_to_decide[1:]}"
 
 
-def _how_to_convert(comparison: Comparison) -> str:
-    """The advice for pairs that were left out for their format; empty if there are none."""
+def _before_more_samples(comparison: Comparison) -> str:
+    """The advice for an undecided verdict that does not need more samples, or not yet; empty if there is none."""
     results = comparison.results
-    return f"to include the pairs that were left out, {results.format_advice}" if results.other_format else ""
+    if advice := _advice_on_counts(comparison):
+        return advice
+    if results.other_format:  # some pairs differ in size or frame rate
+        return f"to include the pairs that were left out, {results.format_advice}"
+    if comparison.has_prompts and results.has_other_seed_count:
+        return f"give both models the same --seeds{_then_accept(comparison)}"
+    if comparison.has_prompts and _is_accelerated_base(comparison):
+        base, student = results.rows
+        differ_in_length = any(base[key]["frames"] != student[key]["frames"] for key in base.keys() & student.keys())
+        only_lost_a_frame = differ_in_length and not results.other_length
+        options = "--same-seed --tolerance 2" + (" --allow length" if only_lost_a_frame else "")
+        return f"{SAME_SCENES}, so add {options}, which judges each pair by the limits for a cache"
+    return ""
 
 
 def _more_samples(comparison: Comparison, command: str, pace: float) -> str:
     """The one way to more samples that will probably turn "undecided" into a verdict."""
-    base, student = comparison.results.base.result, comparison.results.student.result
     if seeds := next_seeds(comparison):
         command = command_for_both(comparison, command)
         cost = time_for(comparison, seeds, pace if command else 0.0)
@@ -129,8 +140,9 @@ def _more_samples(comparison: Comparison, command: str, pace: float) -> str:
         return "no affordable number of samples is likely to decide it, so judge the samples by eye"
     if not comparison.has_prompts:
         return f"{more_prompts(comparison)} (a larger --limit in the benchmark of both models)"
-    has_other = comparison.results.other_noise or has_other_noise(base, student)
-    same_noise = ", from the same noise for both models" if has_other else ""
+    results = comparison.results
+    noise_differs = results.other_noise or has_other_noise(results.base.result, results.student.result)
+    same_noise = ", from the same noise for both models" if noise_differs else ""
     return f"for a verdict, {more_prompts(comparison)}{same_noise}{_where_prompts_are(comparison)}"
 
 
@@ -142,19 +154,36 @@ def _then_accept(comparison: Comparison) -> str:
 
 def _where_prompts_are(comparison: Comparison) -> str:
     """How to get the prompts that are needed, as the end of a sentence. The suite may have too few."""
-    was_guessed = comparison.suite == "motion" and comparison.results.student.may_lack_prompts
-    name = FIRST_FRAMES if was_guessed and comparison.shares_first_frames else comparison.suite
-    suite, used = SUITES.get(name), comparison.results.student.result.generation.get("prompts", {})
-    domain = used["domain"] if suite and used.get("domain") in suite.prompt_files else "open"
-    if suite is None or domain not in suite.prompt_files:
+    student = comparison.results.student
+    suite = SUITES.get(_suite_for_prompts(comparison))
+    if suite is None:
         return ""
+    used_prompts = student.result.generation.get("prompts", {})
+    domain = used_prompts["domain"] if used_prompts.get("domain") in suite.prompt_files else "open"
+    if domain not in suite.prompt_files:
+        return ""
+
     available = len(load_prompts(suite, domain).prompts)
-    of_the_suite = used.get("file") == suite.prompt_files[domain] and used.get("version")
-    too_few = needed(comparison) > available
-    if of_the_suite and used.get("n", available) < available:
-        rest = ", and add your own with --prompts if these do not decide it" if too_few else ""
-        return f": leave out --limit to measure all {available} of the suite{rest}"
-    if of_the_suite and len(comparison.results.student.by_prompt) >= available:
+    suite_is_too_small = number_needed(comparison) > available
+    # A user's file of prompts has version 0, even if it is named like the suite's file.
+    used_suite_prompts = used_prompts.get("file") == suite.prompt_files[domain] and used_prompts.get("version")
+    if used_suite_prompts and used_prompts.get("n", available) < available:
+        addition = ", and add your own with --prompts if these do not decide it" if suite_is_too_small else ""
+        return f": leave out --limit to measure all {available} of the suite{addition}"
+    if used_suite_prompts and len(student.by_prompt) >= available:
         return f": the suite has only these {available}, so give a longer file of your own with --prompts"
-    command = shlex.join(["pdmd", "prompts", suite.name, *(["--domain", domain] if domain != "open" else [])])
-    return f", {'starting with' if too_few else 'which you can pick from'} the suite's {available}: {command}"
+
+    command = ["pdmd", "prompts", suite.name]
+    if domain != "open":
+        command += ["--domain", domain]
+    relation = "starting with" if suite_is_too_small else "which you can pick from"
+    return f", {relation} the suite's {available}: {shlex.join(command)}"
+
+
+def _suite_for_prompts(comparison: Comparison) -> str:
+    """Return the name of the suite whose prompts to recommend, which is usually the comparison's suite.
+
+    For another tool's clips, "motion" is only a guess. If the pairs share their first frames, they are image-to-video.
+    """
+    was_guessed = comparison.suite == "motion" and comparison.results.student.may_lack_prompts
+    return FIRST_FRAMES if was_guessed and comparison.shares_first_frames else comparison.suite

@@ -29,8 +29,8 @@ class Training:
     method: str | None = None
     guidance: float | None = None
     checkpoints: int | None = None
-    finished_rollouts: bool = False  # whether its critic learnt from them
-    shift: float | None = None  # None also if the teacher's scheduler has fixed the steps
+    finished_rollouts: bool = False
+    shift: float | None = None
     t_shift: float = 1.0
 
 
@@ -41,11 +41,13 @@ def remedy(name: str, student: Result, most: int | None = None) -> str:
         return ""
     if is_undistilled(student):
         return f"{diagnosis}: it is an undistilled baseline, so give it more steps, or distil it"
-    candidates = _ways(student, training_of(student)).get(diagnosis)
-    if candidates is None:  # the metric has a sentence of its own
+    candidates = _remedies_by_diagnosis(student, training_of(student)).get(diagnosis)
+    if candidates is None:  # the metric's diagnosis is a sentence that has no list of remedies
         return diagnosis
-    ways = [way for way, applies in candidates.items() if applies][:most]
-    return f"{diagnosis}{': ' if ways else ''}{'; or '.join(ways)} (docs/symptoms.md)"
+    remedies = [text for text, applies in candidates.items() if applies][:most]
+    if not remedies:
+        return f"{diagnosis} (docs/symptoms.md)"
+    return f"{diagnosis}: {'; or '.join(remedies)} (docs/symptoms.md)"
 
 
 def diagnosis_of(name: str) -> str:
@@ -55,37 +57,39 @@ def diagnosis_of(name: str) -> str:
     return FAULTS[name].diagnosis if name in FAULTS else ""
 
 
-def _ways(student: Result, training: Training) -> dict[str, dict[str, bool]]:
-    """For each diagnosis, what to try in this order, and whether it applies to the student."""
-    model, method = student.generation.get("model", {}), training.method
-    is_by_pdmd = model.get("kind") == "student"  # its folder fixes its steps, and it is sampled without CFG
+def _remedies_by_diagnosis(student: Result, training: Training) -> dict[str, dict[str, bool]]:
+    """Return the table {diagnosis: {remedy: whether it applies to this student}}. Remedies are in the order to try."""
+    method = training.method
+    # The folder of a pdmd student fixes its steps, and it is sampled without CFG.
+    is_by_pdmd = student.generation.get("model", {}).get("kind") == "student"
     has_prompts = student.suite not in (UNCONDITIONAL, MIXTURE)
-    was_guided = has_prompts and (training.guidance is None or training.guidance > 1)
-    may_have_earlier = training.checkpoints is None or training.checkpoints > 1
-    than_now = "" if training.guidance is None else f" than {training.guidance:g}"
-    more_fits = " (--set fits=N)" if method else ", if it has a critic"
-    keeps_motion = method in ("phased", "trajectory")
+    has_one_step = student.sampling.steps == 1
+    may_be_guided = has_prompts and (training.guidance is None or training.guidance > 1)
+    may_have_checkpoints = training.checkpoints is None or training.checkpoints > 1
+    method_keeps_motion = method in ("phased", "trajectory")
     is_shifted = (training.shift or 1) > 1
-    lower_guidance = {f"train with a lower guidance{than_now}": was_guided}
-    more_steps = {"give it several steps, with --method phased": student.sampling.steps == 1}
+
+    than_now = "" if training.guidance is None else f" than {training.guidance:g}"
+    how_to_set_fits = " (--set fits=N)" if method else ", if it has a critic"
+    use_sgts = "use --method sgts" if method else "use --method sgts if you used another"
     return {
         STILL: {
-            f"use --method phased or trajectory in place of {method or 'another method'}": not keeps_motion,
+            f"use --method phased or trajectory in place of {method or 'another method'}": not method_keeps_motion,
             "keep sgts, and add --set fake_samples=finished": method == "sgts" and not training.finished_rollouts,
-            "give it several steps, with --set steps=4": keeps_motion and student.sampling.steps == 1,
-            **_higher_shift(training, student.sampling.steps),
-            f"train with a higher guidance{than_now}": has_prompts and keeps_motion,
+            "give it several steps, with --set steps=4": method_keeps_motion and has_one_step,
+            **_shift_remedies(training, student.sampling.steps),
+            f"train with a higher guidance{than_now}": has_prompts and method_keeps_motion,
             "if you already use one of these two, train with a higher guidance": has_prompts and method is None,
         },
         ALIKE: {
             "use --method phased in place of sgts": method == "sgts",
-            **lower_guidance,
-            **more_steps,
+            f"train with a lower guidance{than_now}": may_be_guided,
+            "give it several steps, with --method phased": has_one_step,
             "use --method phased if you used sgts": method is None,
         },
         OFF_PROMPT: {
             "train on prompts like these": has_prompts,
-            f"use --method sgts{'' if method else ' if you used another'}": has_prompts and method != "sgts",
+            use_sgts: has_prompts and method != "sgts",
         },
         UNFINISHED: {
             "check its steps and shift when sampling": not is_by_pdmd,
@@ -94,26 +98,30 @@ def _ways(student: Result, training: Training) -> dict[str, dict[str, bool]]:
         },
         BURNT: {
             "sample the student without guidance": not is_by_pdmd and student.sampling.guidance != 1,
-            "take an earlier checkpoint": may_have_earlier,
-            **lower_guidance,
+            "take an earlier checkpoint": may_have_checkpoints,
+            f"train with a lower guidance{than_now}": may_be_guided,
         },
         UNSTABLE: {
-            "take an earlier checkpoint": may_have_earlier,
+            "take an earlier checkpoint": may_have_checkpoints,
             "train with half the lr": True,
-            f"with more critic updates{more_fits}": method not in get_args(Regression),
+            f"with more critic updates{how_to_set_fits}": method not in get_args(Regression),
         },
         DECAYS: {
             "if it generates chunk by chunk, train on its own rollouts of this length": not is_by_pdmd,
             "keep the first frames in its context (an attention sink)": not is_by_pdmd,
             "make clips no longer than those that it was trained on": True,
-            "take an earlier checkpoint": is_by_pdmd and may_have_earlier,
+            "take an earlier checkpoint": is_by_pdmd and may_have_checkpoints,
         },
-        FAR: {"train longer": True, "take another checkpoint": may_have_earlier},
+        FAR: {"train longer": True, "take another checkpoint": may_have_checkpoints},
     }
 
 
-def _higher_shift(training: Training, steps: int | None) -> dict[str, bool]:
-    """Phased DMD loses motion if `shift` or `t_shift` is too low for the latents (reports/paper/shift.md)."""
+def _shift_remedies(training: Training, steps: int | None) -> dict[str, bool]:
+    """Return the remedies for a Phased DMD student whose time shift may be too low, and whether each applies.
+
+    Phased DMD loses motion if `shift` or `t_shift` is too low for the latents (reports/paper/shift.md). The advice
+    doubles the lower setting, up to HIGHEST_TRIED_SHIFT. It never goes below the default or the higher setting.
+    """
     if training.method != "phased" or training.shift is None or steps == 1:
         return {}
     lower, higher = sorted([training.shift, training.t_shift])
@@ -136,11 +144,15 @@ def training_of(student: Result) -> Training:
     folder = Path(str(model.get("path")))
     try:
         config, _ = read_config(folder.parent, check_plan=False)
-        recorded = read_student(folder).teacher.get("guidance")
+        recorded_guidance = read_student(folder).teacher.get("guidance")
     except UserError:
         return Training()
-    weights = recorded if isinstance(recorded, list) else [recorded]
-    guidance = max((weight for weight in weights if isinstance(weight, int | float)), default=None)
-    checkpoints = len(list((folder.parent / CHECKPOINTS).glob("step-*")))
-    shift = None if config.grid else config.shift
-    return Training(config.method, guidance, checkpoints, config.fake_samples == "finished", shift, config.t_shift)
+    weights = recorded_guidance if isinstance(recorded_guidance, list) else [recorded_guidance]
+    return Training(
+        method=config.method,
+        guidance=max((weight for weight in weights if isinstance(weight, int | float)), default=None),
+        checkpoints=len(list((folder.parent / CHECKPOINTS).glob("step-*"))),
+        finished_rollouts=config.fake_samples == "finished",
+        shift=None if config.grid else config.shift,
+        t_shift=config.t_shift,
+    )

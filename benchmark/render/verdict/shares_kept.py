@@ -13,6 +13,7 @@ from ..result_report.overview import RAISED_BY_ARTEFACTS
 from . import words
 from .words import ARTEFACT_CAVEAT
 
+#: What precedes a topic's noun in the head of a column, if the column shows a metric's second row.
 ROW_ADJECTIVES = {TYPICAL: "typical ", AT_EQUAL_CONTRAST: "equal-contrast "}
 
 
@@ -25,29 +26,62 @@ class AtLeast(ShareOfBase):
         return f"at least {lowest}" if lowest else "very uncertain"
 
 
+def by_noun(comparison: Comparison, nouns: Mapping[str, str]) -> dict[str, Change]:
+    """The leading row of the first metric of each topic that could be compared, by the topic's noun."""
+    changes = {change.metric: change for change in comparison.changes if change.n and not change.problem}
+    change_by_noun = {}
+    for topic, noun in nouns.items():
+        if compared := [changes[name] for name in TOPICS[topic] if name in changes]:
+            change_by_noun[noun] = words.with_leading_row(compared[0])
+    return change_by_noun
+
+
+def share_kept(change: Change) -> ShareOfBase | None:
+    """The judged row as a share of the base. None if the metric has no such share, or too few prompts for one.
+    An inflated value has no share."""
+    row = change.judged
+    if change.kept is None or row.interval is None or change.has_still_base:
+        return None
+    spec = gate_spec(change.metric)
+    if exceeds_sound_rises(spec, 1 + row.change) or exceeds_sound_rises(spec, 1 + change.of_means.judged.change):
+        return None
+    is_ratio = change.scale == Ratio.name
+    base = 1.0 if is_ratio else change.base  # a ratio is already relative to the base
+    share, low, high = (max(0.0, 1 + value / base) for value in (row.change, row.interval.low, row.interval.high))
+    # Unless it is a ratio, the metric's scale ends at 1, so an upper bound beyond that value says nothing.
+    exceeds_scale = not is_ratio and high > max(1.0, share) and high * change.base > 1
+    if exceeds_scale or words.is_open_ended(share - 1, low - 1, high - 1):
+        return AtLeast(share, low, high)
+    return ShareOfBase(share, low, high)
+
+
 def share_words(noun: str, change: Change, kept: ShareOfBase) -> str:
     """Such as "93 % of the motion (88 to 98)"."""
-    where = words.ROW_WORDS.get(change.judged.name, "")
-    return f"{kept.percent} of the {noun} {where}({kept.interval()})"
+    qualifier = words.ROW_WORDS.get(change.judged.name, "")
+    return f"{kept.percent} of the {noun} {qualifier}({kept.interval()})"
 
 
 def gained_and_kept(comparison: Comparison) -> str:
     """Such as "20 times fewer calls, 17 times as fast; keeps 93 % of the motion (88 to 98)", for the JSON.
     The sentence ends with any caveats, such as clips that stand still."""
-    shares, other_changes, caveats = [], [], words.artefacts_in_brief(comparison)
+    caveats = words.artefacts_in_brief(comparison)
+    shares, other_changes = [], []
     for noun, change in by_noun(comparison, TOPIC_NOUNS).items():
         kept = share_kept(change)
-        if kept:
-            shares.append(share_words(noun, change, kept))
-        else:
+        if kept is None:
             other_changes.append(_in_words(change))
-        if kept and change.judged.stopped > 0:
+            continue
+        shares.append(share_words(noun, change, kept))
+        if change.judged.stopped > 0:
             caveats.append(words.stopped_words(change))
-        if kept and kept.share > 1 and noun in RAISED_BY_ARTEFACTS and comparison.fails_on_quality:
+        if kept.share > 1 and noun in RAISED_BY_ARTEFACTS and comparison.fails_on_quality:
             caveats.append(ARTEFACT_CAVEAT)
+
     speedup = comparison.speedup.in_words(nfe="calls") if comparison.speedup else ""
-    clauses = [speedup, f"keeps {' and '.join(shares)}" if shares else "", *other_changes]
-    sentence = "; ".join(filter(None, clauses)) or "no metric can be compared"
+    clauses = [speedup] if speedup else []
+    if shares:
+        clauses.append(f"keeps {' and '.join(shares)}")
+    sentence = "; ".join(clauses + other_changes) or "no metric can be compared"
     return f"{sentence}, but {' and '.join(caveats)}" if caveats else sentence
 
 
@@ -65,10 +99,11 @@ def shares_kept(comparison: Comparison, columns: Mapping[str, set[str]]) -> dict
     """What the student keeps in each of the `share_columns`, by a topic such as "motion" or "typical motion"."""
     shares = {}
     for noun, change in by_noun(comparison, TABLE_NOUNS).items():
-        for row in sorted(columns.get(noun, {change.judged.name})):
-            is_there = any(judged.name == row for judged in change.rows)
-            if is_there and (kept := share_kept(change.by_row(row))):
-                shares[ROW_ADJECTIVES.get(row, "") + noun] = kept
+        for row_name in sorted(columns.get(noun, {change.judged.name})):
+            if not any(row.name == row_name for row in change.rows):
+                continue
+            if kept := share_kept(change.by_row(row_name)):
+                shares[ROW_ADJECTIVES.get(row_name, "") + noun] = kept
     return shares
 
 
@@ -87,32 +122,6 @@ def further_changes(comparison: Comparison) -> list[Change]:
     """The changes that neither `shares_kept` nor `beside_the_shares` reports."""
     reported = {change.metric for change in by_noun(comparison, TABLE_NOUNS).values()}
     return [change for change in comparison.changes if change.metric not in reported]
-
-
-def by_noun(comparison: Comparison, nouns: Mapping[str, str]) -> dict[str, Change]:
-    """The leading row of the first metric of each topic that could be compared, by the topic's noun."""
-    changes = {change.metric: change for change in comparison.changes if change.n and not change.problem}
-    leading = {}
-    for topic, noun in nouns.items():
-        if compared := [changes[name] for name in TOPICS[topic] if name in changes]:
-            leading[noun] = words.leading(compared[0])
-    return leading
-
-
-def share_kept(change: Change) -> ShareOfBase | None:
-    """The judged row as a share of the base. None if the metric has no such share, or too few prompts for one.
-    An inflated value has no share."""
-    row = change.judged
-    if change.kept is None or row.interval is None or change.has_still_base:
-        return None
-    spec = gate_spec(change.metric)
-    if any(exceeds_sound_rises(spec, 1 + judged.change) for judged in (row, change.of_means.judged)):
-        return None
-    unit = 1.0 if change.scale == Ratio.name else change.base
-    share, low, high = (max(0.0, 1 + end / unit) for end in (row.change, row.interval.low, row.interval.high))
-    exceeds_scale = change.scale != Ratio.name and high > max(1.0, share) and high * change.base > 1  # it ends at 1
-    is_open = exceeds_scale or words.is_open_ended(share - 1, low - 1, high - 1)
-    return AtLeast(share, low, high) if is_open else ShareOfBase(share, low, high)
 
 
 def _in_words(change: Change) -> str:

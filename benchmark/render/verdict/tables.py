@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 
 from ...judging.artefact_counts import ArtefactCount
 from ...judging.checks import NOT_MEASURED, UNDECIDED, word
-from ...judging.comparison import Change, Comparison, Judged, as_change
+from ...judging.comparison import Change, Comparison, Judged, ResultOrigin, as_change
 from ...judging.gate_files import NON_INFERIOR
 from ...judging.gates import AT_EQUAL_CONTRAST, MEAN, TYPICAL, Outcome
 from ...judging.paired_tests import MIN_PROMPTS, Ratio
@@ -22,15 +22,15 @@ from .words import (
     digits_beside,
     each_count_once,
     is_open_ended,
-    leading,
     number,
     unchanged_words,
     with_gate,
+    with_leading_row,
 )
 
 HEAD = "metric", "base", "student", "change", "allowed", "verdict"
 GATE_HEAD = "gate", "allowed loss", "loss", "catches"
-NOT_COUNTED, GEOMETRIC = "*", "†"
+NOT_COUNTED, GEOMETRIC = "*", "†"  # the marks of two footnotes in the legend
 TONE_DECIMALS = 3
 
 
@@ -42,55 +42,35 @@ class TableRow:
     title: str
     means: tuple[float, float] | None
     scale: str
-    change: float | None  # None if the base has no motion
+    change: float | None
     interval: Interval | None
     allowed: float | None = None
     status: str = ""
     counts: bool = True
-    is_geometric: bool = False  # whether the means are geometric
+    is_geometric: bool = False
 
     @property
     def is_open_ended(self) -> bool:
         """Whether the upper end of its interval tells nothing. Never if that end can fail the gate."""
-        if self.change is None or self.interval is None or self.scale != Ratio.name or (self.allowed or 0) > 0:
+        if self.change is None or self.interval is None or self.scale != Ratio.name:
+            return False
+        if self.allowed is not None and self.allowed > 0:  # a rise is a loss, so the upper end can fail the gate
             return False
         return is_open_ended(self.change, self.interval.low, self.interval.high)
 
     @property
     def cells(self) -> list[str]:
         """The text under HEAD."""
-        means = [f"{mean:.4g}" + GEOMETRIC * self.is_geometric for mean in self.means] if self.means else ["", ""]
+        mark = GEOMETRIC if self.is_geometric else ""
+        means = [f"{mean:.4g}{mark}" for mean in self.means] if self.means else ["", ""]
         change = "the base is still" if self.change is None else amount(self.change, self.scale, DIGITS, sign="+")
         if self.interval:
             ends = self.interval.low, self.interval.high
             low, high = (number(end, self.scale, digits_beside(end, self.allowed), sign="+") for end in ends)
             change += f" (at worst {low})" if self.is_open_ended else f" ({low} to {high})"
         allowed = "" if self.allowed is None else amount(self.allowed, self.scale, sign="+")
-        return [self.title, *means, change, allowed, word(self.status) + NOT_COUNTED * (not self.counts)]
-
-
-def table_rows(comparison: Comparison) -> list[TableRow]:
-    """The rows of each metric, and then those of tone."""
-    outcomes = {outcome.metric: outcome for outcome in comparison.outcomes}
-    rows = []
-    for change in filter(has_row, comparison.changes):
-        shown, outcome = [leading(change).judged], outcomes.get(change.metric)
-        if any(row.name == TYPICAL for row in change.rows):  # both rows of flow are always of interest
-            shown = sorted(change.rows, key=lambda row: row.name == TYPICAL)
-        elif shown[0].name == AT_EQUAL_CONTRAST or (outcome and is_from_contrast(change, outcome)):
-            shown = sorted(change.rows, key=lambda row: row.name)
-        rows += [_table_row(change, row, outcome) for row in shown]
-    for tone in comparison.tone:
-        rows.append(_tone_row(tone))
-    return rows
-
-
-def _tone_row(tone: Judged) -> TableRow:
-    """A change of tone, to a tenth of a percent."""
-    change, interval = round(tone.change, TONE_DECIMALS), tone.interval
-    if interval:
-        interval = replace(interval, low=round(interval.low, TONE_DECIMALS), high=round(interval.high, TONE_DECIMALS))
-    return TableRow(tone.name, (tone.base, tone.student), Ratio.name, change, interval, is_geometric=True)
+        verdict = word(self.status) + ("" if self.counts else NOT_COUNTED)
+        return [self.title, *means, change, allowed, verdict]
 
 
 @dataclass(frozen=True)
@@ -101,6 +81,68 @@ class CheckRow:
     status: str
 
 
+# The main table.
+
+
+def table_rows(comparison: Comparison) -> list[TableRow]:
+    """The rows of each metric, and then those of tone."""
+    outcomes = {outcome.metric: outcome for outcome in comparison.outcomes}
+    rows = []
+    for change in filter(has_row, comparison.changes):
+        outcome = outcomes.get(change.metric)
+        rows += [_table_row(change, row, outcome) for row in _rows_to_show(change, outcome)]
+    for tone in comparison.tone:
+        rows.append(_tone_row(tone))
+    return rows
+
+
+def has_row(change: Change) -> bool:
+    """Return whether a metric could be compared, and so appears in the main table."""
+    return change.n > 0 and not change.problem
+
+
+def _rows_to_show(change: Change, outcome: Outcome | None) -> list[Judged]:
+    """Return the rows of a metric that the table shows, with the plain row first.
+
+    Both rows of flow are always of interest. Sharpness shows both rows only if the contrast matters for its loss.
+    """
+    leading = with_leading_row(change).judged
+    if any(row.name == TYPICAL for row in change.rows):
+        return sorted(change.rows, key=lambda row: row.name == TYPICAL)
+    if leading.name == AT_EQUAL_CONTRAST or (outcome and is_from_contrast(change, outcome)):
+        return sorted(change.rows, key=lambda row: row.name)
+    return [leading]
+
+
+def _table_row(change: Change, row: Judged, outcome: Outcome | None) -> TableRow:
+    """Return the table's row for one `row` of a metric's change. `outcome` is None if the metric has no gate."""
+    name = title(change.metric)
+    if row.name:
+        name += f", {row.name.removesuffix(' prompt')}"
+    ungated = TableRow(name, (change.base, change.student), change.scale, row.change, row.interval)
+    if change.has_still_base:
+        ungated = replace(ungated, change=None, interval=None)
+    elif row.name == TYPICAL:  # each pair has its own floor for the flow, so no two means would give this change
+        ungated = replace(ungated, means=None)
+    elif row.name != MEAN:
+        ungated = replace(ungated, means=(row.base, row.student), is_geometric=change.scale == Ratio.name)
+    if outcome is None:
+        return ungated
+    allowed = as_change(outcome.margin, change.direction)
+    status = row.status
+    if status == UNDECIDED and outcome.require == NON_INFERIOR:  # an undecided row can fail such a gate
+        status = outcome.status
+    return replace(ungated, allowed=allowed, status=status, counts=outcome.counts)
+
+
+def _tone_row(tone: Judged) -> TableRow:
+    """A change of tone, to a tenth of a percent."""
+    change, interval = round(tone.change, TONE_DECIMALS), tone.interval
+    if interval:
+        interval = replace(interval, low=round(interval.low, TONE_DECIMALS), high=round(interval.high, TONE_DECIMALS))
+    return TableRow(tone.name, (tone.base, tone.student), Ratio.name, change, interval, is_geometric=True)
+
+
 def check_rows(comparison: Comparison) -> list[CheckRow]:
     """A row for each check that blocks a pass and is not among the `table_rows`: an artefact count, the speed gate, a
     gate that cannot be judged, or a loss since the first baseline. The last three have a sentence above the table."""
@@ -108,15 +150,17 @@ def check_rows(comparison: Comparison) -> list[CheckRow]:
     rows = []
     open_checks = [check for check in comparison.checks if check.holds_up and not check.is_repeat]
     for check in each_count_once(open_checks):
-        count = check.evidence.as_judged if isinstance(check.evidence, ArtefactCount) else None
-        has_table_row = check.name in in_table and not (count or check.since_first)
-        if has_table_row:
-            continue
-        name = (check_title(check) if count else title(check.name)) + ", since the first baseline" * check.since_first
-        if count:
+        if isinstance(check.evidence, ArtefactCount):
+            count = check.evidence.as_judged
+            name = check_title(check)
             values = [str(count.base), str(count.student), f"{count.student - count.base:+} of {count.of} {count.what}"]
+        elif check.name in in_table and not check.since_first:
+            continue
         else:
+            name = title(check.name)
             values = ["", "", "see above"]
+        if check.since_first:
+            name += ", since the first baseline"
         rows.append(CheckRow([name, *values, "", word(check.status)], check.status))
     return rows
 
@@ -124,66 +168,33 @@ def check_rows(comparison: Comparison) -> list[CheckRow]:
 def speed_rows(comparison: Comparison) -> list[CheckRow]:
     """The NFE and the speed-up from prompt to pixels, as far as they can be compared."""
     base, student = comparison.results.base.result.speed, comparison.results.student.result.speed
-    speedup, rows = comparison.speedup, []
+    speedup = comparison.speedup
     if base is None or student is None or speedup is None:
         return []
-    if speedup.network_calls not in (None, 1):
+    rows = []
+    if speedup.network_calls not in (None, 1):  # the ratio of the two NFEs
         before, after = str(base.network_calls), str(student.network_calls)
         rows.append(CheckRow([NFE, before, after, f"{after} instead of {before}", "", ""], ""))
-    if speedup.end_to_end is not None and SPEED not in comparison.statuses:  # its gate has a sentence
+    if speedup.end_to_end is not None and SPEED not in comparison.statuses:  # a gate on speed has a sentence instead
         factors = {"speed": rounded(speedup.end_to_end)}
         if speedup.denoising is not None and rounded(speedup.denoising) != factors["speed"]:
             factors["speed, denoising only"] = rounded(speedup.denoising)
+        about = "about " if speedup.doubt else ""
         for name, factor in factors.items():
-            rows.append(CheckRow([name, "", "", f"{'about ' * bool(speedup.doubt)}{factor} times as fast", "", ""], ""))
+            rows.append(CheckRow([name, "", "", f"{about}{factor} times as fast", "", ""], ""))
     return rows
-
-
-def has_row(change: Change) -> bool:
-    return change.n > 0 and not change.problem
-
-
-def _table_row(change: Change, row: Judged, outcome: Outcome | None) -> TableRow:
-    name = title(change.metric)
-    if row.name:
-        name += f", {row.name.removesuffix(' prompt')}"
-    ungated = TableRow(name, (change.base, change.student), change.scale, row.change, row.interval)
-    if change.has_still_base:
-        ungated = replace(ungated, change=None, interval=None)
-    elif row.name == TYPICAL:  # each pair has a floor of its own, so neither side has a mean that could be checked
-        ungated = replace(ungated, means=None)
-    elif row.name != MEAN:
-        ungated = replace(ungated, means=(row.base, row.student), is_geometric=change.scale == Ratio.name)
-    if outcome is None:
-        return ungated
-    allowed = as_change(outcome.margin, change.direction)
-    status = outcome.status if row.status == UNDECIDED and outcome.require == NON_INFERIOR else row.status
-    return replace(ungated, allowed=allowed, status=status, counts=outcome.counts)
-
-
-def about_intervals(comparison: Comparison) -> str:
-    """The level of the gates' intervals, which all gates share, and their two tails."""
-    prompts = max((change.n for change in comparison.changes), default=0)
-    if prompts < MIN_PROMPTS:
-        return f"An interval needs {MIN_PROMPTS} {comparison.units} or more."
-    over = f"confidence intervals over {prompts} {comparison.units}"
-    for outcome in comparison.outcomes:
-        if outcome.level and (interval := outcome.rows[0].interval):
-            tails = 1 - outcome.level, outcome.level - interval.level
-            good, bad = (f"{100 * tail:.2g} %" for tail in (tails[::-1] if outcome.require == NON_INFERIOR else tails))
-            unequal = f", with unequal tails: {good} on the good side, {bad} on the bad" if good != bad else ""
-            return f"Brackets hold {100 * interval.level:.3g} % {over}{unequal}."
-    return f"Brackets hold {100 * comparison.level:g} % {over}."
 
 
 def legend(comparison: Comparison, has_means: bool = True) -> str:
     """How to read the main table, with or without its columns of means."""
-    sentences, rows = [about_intervals(comparison)], table_rows(comparison)
+    sentences = [about_intervals(comparison)]
+    rows = table_rows(comparison)
     if any(row.means is None for row in rows):
         sentences.append(TYPICAL_LEGEND)
-    if ungated := [row.interval for row in rows if row.allowed is None]:
-        levels = [f", and have {100 * interval.level:.3g} % intervals" for interval in ungated if interval]
-        sentences.append(f"Rows without a verdict never fail{levels[0] if levels else ''}.")
+    if ungated := [row for row in rows if row.allowed is None]:
+        intervals = [row.interval for row in ungated if row.interval]
+        level = f", and have {100 * intervals[0].level:.3g} % intervals" if intervals else ""
+        sentences.append(f"Rows without a verdict never fail{level}.")
     if not all(outcome.counts for outcome in comparison.outcomes):
         sentences.append(f"{NOT_COUNTED} Not counted in the verdict: a secondary metric without a proven loss.")
     if comparison.speedup and comparison.speedup.doubt:
@@ -191,6 +202,42 @@ def legend(comparison: Comparison, has_means: bool = True) -> str:
     if has_means and any(row.is_geometric for row in rows):
         sentences.append(f"{GEOMETRIC} Geometric mean; the report of one model has the arithmetic mean.")
     return " ".join(sentences)
+
+
+def about_intervals(comparison: Comparison) -> str:
+    """The level of the gates' intervals, which all gates share, and their two tails."""
+    prompt_count = max((change.n for change in comparison.changes), default=0)
+    if prompt_count < MIN_PROMPTS:
+        return f"An interval needs {MIN_PROMPTS} {comparison.units} or more."
+    intervals = f"confidence intervals over {prompt_count} {comparison.units}"
+    for outcome in comparison.outcomes:
+        if not outcome.level:
+            continue
+        if interval := outcome.rows[0].interval:
+            # `outcome.level` is the one-sided confidence of the end that can fail the gate.
+            failing_tail, other_tail = 1 - outcome.level, outcome.level - interval.level
+            if outcome.require == NON_INFERIOR:
+                good_tail, bad_tail = other_tail, failing_tail
+            else:
+                good_tail, bad_tail = failing_tail, other_tail
+            good, bad = f"{100 * good_tail:.2g} %", f"{100 * bad_tail:.2g} %"
+            unequal = f", with unequal tails: {good} on the good side, {bad} on the bad" if good != bad else ""
+            return f"Brackets hold {100 * interval.level:.3g} % {intervals}{unequal}."
+    return f"Brackets hold {100 * comparison.level:g} % {intervals}."
+
+
+# The table of gates.
+
+
+def gate_rows(comparison: Comparison) -> list[list[str]]:
+    """The rows of the table of gates, under GATE_HEAD. Gates without a measurement are left out."""
+    rows = []
+    for outcome in comparison.outcomes:
+        if outcome.status != NOT_MEASURED and outcome.metric != SPEED:  # the gate on speed has no loss to list
+            scale = comparison.scales.get(outcome.metric, "")
+            allowed = amount(outcome.margin, scale)
+            rows.append([with_gate(outcome.metric), allowed, loss_text(outcome, scale), sensitivity(outcome, scale)])
+    return rows
 
 
 def loss_text(outcome: Outcome, scale: str) -> str:
@@ -221,16 +268,6 @@ def gate_in_words(outcome: Outcome, scale: str) -> str:
     return f"{loss}; with this many samples, a true loss of {sensitivity(outcome, scale)} would usually fail the gate"
 
 
-def gate_rows(comparison: Comparison) -> list[list[str]]:
-    """The rows of the table of gates, under GATE_HEAD. Gates without a measurement are left out."""
-    rows = []
-    for o in comparison.outcomes:
-        if o.status != NOT_MEASURED and o.metric != SPEED:  # the gate on speed has no loss to list
-            scale = comparison.scales.get(o.metric, "")
-            rows.append([with_gate(o.metric), amount(o.margin, scale), loss_text(o, scale), sensitivity(o, scale)])
-    return rows
-
-
 def gate_legend(comparison: Comparison) -> str:
     return (
         f"Gates: {comparison.gates}. Loss: the end of its interval that can fail the gate, "
@@ -239,17 +276,23 @@ def gate_legend(comparison: Comparison) -> str:
     )
 
 
+# What was compared, and how.
+
+
 def origins(comparison: Comparison) -> list[tuple[str, str]]:
     """Where both results come from, as far as it is known, and how each change was judged; by side and metric."""
-    rows = []
-    for which, source in (("base", comparison.base), ("student", comparison.student)):
-        commit = source.commit and f"commit {source.commit}"
-        known = filter(None, (source.model, source.settings, source.created, commit, source.path))
-        rows.append((which, "; ".join(known)))
+    rows = [("base", _origin_text(comparison.base)), ("student", _origin_text(comparison.student))]
     for change in comparison.changes:
         if interval := change.judged.interval:
             counted = f"{change.judged.n} of {change.n}" if change.judged.n < change.n else str(change.n)
             method = interval.method.replace("prompts", comparison.units)
-            how = f"{change.unit}; {counted} {comparison.units}; {100 * interval.level:.3g} % interval {method}"
-            rows.append((title(change.metric), how))
+            text = f"{change.unit}; {counted} {comparison.units}; {100 * interval.level:.3g} % interval {method}"
+            rows.append((title(change.metric), text))
     return rows
+
+
+def _origin_text(origin: ResultOrigin) -> str:
+    """List a result's model, settings, date, commit and path, as far as they are known."""
+    commit = f"commit {origin.commit}" if origin.commit else ""
+    facts = origin.model, origin.settings, origin.created, commit, origin.path
+    return "; ".join(fact for fact in facts if fact)

@@ -11,7 +11,7 @@ from PIL import Image, ImageFilter
 
 import pdmd
 from pdmd.benchmark.judging.blind_pairs import blind_pairs
-from pdmd.benchmark.render.comparison_report.blind_page import _copies
+from pdmd.benchmark.render.comparison_report.blind_page import _write_copies
 from pdmd.errors import UserError
 from pdmd.media import read_video, write_video
 
@@ -71,5 +71,5 @@ def test_clips_have_the_flow_of_the_smaller_size_and_a_blind_vote_shows_that_siz
     comparison = pdmd.compare("base", "student", downscale=True)
     flow = next(change for change in comparison.changes if change.metric == "optical_flow_dis")
     assert flow.base == pytest.approx(flow.student, rel=0.05)
-    copies = _copies(blind_pairs(comparison.results)[0], tmp_path)
+    copies = _write_copies(blind_pairs(comparison.results)[0], tmp_path)
     assert [read_video(copy).frames.shape[1:3] for copy in copies.values()] == [(64, 64), (64, 64)]

@@ -33,7 +33,7 @@ def compared(make_renderer, out: Path, **settings):
 @pytest.mark.parametrize(("needed", "suffices"), [(30, True), (970, False)])
 def test_a_user_of_limit_hears_of_the_rest_of_the_suite(make_renderer, tmp_path, monkeypatch, needed, suffices):
     comparison = compared(make_renderer, tmp_path, limit=2, reports=False)
-    monkeypatch.setattr(next_step, "needed", lambda _: needed)
+    monkeypatch.setattr(next_step, "number_needed", lambda _: needed)
     advice = next_step.next_step(comparison)
     assert says(advice, wording.WHOLE_SUITE, count=len(load_prompts(MOTION, "sprites").prompts))
     assert ("--prompts" not in advice) == suffices
