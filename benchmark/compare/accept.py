@@ -72,46 +72,90 @@ def accept(
     """
     if not reason.strip():
         raise UserError("a new baseline needs a reason: --reason TEXT")
-    parsed_gates = read_gates(gates) if gates else None  # outside the try: an invalid file is an error
+    parsed_gates = read_gates(gates) if gates else None  # here, because `_compare` would forgive an invalid file
     _check_not_samples(new)
-    target, saved = locate(baseline), read_saved(new)
+    target = locate(baseline)
+    saved = read_saved(new)
     check_has_samples(saved)
     metrics = checked_metrics(metrics, new) if metrics else ()
     if saved.result.stopped_early:
         raise UserError(f"{new} stopped after {saved.result.round}, but a baseline needs all; {schema.HOW_TO_COMPLETE}")
-    _check_first_folder(baseline, saved)
-    if (target.parent / SETS_FILE).exists() or (baseline / SETS_FILE).exists():
-        raise UserError(f"{baseline} is a benchmark's own folder; give the baseline a new folder")
-    if target.resolve() == saved.path.resolve():
-        raise UserError(f"{target} is both the baseline and the new result")
+    _check_destination(baseline, target, saved)
+
     history: list[Any] = []
     replaced: dict[str, Any] | None = None
-    comparison, outcome, anew = None, "no baseline before", ""
+    comparison: Comparison | None = None
+    outcome = "no baseline before"
+    why_reset = ""
     if target.exists():
         old = schema.load(target)
-        if old.suite != saved.result.suite:
-            raise UserError(
-                f"the baseline {target} is of the suite {old.suite!r}, {saved.path} of {saved.result.suite!r}"
-            )
+        _check_same_suite(old, target, saved)
         try:
             saved = with_flow_of_base(read_saved(target), saved, metrics)
         except UserError as error:  # a damaged baseline can be replaced too
             warn(f"{new} is accepted as it is: {error}")
         history = list(old.provenance.get("accepted", []))
-        origin = {key: old.provenance.get(key) for key in ("created", "git")}
-        replaced = {"model": old.model, "sha256": sha256(target), **origin, "metrics": summary(old)}
+        replaced = _describe_replaced(old, target)
         comparison, outcome = _compare(target, saved.path, same_noise, parsed_gates)
-        anew = _why_first_is_reset(target, comparison)
+        why_reset = _why_first_is_reset(target, comparison)
+
     now = datetime.now(UTC).isoformat(timespec="seconds")
     entry = {"when": now, "reason": reason.strip(), "replaced": replaced, "comparison": without_folders(outcome)}
-    set_aside = _keep_earlier(target, comparison)
-    _copy_companion_files(saved.path, target)
-    provenance = dict(saved.result.provenance) | {"accepted": [*history, entry]}
-    generation = dict(saved.result.generation)
-    if folder := schema.media_folder(saved.result, saved.path):
-        generation["model"] = {**generation["model"], "path": without_folders(str(folder.resolve()))}
-    schema.save(replace(saved.result, generation=generation, provenance=provenance), target)
-    return Accepted(target, entry, comparison, anew, set_aside)
+    set_aside = _keep_old_baselines(target, comparison)
+    _write_baseline(saved, target, [*history, entry])
+    return Accepted(target, entry, comparison, why_reset, set_aside)
+
+
+# The checks before anything is written.
+
+
+def _check_not_samples(new: Path) -> None:
+    """Raises UserError if the new side is a folder of samples or of several results."""
+    if not new.is_dir() or is_result(new):
+        return
+    check_not_above_results(new)
+    if has_videos(new) or has_images(new):
+        raise UserError(HAS_SAMPLES.format(new))
+
+
+def _check_destination(baseline: Path, target: Path, new: SavedResult) -> None:
+    """Raise UserError if the `new` result must not be written to `target`, the result.json of the path `baseline`."""
+    _check_first_folder(baseline, new)
+    if (target.parent / SETS_FILE).exists() or (baseline / SETS_FILE).exists():
+        raise UserError(f"{baseline} is a benchmark's own folder; give the baseline a new folder")
+    if target.resolve() == new.path.resolve():
+        raise UserError(f"{target} is both the baseline and the new result")
+
+
+def _check_first_folder(baseline: Path, new: SavedResult) -> None:
+    """A first baseline stands for its folder in every later comparison. The folder may hold pictures, clips and other
+    baselines. Raises UserError if it is the benchmark's folder above the `new` result, or if it holds another model's
+    counterpart of every new sample."""
+    if not baseline.is_dir() or is_result(baseline) or baseline.samefile(new.home):
+        return
+    if new.path.resolve().is_relative_to(baseline.resolve()):
+        check_not_above_results(baseline)
+    if new.items and all((baseline / row["file"]).exists() for row in new.items):
+        raise UserError(f"{HAS_SAMPLES.format(baseline)}; a first baseline needs another folder")
+
+
+def _check_same_suite(old: schema.Result, old_file: Path, new: SavedResult) -> None:
+    if old.suite != new.result.suite:
+        raise UserError(f"the baseline {old_file} is of the suite {old.suite!r}, {new.path} of {new.result.suite!r}")
+
+
+# The entry in the history.
+
+
+def _describe_replaced(old: schema.Result, old_file: Path) -> dict[str, Any]:
+    """Return what the history records about the baseline that is replaced."""
+    return {
+        "model": old.model,
+        "sha256": sha256(old_file),
+        "created": old.provenance.get("created"),
+        "git": old.provenance.get("git"),
+        "metrics": summary(old),
+    }
 
 
 def _compare(old: Path, new: Path, same_noise: bool, gates: Gates | None) -> tuple[Comparison | None, str]:
@@ -128,64 +172,75 @@ def _compare(old: Path, new: Path, same_noise: bool, gates: Gates | None) -> tup
             comparison = with_summary(judge(aligned))
     except UserError as error:
         return None, str(error)
-    return comparison, ": ".join(filter(None, [f"gates {comparison.verdict}", ", ".join(comparison.failed)]))
-
-
-def _check_not_samples(new: Path) -> None:
-    """Raises UserError if the new side is a folder of samples or of several results."""
-    if not new.is_dir() or is_result(new):
-        return
-    check_not_above_results(new)
-    if has_videos(new) or has_images(new):
-        raise UserError(HAS_SAMPLES.format(new))
-
-
-def _check_first_folder(baseline: Path, new: SavedResult) -> None:
-    """A first baseline stands for its folder in every later comparison. The folder may hold pictures, clips and other
-    baselines. Raises UserError if it is the benchmark's folder above the `new` result, or if it holds another model's
-    counterpart of every new sample."""
-    if not baseline.is_dir() or is_result(baseline) or baseline.samefile(new.home):
-        return
-    if new.path.resolve().is_relative_to(baseline.resolve()):
-        check_not_above_results(baseline)
-    if new.items and all((baseline / row["file"]).exists() for row in new.items):
-        raise UserError(f"{HAS_SAMPLES.format(baseline)}; a first baseline needs another folder")
+    outcome = f"gates {comparison.verdict}"
+    if comparison.failed:
+        outcome += f": {', '.join(comparison.failed)}"
+    return comparison, outcome
 
 
 def _why_first_is_reset(baseline: Path, comparison: Comparison | None) -> str:
     """Which result replaces the first baseline, and why; empty if none does. `comparison` is that of the old and the
     new baseline, or None if they cannot be compared."""
-    if comparison is None or comparison.failed:
-        reason = "it cannot be compared with the one before" if comparison is None else "a gate failed"
-        return f"this one, since {reason}"
+    if comparison is None:
+        return "this one, since it cannot be compared with the one before"
+    if comparison.failed:
+        return "this one, since a gate failed"
     if comparison.first is None and first_of(baseline):
         return "the one before, since the first one cannot be compared"
     return ""
 
 
-def _keep_earlier(baseline: Path, comparison: Comparison | None) -> dict[str, Path]:
-    """Keep the files of `baseline` before they are replaced: as the first baseline, or in earlier/. A first baseline
-    that no longer counts moves there too. Returns the new folders in earlier/, by what they hold."""
-    first, earlier = baseline.parent / FIRST_BASELINE / "result.json", baseline.parent / EARLIER
-    passed = comparison is not None and not comparison.failed
-    becomes_first = passed and comparison is not None and comparison.first is None
-    places = {}
-    if (becomes_first and _files_of(first)) or (not passed and first.is_file()):
-        place = places["the first baseline until now"] = free_place(earlier / FIRST_BASELINE)
-        move_aside({file: place / file.name for file in _files_of(first)})
+# The files.
+
+
+def _keep_old_baselines(baseline: Path, comparison: Comparison | None) -> dict[str, Path]:
+    """Copy the old `baseline` before it is overwritten. Returns the new folders in earlier/, by what they hold.
+
+    - If no gate failed and a first baseline was compared too, first/ stays, and the old baseline goes to earlier/.
+    - If no gate failed and there is no comparable first baseline, the old baseline goes to first/.
+    - If a gate failed or there is no comparison, first/ is emptied, and the old baseline goes to earlier/.
+
+    In the last two cases, what first/ held moves to earlier/.
+    """
+    first = baseline.parent / FIRST_BASELINE / "result.json"
+    earlier = baseline.parent / EARLIER
+    if comparison is None or comparison.failed:
+        becomes_first = False
+        must_clear_first = first.is_file()
+    else:
+        becomes_first = comparison.first is None
+        must_clear_first = becomes_first and bool(_files_of(first))
+
+    set_aside = {}
+    if must_clear_first:
+        folder = free_place(earlier / FIRST_BASELINE)
+        move_aside({file: folder / file.name for file in _files_of(first)})
         if not any(first.parent.iterdir()):
             first.parent.rmdir()
+        set_aside["the first baseline until now"] = folder
     if becomes_first:
         _copy_result(baseline, first)
     elif _files_of(baseline):
-        place = places["what it replaces"] = free_place(earlier / "baseline")
-        _copy_result(baseline, place / baseline.name)
-    return places
+        folder = free_place(earlier / "baseline")
+        _copy_result(baseline, folder / baseline.name)
+        set_aside["what it replaces"] = folder
+    return set_aside
+
+
+def _write_baseline(saved: SavedResult, target: Path, history: list[Any]) -> None:
+    """Write a result as the baseline `target`, with its `history` as provenance["accepted"]. result.json comes last."""
+    _copy_companion_files(saved.path, target)
+    provenance = dict(saved.result.provenance) | {"accepted": history}
+    generation = dict(saved.result.generation)
+    if folder := schema.media_folder(saved.result, saved.path):
+        generation["model"] = {**generation["model"], "path": without_folders(str(folder.resolve()))}
+    schema.save(replace(saved.result, generation=generation, provenance=provenance), target)
 
 
 def _files_of(result_file: Path) -> list[Path]:
     """Those of a result's files that exist."""
-    return [file for file in (result_file, *map(result_file.with_name, COMPANION_FILES)) if file.is_file()]
+    companions = [result_file.with_name(name) for name in COMPANION_FILES]
+    return [file for file in (result_file, *companions) if file.is_file()]
 
 
 def _copy_result(source: Path, target: Path) -> None:

@@ -12,7 +12,7 @@ from pdmd.errors import UserError
 from ..features import load
 from ..judging.align.pair_checks import NoPairsError, OnlyCountersError, OtherFormatError
 from ..judging.comparison import Comparison
-from ..judging.gate_files import read_gates
+from ..judging.gate_files import Gates, read_gates
 from ..judging.votes import Ballots
 from ..metrics.sets.pairs import MIN_IMAGES
 from ..results.saved import is_result
@@ -58,50 +58,88 @@ def as_pairs_or_sets(
     Gates, votes, `needs_pairs` and the settings in NEED_PAIRS rule out the comparison as sets. Raises UserError if
     the two sides cannot be compared, and if a comparison of sets lacks the weights of DINOv2.
     """
-    gates, sides = read_gates(gates_file) if gates_file else None, [base, student]
+    gates = read_gates(gates_file) if gates_file else None
+    sides = [base, student]
     if same_seed or any(map(is_sample, sides)):
-        conflicts = {"--other-noise": not same_noise, "--votes": ballots, "--as sets": as_sets}
-        conflicts |= {"--downscale (use --allow size)": settings.pop("downscale", False)}
-        conflicts |= {"an archive": any(map(is_archive, sides)), "--metric": settings.pop("metrics", ())}
-        for what, is_given in conflicts.items():
-            if is_given:
-                raise UserError(f"the check of samples from the same seed does not take {what}; leave it out")
-        settings.pop("most_must_pair", None)  # every reference needs its partner anyway
+        _check_same_seed_options(sides, same_noise, ballots, as_sets, settings)
+        for name in ("downscale", "metrics", "most_must_pair"):  # the last is implied: each reference needs its partner
+            settings.pop(name, None)
         rule = Rule(1.0 if tolerance is None else tolerance, allow, has_metrics=same_seed)
         return compare_samples(sides, rule, gates, **settings)
     if tolerance is not None or allow:
         raise UserError("--tolerance and --allow are for two files or for --same-seed; otherwise use --gates FILE")
-    needs_pairs = bool(needs_pairs or gates or ballots or any(map(settings.get, NEED_PAIRS)))
+
+    needs_pairs = bool(needs_pairs or gates or ballots or any(settings.get(name) for name in NEED_PAIRS))
     has_archive = any(map(is_archive, sides))
     if as_sets or has_archive:
         if needs_pairs:
-            needing = "gates, votes, --blind, --names, --metric, --downscale and --as pairs"
-            changes = ["give two folders of pairs"] if has_archive else []
-            if as_sets:
-                changes.append("leave out --as sets")
-            raise UserError(f"sets have no pairs, which {needing} need; {', and '.join(changes)}")
+            raise UserError(_sets_have_no_pairs(has_archive, as_sets))
         return _as_sets(sides, None, settings)
+    return _as_pairs_or_else_sets(sides, gates, same_noise, ballots, needs_pairs, settings)
+
+
+def _as_pairs_or_else_sets(
+    sides: list[Path],
+    gates: Gates | None,
+    same_noise: bool,
+    ballots: Ballots | None,
+    needs_pairs: bool,
+    settings: dict[str, Any],
+) -> Comparison | SetComparison:
+    """Compare the sides as pairs. If they have no pairs but enough images, fall back to a comparison of sets."""
+    base, student = sides
     asks_for_images = settings.get("suite") == DIVERSITY.name and not settings.get("clips")
-    count = 0 if needs_pairs else _fewest_images(sides, beside_videos=asks_for_images)
+    image_count = 0 if needs_pairs else _fewest_images(sides, beside_videos=asks_for_images)
+    could_be_sets = image_count >= MIN_IMAGES
     try:
-        return compare_sides(base, student, gates, same_noise, ballots, most_must_pair=count >= MIN_IMAGES, **settings)
+        # If sets are an alternative, a few names that agree by accident do not count as pairs.
+        return compare_sides(base, student, gates, same_noise, ballots, most_must_pair=could_be_sets, **settings)
     except OtherFormatError as refusal:
-        if count < MIN_IMAGES:
-            raise
-        raise UserError(f"{refusal}, or add --as sets") from refusal
+        if could_be_sets:
+            raise UserError(f"{refusal}, or add --as sets") from refusal
+        raise
     except NoPairsError as refusal:
-        if not count:
-            raise
-        if count < MIN_IMAGES:
-            too_few = f"as sets, each folder needs {MIN_IMAGES} images, and the smaller has {count}"
+        if could_be_sets:
+            return _as_sets(sides, refusal, settings)
+        if image_count:
+            too_few = f"as sets, each folder needs {MIN_IMAGES} images, and the smaller has {image_count}"
             raise UserError(f"{refusal}; {too_few}") from refusal
-        return _as_sets(sides, refusal, settings)
+        raise
+
+
+def _check_same_seed_options(
+    sides: list[Path], same_noise: bool, ballots: Ballots | None, as_sets: bool, settings: dict[str, Any]
+) -> None:
+    """Raise UserError for an option that the check of samples from the same seed cannot follow."""
+    conflicts = {
+        "--other-noise": not same_noise,
+        "--votes": ballots,
+        "--as sets": as_sets,
+        "--downscale (use --allow size)": settings.get("downscale"),
+        "an archive": any(map(is_archive, sides)),
+        "--metric": settings.get("metrics"),
+    }
+    for option, is_given in conflicts.items():
+        if is_given:
+            raise UserError(f"the check of samples from the same seed does not take {option}; leave it out")
+
+
+def _sets_have_no_pairs(has_archive: bool, as_sets: bool) -> str:
+    """Return the error message for options that need pairs, when an archive or --as sets calls for sets."""
+    options = "gates, votes, --blind, --names, --metric, --downscale and --as pairs"
+    remedies = []
+    if has_archive:
+        remedies.append("give two folders of pairs")
+    if as_sets:
+        remedies.append("leave out --as sets")
+    return f"sets have no pairs, which {options} need; {', and '.join(remedies)}"
 
 
 def _fewest_images(sides: list[Path], beside_videos: bool = False) -> int:
     """The number of images on the smaller side; 0 unless both are folders of images."""
-    if any(is_result(side) or not side.is_dir() or (has_videos(side) and not beside_videos) for side in sides):
-        return 0
+    for side in sides:
+        if is_result(side) or not side.is_dir() or (has_videos(side) and not beside_videos):
+            return 0
     return min(len(media_files(side, images=True, others=sides).files) for side in sides)
 
 
@@ -117,5 +155,10 @@ def _as_sets(sides: list[Path], refusal: NoPairsError | None, settings: dict[str
     if encoder is None:
         advice = "add --fetch to compare the folders as sets, with DINOv2 (88 MB)"
         raise UserError(f"{refusal}, or {advice}" if refusal else advice)
-    why_sets = OTHER_SIZES if isinstance(refusal, OnlyCountersError) else OTHER_NAMES if refusal else ""
+    if refusal is None:
+        why_sets = ""
+    elif isinstance(refusal, OnlyCountersError):
+        why_sets = OTHER_SIZES
+    else:
+        why_sets = OTHER_NAMES
     return compare_folders(sides, distinct_names(sides), encoder, settings.get("quiet", False), why_sets)

@@ -16,7 +16,7 @@ from ..same_seed.check import Pair, Rule, check_pair
 from ..same_seed.result import SameSeedComparison
 from ..same_seed.steps import LPIPS_TRUNK, check_all, with_metrics
 
-FOLDER = Path("bench", "same-seed")  # of the page, unless --out names another
+FOLDER = Path("bench", "same-seed")  # where the HTML page goes, unless --out names another folder
 
 
 def is_sample(path: Path) -> bool:
@@ -47,29 +47,41 @@ def compare_samples(
     if unused := sorted(set(weights or ()) - {LPIPS_TRUNK}):
         warn(f"pairs from the same seed need no weights of {', '.join(unused)}")
     if rule.has_metrics or gates or weights or fetch:
-        rule = with_metrics(replace(rule, limits=gates.pair_limits if gates else {}), weights or {}, device, fetch)
-    names = names_of(sides)
+        rule = replace(rule, limits=gates.pair_limits if gates else {})
+        rule = with_metrics(rule, weights or {}, device, fetch)
+    base_name, student_name = names_of(sides)
     if any(map(is_sample, sides)):
         _check_two_samples(sides, settings)
-        checked = check_pair(Pair(names[1], sides[0], sides[1]), rule)
-        return SameSeedComparison(*names, rule, of_files=True, checks=[checked.as_check()])
+        checked = check_pair(Pair(student_name, sides[0], sides[1]), rule)
+        return SameSeedComparison(base_name, student_name, rule, of_files=True, checks=[checked.as_check()])
 
     from .same_seed_folders import pairs_in  # slow to import, and two files do not need it
 
     paired = pairs_in(sides, out or FOLDER, **settings)
     checks = check_all(paired.pairs, rule, quiet)
-    return SameSeedComparison(*names, rule, checks=checks, caveats=paired.caveats, notes=paired.notes)
+    return SameSeedComparison(base_name, student_name, rule, checks=checks, caveats=paired.caveats, notes=paired.notes)
 
 
 def names_of(sides: Sequence[Path]) -> tuple[str, str]:
     """The shortest endings of two paths that differ, such as "a/cat.png" and "b/cat.png"."""
-    base, student = ((side.parent if side.suffix == ".json" else side).absolute().parts[1:] for side in sides)
+    base, student = map(_path_parts, sides)
     depth = next((n for n in range(1, len(base) + 1) if base[-n:] != student[-n:]), 1)
     return "/".join(base[-depth:]), "/".join(student[-depth:])
 
 
+def _path_parts(side: Path) -> tuple[str, ...]:
+    """Return the parts of a side's absolute path, without the root. A result's JSON file is called by its folder."""
+    path = side.parent if side.suffix == ".json" else side
+    return path.absolute().parts[1:]
+
+
 def _check_two_samples(sides: Sequence[Path], settings: Mapping[str, Any]) -> None:
-    for side, other in sides, sides[::-1]:
+    """Raise UserError if only one side is a single sample, or if a setting for folders is given.
+
+    A folder of frames counts as a single clip.
+    """
+    base, student = sides
+    for side, other in (base, student), (student, base):
         if other.exists() and not (is_sample(other) or frame_files(other)):
             raise UserError(f"{side} is a single file, but {other} is not; name two files, or two folders")
     for name, value in settings.items():

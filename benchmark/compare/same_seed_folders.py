@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from pdmd.errors import UserError
 
-from ..results.saved import is_result, read_saved
+from ..results.saved import SavedResult, is_result, read_saved
 from ..running.request import Request
 from ..same_seed.check import Pair
 from ..same_seed.pairs import Pairs, files_of, pairs_of_results, pairs_of_table, stale_caveats, with_samples
@@ -24,39 +24,53 @@ def pairs_in(paths: Sequence[Path], out: Path, suite: str | None = None, clips: 
     """The pairs of two folders or results. `settings` are fields of a Request. Raises UserError if there is no pair,
     if the seeds differ, or if a result's samples are gone."""
     saved = {path: with_samples(read_saved(path)) for path in paths if is_result(path)}
-    folders = list({path.resolve(): path for path in paths if path not in saved}.values())
+    folders = list({path.resolve(): path for path in paths if path not in saved}.values())  # each folder once
     if not folders:
         return pairs_of_results(saved[paths[0]], saved[paths[1]])
     for folder in folders:
         check_not_above_results(folder)
-    request = Request(get_suite(suite or suite_of(paths), clips), (), out, folders, reports=False, **settings)
-
-    def paired(request: Request) -> Pairs:
-        table, media = pair_folders(paths, saved, request)
-        by_folder = {side.path.resolve(): side for side in media}
-        files = [files_of(saved[path]) if path in saved else by_folder[path.resolve()].file_of for path in paths]
-        return pairs_of_table(table, paths, files)
-
-    pairs = paired(request)
+    chosen_suite = get_suite(suite or suite_of(paths), clips)
+    request = Request(chosen_suite, models=(), out=out, media=folders, reports=False, **settings)
+    pairs = _pair_by_name(paths, saved, request)
     pairs.caveats += stale_caveats(list(saved.values()))
-    if not (suite or saved) and (names := _images_beside_clips(paths, pairs)):
-        try:
-            images = paired(replace(request, suite=DIVERSITY))
-        except UserError as error:
-            images = Pairs(
-                [Pair(name, paths[0] / name, None) for name in names],
-                notes=[str(error)] if has_images(paths[1]) else [],
-            )
-        return Pairs(pairs.pairs + images.pairs, pairs.caveats + images.caveats, pairs.notes + images.notes)
-    return pairs
+    if suite or saved:
+        return pairs
+    return _with_image_pairs(pairs, paths, request)
+
+
+def _pair_by_name(paths: Sequence[Path], saved: Mapping[Path, SavedResult], request: Request) -> Pairs:
+    """Pair the files that the request's suite reads. `saved` has the result of each path that is not a plain folder."""
+    table, folders = pair_folders(paths, saved, request)
+    folder_at = {folder.path.resolve(): folder for folder in folders}
+    # For each side, a function that finds a sample's file.
+    file_finders = [files_of(saved[path]) if path in saved else folder_at[path.resolve()].file_of for path in paths]
+    return pairs_of_table(table, paths, file_finders)
+
+
+def _with_image_pairs(pairs: Pairs, paths: Sequence[Path], request: Request) -> Pairs:
+    """Add the pairs of images to the `pairs` of clips, if the base's folder has both kinds.
+
+    An inference engine's tests keep the references of image and video models together, whereas a suite reads only one
+    kind. If the images cannot be paired, each of the base's images is reported without a partner.
+    """
+    image_names = _images_beside_clips(paths, pairs)
+    if not image_names:
+        return pairs
+    base, student = paths
+    try:
+        images = _pair_by_name(paths, {}, replace(request, suite=DIVERSITY))  # this suite reads images
+    except UserError as error:
+        without_partner = [Pair(name, base / name, None) for name in image_names]
+        images = Pairs(without_partner, notes=[str(error)] if has_images(student) else [])
+    return Pairs(pairs.pairs + images.pairs, pairs.caveats + images.caveats, pairs.notes + images.notes)
 
 
 def _images_beside_clips(paths: Sequence[Path], clips: Pairs) -> list[str]:
     """The base's images, other than the posters of its clips. An engine's tests keep the references of image and video
     models together, whereas a suite reads one kind."""
-    folder = paths[0]
-    has_frames = any(pair.reference.is_dir() for pair in clips.pairs)
-    if read_record(folder) or has_frames or not (has_videos(folder) and has_images(folder)):
+    base = paths[0]
+    has_frame_folders = any(pair.reference.is_dir() for pair in clips.pairs)
+    if read_record(base) or has_frame_folders or not (has_videos(base) and has_images(base)):
         return []
-    stems = {pair.reference.stem for pair in clips.pairs}
-    return [str(file) for file in media_files(folder, images=True, others=paths).files if file.stem not in stems]
+    clip_stems = {pair.reference.stem for pair in clips.pairs}
+    return [str(file) for file in media_files(base, images=True, others=paths).files if file.stem not in clip_stems]

@@ -39,14 +39,16 @@ def compare_sides(
 
     Raises NoPairsError if no prompt or name is on both sides, and UserError for other bad input.
     """
-    metrics = settings["metrics"] = checked_metrics(settings["metrics"], student) if settings.get("metrics") else ()
+    user_metrics = checked_metrics(settings["metrics"], student) if settings.get("metrics") else ()
+    settings["metrics"] = user_metrics
     sides = pair([base, student], gates, same_noise, **settings)
     base_result, student_result = results_of(sides)
     aligned = align(base_result, student_result, same_noise)
     comparison = judge(aligned, gates, ballots)
+
     measured = {name.removesuffix(DIS) for name in user_metrics_of(aligned.results.student.result)}
-    for metric in metrics:
-        if metric.spec.margin and metric.name not in measured:
+    for metric in user_metrics:
+        if metric.spec.margin and metric.name not in measured:  # its margin asks for a gate, which had nothing to judge
             comparison = comparison.with_caveats(Caveat(f"{metric.name} was not judged", "it is for another suite"))
     if comparison.is_unfinished:  # exit code 0 would let a student through that the other prompts may fail
         raise UserError(
@@ -69,24 +71,34 @@ def checked_metrics(metrics: Any, *students: Path) -> tuple[Any, ...]:
 def results_of(sides: Sides) -> list[Path]:
     """The result.json of each side. A side without one is scored as in any benchmark. Raises UserError if nothing in
     a folder can be measured."""
-    measured = {}
+    new_results = {}  # by the resolved path of the samples
     if sides.request:
         from ..run import make_results  # slow to import, and a comparison of results does not need it
 
         results = make_results(sides.request, list(sides.to_measure.values()), sides.gates)
-        measured = dict(zip(sides.to_measure, results, strict=True))
-    for place, earlier in sides.replaced.items():  # the samples are as old as they were
-        measured[place].with_name(STALE).unlink(missing_ok=True)
-        if error := why_stale(earlier.path):
-            write_text(measured[place].with_name(STALE), error)
-    return [measured.get(path.resolve(), locate(path)) for path in sides.paths]
+        new_results = dict(zip(sides.to_measure, results, strict=True))
+    for folder, old_result in sides.replaced.items():
+        _copy_stale_mark(old_result.path, new_results[folder])
+    return [new_results.get(path.resolve(), locate(path)) for path in sides.paths]
+
+
+def _copy_stale_mark(old_result: Path, new_result: Path) -> None:
+    """Mark a result that was measured again as stale if, and only if, the old result is stale.
+
+    A result is stale if a later benchmark failed to replace it. Measuring its samples again makes them no newer.
+    """
+    mark = new_result.with_name(STALE)
+    mark.unlink(missing_ok=True)
+    if error := why_stale(old_result):
+        write_text(mark, error)
 
 
 def with_flow_of_base(base: SavedResult, student: SavedResult, metrics: Any = ()) -> SavedResult:
     """The student's result by the base's version of DIS, if the two differ only because the default of their world has
     changed since the base was stored. Otherwise, or if its clips are gone, the result stays as it is."""
-    world = domain_of(student.result.generation.get("prompts", {}).get("domain") or "open")
-    is_by_default = world.is_world and flow_of(student) == world.flow and not causes_of(student.result).chose_flow
-    if not is_by_default or flow_of(base) not in VERSIONS or flow_of(base) == world.flow:
-        return student
-    return read_saved(results_of(pair([base.path, student.path], metrics=metrics))[1])
+    domain = domain_of(student.result.generation.get("prompts", {}).get("domain") or "open")
+    got_default = domain.is_world and flow_of(student) == domain.flow and not causes_of(student.result).chose_flow
+    if got_default and flow_of(base) in VERSIONS and flow_of(base) != domain.flow:
+        _, student_result = results_of(pair([base.path, student.path], metrics=metrics))
+        return read_saved(student_result)
+    return student

@@ -14,22 +14,27 @@ from ...samples.matching.pairing import JointTable
 from ...samples.sample_folder import SampleFolder
 
 
-def smaller_sizes(pairs: JointTable, side: int, formats: Sequence[Formats]) -> dict[str, Size]:
+def smaller_sizes(table: JointTable, side: int, formats: Sequence[Formats]) -> dict[str, Size]:
     """The size at which to measure each file of a `side` that is larger than its partner. A file without a partner is
     downscaled like the other files of its size, so that all of them can be averaged."""
+    other_side = 1 - side
+    format_of, partner_format_of = formats[side], formats[other_side]
     sizes: dict[str, Size] = {}
-    reductions: dict[str, Size] = {}
-    for pair in pairs.pairs:
-        partner = formats[1 - side](pair[1 - side].samples[0].file)
+    target_by_original_size: dict[str, Size] = {}
+    for pair in table.pairs:  # each has the base's samples and the student's samples of one prompt
+        partner = partner_format_of(pair[other_side].samples[0].file)
         for sample in pair[side].samples:
-            original = formats[side](sample.file)
+            original = format_of(sample.file)
             if original and partner and original.downscales_to(partner):
-                sizes[sample.file] = reductions[original.size] = partner.pixels
-    for unit in pairs.alone[side] if sizes else ():
-        for sample in unit.samples:
-            original = formats[side](sample.file)
-            if original and original.size in reductions:
-                sizes[sample.file] = reductions[original.size]
+                sizes[sample.file] = partner.pixels
+                target_by_original_size[original.size] = partner.pixels
+    if not sizes:
+        return sizes
+    for unpaired_prompt in table.alone[side]:
+        for sample in unpaired_prompt.samples:
+            original = format_of(sample.file)
+            if original and original.size in target_by_original_size:
+                sizes[sample.file] = target_by_original_size[original.size]
     return sizes
 
 
@@ -37,9 +42,9 @@ def media_of(saved: SavedResult, path: Path) -> SampleFolder:
     """The samples of the result at `path`, to measure them again. Raises UserError if its files are gone."""
     if not any((saved.home / sample.file).exists() for sample in saved.samples):
         raise UserError(f"--downscale has to measure {path} again, but its samples are gone; name their folder instead")
-    record = saved.result.generation
-    model = record.get("model", {})
-    if model.get("kind") != "media":
+    generation = saved.result.generation
+    model = generation.get("model", {})
+    if model.get("kind") != "media":  # pdmd sampled this model, which is remembered as "made_by"
         model = {"name": saved.name, "kind": "media", "domain": model.get("domain", "open"), "made_by": model}
     left_out = {file: reasons["left out"] for file, reasons in saved.result.problems.items() if "left out" in reasons}
     left_out |= saved.not_samples
@@ -50,8 +55,8 @@ def media_of(saved: SavedResult, path: Path) -> SampleFolder:
         domain=model.get("domain", "open"),
         samples=saved.samples,
         prompts=saved.result.expected,
-        seeds=len(record.get("suite", {}).get("seeds", [])),
+        seeds=len(generation.get("suite", {}).get("seeds", [])),
         clips=any(row["frames"] not in ("0", "1") for row in saved.items),
-        record={**record, "model": {"matched": "by its own record", **model, "path": str(saved.home.resolve())}},
+        record={**generation, "model": {"matched": "by its own record", **model, "path": str(saved.home.resolve())}},
         left_out=left_out,
     )

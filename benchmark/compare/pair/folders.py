@@ -40,47 +40,66 @@ def pair_and_check(
     """Pair the files of two `paths`, log how they were paired, and return what has to be measured, by resolved path:
     the media of `request`, and with `downscale` the larger samples of a `saved` result. Raises UserError if the paths
     cannot be compared."""
-    from ...running.request import distinct_names
+    table, folders = pair_folders(paths, saved, request)
+    folder_paths = dict.fromkeys(path.resolve() for path in paths if path not in saved)
+    to_measure = dict(zip(folder_paths, folders, strict=True))
+    formats = _format_readers(paths, saved, to_measure, are_clips=request.suite.frames != 1)
+    sample_folders = [saved[path].home if path in saved else path for path in paths]
+    if most_must_pair:
+        pair_checks.check_enough_pairs(table)
+        pair_checks.check_more_than_counters(table, sample_folders, formats)
 
-    pairs, folders = pair_folders(paths, saved, request)
-    unsaved = dict.fromkeys(path.resolve() for path in paths if path not in saved)
-    media = dict(zip(unsaved, folders, strict=True))
-    moving = request.suite.frames != 1
+    names = _names_of(paths)
+    left_out = sum(len(folder.left_out) for folder in folders)
+    remarks = [f"{_counted(left_out, 'file')} left out"] if left_out else []
+    if downscale:
+        sizes_by_side = [smaller_sizes(table, side, formats) for side in (0, 1)]
+        for side, sizes in enumerate(sizes_by_side):
+            if not sizes:
+                continue
+            path = paths[side]
+            larger = media_of(saved[path], path) if path in saved else to_measure[path.resolve()]
+            to_measure[path.resolve()] = larger.downscaled(sizes)
+            formats[side] = partial(_downscaled_format, formats[side], sizes)
+            new_sizes = sorted({size_in_words(size) for size in sizes.values()})
+            remarks.append(f"{names[side]} is downscaled to {listed(new_sizes)}")
+    if not request.quiet:
+        for line in summary(table, names, remarks):
+            log(line)
+
+    pair_checks.check_pairs(table, paths, same_noise)
+    # Reading a format means decoding the file, so all pairs are read only if a spot check finds a mismatch.
+    if not all(base.fits(student) for base, student in pair_checks.some_format_pairs(table, formats)):
+        warn(pair_checks.check_formats(pair_checks.format_pairs(table, formats), sample_folders))
+    return to_measure
+
+
+def _format_readers(
+    paths: Sequence[Path], saved: Mapping[Path, SavedResult], folders: Mapping[Path, SampleFolder], are_clips: bool
+) -> list[Formats]:
+    """Return a function for each side that gives a file's size and frame rate. `folders` are by resolved path."""
     formats: list[Formats] = []
     for path in paths:
         if path in saved:
             formats.append(pair_checks.formats_of(saved[path]))
         else:
-            formats.append(cache(partial(format_in, media[path.resolve()].path, moving)))
-    homes = [saved[path].home if path in saved else path for path in paths]
-    if most_must_pair:
-        pair_checks.check_enough_pairs(pairs)
-        pair_checks.check_more_than_counters(pairs, homes, formats)
-    distinct = list(dict.fromkeys(path.resolve() for path in paths))  # a folder may be named twice
-    names = [distinct_names(distinct)[distinct.index(path.resolve())] for path in paths]
-    left_out = sum(len(folder.left_out) for folder in folders)
-    remarks = [f"{left_out} file{'s' * (left_out != 1)} left out"] if left_out else []
-    downscaled = [smaller_sizes(pairs, side, formats) for side in (0, 1)] if downscale else []
-    for side, sizes in enumerate(downscaled):
-        if sizes:
-            path = paths[side]
-            larger = media_of(saved[path], path) if path in saved else media[path.resolve()]
-            media[path.resolve()] = larger.downscaled(sizes)
-            formats[side] = partial(_at_size, formats[side], sizes)
-            remarks.append(f"{names[side]} is downscaled to {listed(sorted({*map(size_in_words, sizes.values())}))}")
-    if not request.quiet:
-        for line in summary(pairs, names, remarks):
-            log(line)
-    pair_checks.check_pairs(pairs, paths, same_noise)
-    if not all(base.fits(student) for base, student in pair_checks.some_format_pairs(pairs, formats)):
-        warn(pair_checks.check_formats(pair_checks.format_pairs(pairs, formats), homes))
-    return media
+            formats.append(cache(partial(format_in, folders[path.resolve()].path, are_clips)))
+    return formats
 
 
-def _at_size(formats: Formats, sizes: Mapping[str, Size], file: str) -> FrameFormat | None:
-    """The format in which a file will be measured."""
+def _downscaled_format(formats: Formats, sizes: Mapping[str, Size], file: str) -> FrameFormat | None:
+    """Return the format in which a file will be measured. `sizes` has the new sizes of the downscaled files."""
     original = formats(file)
     return replace(original, size=size_in_words(sizes[file])) if original and file in sizes else original
+
+
+def _names_of(paths: Sequence[Path]) -> list[str]:
+    """Return what the log calls each side. If the same folder is given twice, both sides have the same name."""
+    from ...running.request import distinct_names
+
+    distinct_paths = list(dict.fromkeys(path.resolve() for path in paths))
+    name_of = dict(zip(distinct_paths, distinct_names(distinct_paths), strict=True))
+    return [name_of[path.resolve()] for path in paths]
 
 
 def pair_folders(
@@ -91,44 +110,59 @@ def pair_folders(
     Files that are not named after the suite's prompts are not lost: if many of them have a partner, all files are
     paired by name, and no prompts are known.
     """
-
-    def paired(folders: Sequence[SampleFolder]) -> JointTable:
-        samples = {media.path.resolve(): media.samples for media in folders}
-        return joint_table(*(saved[path].samples if path in saved else samples[path.resolve()] for path in paths))
-
     folders = request.match_media(alone=False)
-    pairs = paired(folders)
-    unnamed = any(media.left_out for media in folders) or len({media.domain for media in folders}) > 1
-    if unnamed and not (request.prompts or request.limit or request.domain):
-        without_prompts = replace(request, domain=NO_PROMPTS).match_media(alone=False)
-        by_name = paired(without_prompts)
-        if len(pairs.pairs) < MIN_PAIRED_SHARE * len(by_name.pairs):
-            pairs, folders = by_name, without_prompts
-    sides = dict(zip((path.resolve() for path in paths), pairs.sides, strict=True))
-    folders = [media.with_samples(sides[media.path.resolve()], pairs.readings) for media in folders]
-    readings = []
-    for media in folders:
-        if reasons := [f"{file}: {reason}" for file, reason in media.left_out.items()]:
-            readings.append(f"left out of {media.name}: {listed(reasons, '; ')}")
-    return replace(pairs, readings=[*readings, *pairs.readings]), folders
+    table = _table_of(paths, saved, folders)
+    prompts_fit_badly = any(folder.left_out for folder in folders) or len({folder.domain for folder in folders}) > 1
+    user_chose_prompts = request.prompts or request.limit or request.domain
+    if prompts_fit_badly and not user_chose_prompts:
+        folders_without_prompts = replace(request, domain=NO_PROMPTS).match_media(alone=False)
+        table_by_name = _table_of(paths, saved, folders_without_prompts)
+        if len(table.pairs) < MIN_PAIRED_SHARE * len(table_by_name.pairs):
+            table, folders = table_by_name, folders_without_prompts
+
+    samples_at = dict(zip((path.resolve() for path in paths), table.sides, strict=True))
+    folders = [folder.with_samples(samples_at[folder.path.resolve()], table.readings) for folder in folders]
+    left_out_notes = []  # they join the table's `readings`, which say how the names were understood
+    for folder in folders:
+        if reasons := [f"{file}: {reason}" for file, reason in folder.left_out.items()]:
+            left_out_notes.append(f"left out of {folder.name}: {listed(reasons, '; ')}")
+    return replace(table, readings=[*left_out_notes, *table.readings]), folders
 
 
-def summary(pairs: JointTable, names: Sequence[str], remarks: Sequence[str] = ()) -> list[str]:
+def _table_of(paths: Sequence[Path], saved: Mapping[Path, SavedResult], folders: Sequence[SampleFolder]) -> JointTable:
+    """Pair the samples of the two paths. A path's samples are those of its saved result, or else of its folder."""
+    samples_at = {folder.path.resolve(): folder.samples for folder in folders}
+    base, student = (saved[path].samples if path in saved else samples_at[path.resolve()] for path in paths)
+    return joint_table(base, student)
+
+
+def summary(table: JointTable, names: Sequence[str], remarks: Sequence[str] = ()) -> list[str]:
     """At most two lines, so that a user can stop a wrong comparison before it is measured: how many pairs there are,
     with the `remarks`, and what deserves a look most. The comparison's notes have the rest. Empty without pairs."""
-    if not pairs.pairs:
+    if not table.pairs:
         return []
-    files, prompts = pairs.paired_files, len(pairs.pairs)
-    count = f"{files} pair{'s' * (files != 1)} of {names[0]} and {names[1]}"
-    if files != prompts:
-        count += f", for {prompts} prompt{'s' * (prompts != 1)}"
-    details = list(pairs.doubts)
+    pair_count, prompt_count = table.paired_files, len(table.pairs)
+    counts = f"{_counted(pair_count, 'pair')} of {names[0]} and {names[1]}"
+    if pair_count != prompt_count:
+        counts += f", for {_counted(prompt_count, 'prompt')}"
+    unpaired_count = sum(len(samples) for samples in table.sides) - 2 * pair_count
+    if unpaired_count:
+        remarks = [f"{_counted(unpaired_count, 'file')} without a partner", *remarks]
+    details = [*table.doubts, *_without_partner(table, names), *table.readings]
+    return ["; ".join([counts, *remarks]), *details[:1]]
+
+
+def _without_partner(table: JointTable, names: Sequence[str]) -> list[str]:
+    """Return a line for each side that has files without a partner, with examples and the likely reason."""
+    lines = []
     for side, other in (0, 1), (1, 0):
-        if pairs.alone[side]:
-            why = "calls its files differently; see --names" if pairs.alone[other] else "lacks them; did it stop early?"
-            examples = listed([unit.samples[0].file for unit in pairs.alone[side]])
-            details.append(f"no partner for {examples} of {names[side]} ({names[other]} {why})")
-    unpaired = sum(map(len, pairs.sides)) - 2 * files
-    if unpaired:
-        remarks = [f"{unpaired} file{'s' * (unpaired != 1)} without a partner", *remarks]
-    return ["; ".join([count, *remarks]), *[*details, *pairs.readings][:1]]
+        if table.alone[side]:
+            why = "calls its files differently; see --names" if table.alone[other] else "lacks them; did it stop early?"
+            examples = listed([prompt.samples[0].file for prompt in table.alone[side]])
+            lines.append(f"no partner for {examples} of {names[side]} ({names[other]} {why})")
+    return lines
+
+
+def _counted(count: int, noun: str) -> str:
+    """Return a phrase such as "1 file" or "3 files"."""
+    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"

@@ -23,7 +23,7 @@ from ...results.stored_user_metrics import user_metrics_of
 from ...samples.folder_files import has_numbered_folders, has_videos
 from ...samples.matching.file_names import listed
 from ...samples.sample_folder import SampleFolder, read_record
-from ...suites import DIVERSITY, MIXTURE, UNCONDITIONAL, get_suite
+from ...suites import DIVERSITY, MIXTURE, UNCONDITIONAL, Suite, get_suite
 from .folders import pair_and_check
 
 if TYPE_CHECKING:
@@ -39,7 +39,30 @@ class Sides:
     to_measure: Mapping[Path, SampleFolder] = field(default_factory=dict)
     request: Request | None = None
     gates: Gates | None = None
-    replaced: Mapping[Path, SavedResult] = field(default_factory=dict)  # the results that are measured again
+    replaced: Mapping[Path, SavedResult] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class _Inputs:
+    """What the user's paths have turned out to be.
+
+    folders     the resolved paths of the sides that are no results
+    saved       all results, by the path that the user gave
+    outdated    the paths in `saved` whose results have to be measured again
+    unmeasured  the folders of all samples that have to be measured, each once, by resolved path
+    flow        the estimator of optical flow that both sides must have; None if nothing has chosen it
+    """
+
+    folders: Sequence[Path]
+    saved: Mapping[Path, SavedResult]
+    outdated: Sequence[Path]
+    unmeasured: Mapping[Path, Path]
+    flow: str | None
+
+    @property
+    def replaced(self) -> dict[Path, SavedResult]:
+        """Return the outdated results, by the resolved path of their samples."""
+        return {self.saved[path].home.resolve(): self.saved[path] for path in self.outdated}
 
 
 def pair(
@@ -66,143 +89,158 @@ def pair(
     Raises UserError if a path is neither a result nor a folder of media, if no files belong together or have the same
     size and frame rate, if the `gates` do not fit, or, with `same_noise`, if the seeds differ.
     """
-    folders = {path.resolve(): path for path in paths if not is_result(path)}  # a folder may be named twice
-    for folder in folders.values():
-        check_not_above_results(folder)
-    if flow:
-        dis_version(flow)  # refuses an unknown name
-    saved = {path: read_saved(path) for path in paths if path.resolve() not in folders}
-    chosen_flow = flow or next(map(flow_of, saved.values()), None)
-    to_remeasure = _to_measure_again(paths, saved, gates, chosen_flow)
-    for path in to_remeasure:
-        _check_keeps_metrics(saved[path], [metric.name for metric in settings.get("metrics", ())])
-    replaced = {saved[path].home.resolve(): saved[path] for path in to_remeasure}
-    unmeasured = {}
-    for path in paths:
-        if path in to_remeasure or path not in saved:
-            folder = saved[path].home if path in saved else path
-            unmeasured[folder.resolve()] = folder
-    if name_patterns and not folders:
+    # Find out what the paths are. Two usable results need no further work.
+    inputs = _read_inputs(paths, gates, flow, settings.get("metrics", ()))
+    if name_patterns and not inputs.folders:
         raise UserError("--names is for folders that are not measured yet; give it to pdmd bench --media instead")
-    if not (unmeasured or downscale):
-        if flow and any(flow_of(side) != flow for side in saved.values()):
+    if not (inputs.unmeasured or downscale):
+        if flow and any(flow_of(side) != flow for side in inputs.saved.values()):
             warn(f"--flow {flow} has no effect, since these results have no clips to measure again")
         return Sides(paths)
 
-    suite_name = suite or suite_of(paths)
-    if to_remeasure:  # their samples stand for them from here on
-        places = {path: side.home if path in to_remeasure else side.path for path, side in saved.items()}
-        saved = {side.path: side for path, side in saved.items() if path not in to_remeasure}
-        paths = [places.get(path, path) for path in paths]
-    if len(name_patterns) == len(paths):  # a result needs none
-        pattern_of = dict(zip((path.resolve() for path in paths), name_patterns, strict=True))
-        name_patterns = [pattern_of[folder] for folder in unmeasured]
-    if suite_name in (UNCONDITIONAL, MIXTURE):
-        if downscale:
-            raise UserError("--downscale needs pairs, which a result without prompts lacks; leave it out")
-        folder = next(iter(unmeasured.values()))
-        raise UserError(f"{folder} is not a result; a result without prompts needs another from pdmd bench --model")
-    had_clips = any(row["frames"] not in ("0", "1") for side in replaced.values() for row in side.items)
-    chosen = get_suite(suite_name, clips or (had_clips and suite_name == DIVERSITY.name))
-    if not suite and chosen.frames == 1 and any(map(has_numbered_folders, folders)):
-        log("numbered images count as single ones; if each folder has the frames of a clip, add --suite motion")
+    # Decide how to measure. From here on, the samples of an outdated result stand for that result.
+    chosen_suite = _choose_suite(paths, inputs, suite, clips, downscale)
     if gates:
-        check_suite(gates, chosen.name)
-    results_folder = Path(out) if out else Path("bench") / chosen.name
+        check_suite(gates, chosen_suite.name)
+    paths, saved = _without_outdated(paths, inputs)
 
     from ...running.request import Request  # slow to import, and a comparison of results does not need it
 
     request = Request(
-        suite=chosen,
+        suite=chosen_suite,
         models=(),
-        out=results_folder / (chosen_flow or "again") if to_remeasure else results_folder,  # a given result stays
-        media=list(unmeasured.values()),
-        name_patterns=name_patterns,
+        out=_results_folder(out, chosen_suite, inputs),
+        media=list(inputs.unmeasured.values()),
+        name_patterns=_patterns_of_unmeasured(name_patterns, paths, inputs),
         reports=False,
-        needed=_gated_but_unknown(gates, saved),
-        gated=_gated_unless_known(gates, saved),
+        needed=_each_required(gates, saved),
+        gated=_any_required(gates, saved),
         stored_base=next((side.path for side in saved.values()), None),
         flow=flow,
         **settings,
     )
     if downscale and request.dynamic_degree == "vbench":
         raise UserError("VBench's own class reads the files at their full size; leave out dynamic_degree or downscale")
-    if len(paths) == 2 and (folders or downscale):
+
+    # Match the files to their prompts and to each other.
+    if len(paths) == 2 and (inputs.folders or downscale):
         to_measure = pair_and_check(paths, saved, request, same_noise, most_must_pair, downscale)
     else:
-        to_measure = dict(zip(unmeasured, request.match_media(), strict=True))
-    if not to_measure:
+        to_measure = dict(zip(inputs.unmeasured, request.match_media(), strict=True))
+    if not to_measure:  # --downscale has found nothing to downscale
         return Sides(paths)
-    media = list(to_measure.values())
-    if to_measure.keys() != unmeasured.keys():  # a result is downscaled, and stays as it is
-        media_folders = [side.path for side in media]
-        request = replace(request, media=media_folders, name_patterns=(), out=request.out / "downscaled")
-    for place, side in replaced.items():
-        to_measure[place] = replace(to_measure[place], speed=side.result.speed)
-        log(f"{side.path.parent} has to be measured again, so that both sides have the same estimators")
-    only_student_is_saved = saved and paths[0] not in saved  # optional gates are skipped if the base lacks their metric
-    return Sides(paths, to_measure, request, NO_GATES if only_student_is_saved else gates, replaced)
+    if saved and paths[0] not in saved:
+        gates = NO_GATES  # only the student is saved, and optional gates are skipped if the base lacks their metric
+    return _sides_to_measure(paths, to_measure, request, gates, inputs)
+
+
+def _sides_to_measure(
+    paths: Sequence[Path], to_measure: dict[Path, SampleFolder], request: Request, gates: Gates | None, inputs: _Inputs
+) -> Sides:
+    """Return the finished plan, with the adjustments for samples that have been measured before."""
+    if to_measure.keys() != inputs.unmeasured.keys():  # a usable result is downscaled, and must not be overwritten
+        folders = [media.path for media in to_measure.values()]
+        request = replace(request, media=folders, name_patterns=(), out=request.out / "downscaled")
+    for folder, outdated in inputs.replaced.items():
+        to_measure[folder] = replace(to_measure[folder], speed=outdated.result.speed)
+        log(f"{outdated.path.parent} has to be measured again, so that both sides have the same estimators")
+    return Sides(paths, to_measure, request, gates, inputs.replaced)
+
+
+# What the paths are.
+
+
+def _read_inputs(paths: Sequence[Path], gates: Gates | None, flow: str | None, user_metrics: Any) -> _Inputs:
+    """Read the results among the paths, and find out which samples have to be measured."""
+    folders = {path.resolve(): path for path in paths if not is_result(path)}  # a folder may be named twice
+    for folder in folders.values():
+        check_not_above_results(folder)
+    if flow:
+        dis_version(flow)  # refuses an unknown name
+    saved = {path: read_saved(path) for path in paths if path.resolve() not in folders}
+    if saved and not flow:
+        first_result, *_ = saved.values()
+        flow = flow_of(first_result)
+    outdated = _outdated_results(paths, saved, gates, flow)
+    for path in outdated:
+        _check_keeps_metrics(saved[path], [metric.name for metric in user_metrics])
+    unmeasured = {}
+    for path in paths:
+        if path not in saved:
+            unmeasured[path.resolve()] = path
+        elif path in outdated:
+            unmeasured[saved[path].home.resolve()] = saved[path].home
+    return _Inputs(list(folders), saved, outdated, unmeasured, flow)
 
 
 def check_not_above_results(folder: Path) -> None:
     """Raises UserError if a folder that is no result holds results in place of samples, as bench/motion and bench do.
     The folder above a single result with its own samples passes, since it is a folder of these samples."""
-    places = [file.parent for file in saved_in(folder)] if folder.is_dir() else []
-    if not places or (len(places) == 1 and read_record(places[0])):
+    result_folders = [file.parent for file in saved_in(folder)] if folder.is_dir() else []
+    if not result_folders or (len(result_folders) == 1 and read_record(result_folders[0])):
         return
-    subfolders = {place.relative_to(folder).parts[:1] for place in places}
-    has_nothing_else = all((entry.name,) in subfolders for entry in folder.glob("[!.]*"))
-    if has_nothing_else or any(place.parent == folder for place in places):
-        names = listed([str(place) for place in places])
+    top_folders = {result_folder.relative_to(folder).parts[:1] for result_folder in result_folders}
+    has_nothing_else = all((entry.name,) in top_folders for entry in folder.glob("[!.]*"))
+    if has_nothing_else or any(result_folder.parent == folder for result_folder in result_folders):
+        names = listed([str(result_folder) for result_folder in result_folders])
         raise UserError(f"{folder} holds results, but is none itself; name one of them: {names}")
 
 
-def _gated_but_unknown(gates: Gates | None, saved: Mapping[Path, SavedResult]) -> list[str]:
-    """The metrics that the gates need and that no saved result has."""
-    if gates is None:
-        return []
-    return [name for name in needed(gates) if not any(side.result.metric(name) for side in saved.values())]
-
-
-def _gated_unless_known(gates: Gates | None, saved: Mapping[Path, SavedResult]) -> list[str]:
-    """The metrics of a user's gates. Empty if a saved result has one, or if one compares embeddings, which only
-    measuring shows."""
-    names = [gate.metric for gate in gates.gates if gate.metric not in PROMPT_FIDELITY_METRICS] if gates else []
-    for name in names:
-        if name in MISSING_REASON_FROM or any(side.result.metric(name) for side in saved.values()):
-            return []
-    return names
-
-
-def _to_measure_again(
+def _outdated_results(
     paths: Sequence[Path], saved: Mapping[Path, SavedResult], gates: Gates | None, flow: str | None
 ) -> list[Path]:
-    """The results whose samples are at hand, and which were measured by another estimator than `flow`, or without the
-    base's weights. A baseline that keeps a first baseline stays as it is."""
+    """Return the paths of the results that have to be measured again.
+
+    A result is outdated if its estimator of optical flow is not `flow`. If neither is outdated for that reason, the
+    student's result is outdated if it was measured without the base's weights. A result stays as it is if its samples
+    are gone, or if it is a baseline that keeps a first baseline (compare/accept.py).
+    """
     base, student = saved.get(paths[0]), saved.get(paths[-1])
-    if base and student and base.result.suite != student.result.suite:
+    if base and student and base.result.suite != student.result.suite:  # they cannot be compared anyway
         return []
-    unlike = [path for path, side in saved.items() if flow and flow_of(side) not in (None, flow)]
-    if base and student and not unlike:
-        of_base, of_student = networks_behind(base), networks_behind(student)
-        for name in networks_to_match(base, gates):
-            if SOURCES[name].required and weights_of(of_base[name]) != weights_of(of_student.get(name, {})):
-                unlike = [paths[-1]]
-    return [path for path in unlike if _has_samples(saved[path]) and not first_of(path)]
+    outdated = [path for path, side in saved.items() if flow and flow_of(side) not in (None, flow)]
+    if base and student and not outdated and _has_other_weights(base, student, gates):
+        outdated = [paths[-1]]
+    return [path for path in outdated if _has_samples(saved[path]) and not first_of(path)]
 
 
-def _check_keeps_metrics(saved: SavedResult, given: Sequence[str]) -> None:
+def _has_other_weights(base: SavedResult, student: SavedResult, gates: Gates | None) -> bool:
+    """Return whether the student was measured without a required network of the base, or with other weights for it."""
+    base_networks, student_networks = networks_behind(base), networks_behind(student)
+    for name in networks_to_match(base, gates):
+        if SOURCES[name].required and weights_of(base_networks[name]) != weights_of(student_networks.get(name, {})):
+            return True
+    return False
+
+
+def _has_samples(saved: SavedResult) -> bool:
+    return bool(saved.items) and (saved.home / saved.items[0]["file"]).is_file()
+
+
+def _check_keeps_metrics(saved: SavedResult, available: Sequence[str]) -> None:
     """Raises UserError if measuring a result again would drop a metric of --metric, and with it perhaps a gate."""
     for metric in user_metrics_of(saved.result):
-        if (name := metric.removesuffix(DIS)) not in given:
+        name = metric.removesuffix(DIS)
+        if name not in available:
             raise UserError(
                 f"{saved.path.parent} has to be measured again with other estimators, which needs the code of "
                 f"its metric {name}; add --metric FILE.py:{name}, or give its pdmd bench the --base"
             )
 
 
-def _has_samples(saved: SavedResult) -> bool:
-    return bool(saved.items) and (saved.home / saved.items[0]["file"]).is_file()
+def _without_outdated(paths: Sequence[Path], inputs: _Inputs) -> tuple[Sequence[Path], Mapping[Path, SavedResult]]:
+    """Return the paths with the folder of its samples in place of each outdated result, and the remaining results.
+
+    If any result is outdated, the path of a remaining result becomes that of its result.json.
+    """
+    if not inputs.outdated:
+        return paths, inputs.saved
+    new_paths = {path: side.home if path in inputs.outdated else side.path for path, side in inputs.saved.items()}
+    usable = {side.path: side for path, side in inputs.saved.items() if path not in inputs.outdated}
+    return [new_paths.get(path, path) for path in paths], usable
+
+
+# How to measure.
 
 
 def suite_of(paths: Sequence[Path]) -> str:
@@ -213,6 +251,72 @@ def suite_of(paths: Sequence[Path]) -> str:
             return schema.load(locate(path)).suite
         if not path.is_dir():
             raise UserError(f"{path}: there is no such {'result' if path.suffix == '.json' else 'folder'}")
-        if name := (read_record(path) or {}).get("suite", {}).get("name"):
+        generation = read_record(path) or {}
+        if name := generation.get("suite", {}).get("name"):
             return str(name)
     return "motion" if any(map(has_videos, paths)) else "diversity"
+
+
+def _choose_suite(paths: Sequence[Path], inputs: _Inputs, requested: str | None, clips: bool, downscale: bool) -> Suite:
+    """Return the `requested` suite, or else the suite of the paths. Raises UserError for a suite without prompts."""
+    name = requested or suite_of(paths)
+    if name in (UNCONDITIONAL, MIXTURE):
+        if downscale:
+            raise UserError("--downscale needs pairs, which a result without prompts lacks; leave it out")
+        folder, *_ = inputs.unmeasured.values()
+        raise UserError(f"{folder} is not a result; a result without prompts needs another from pdmd bench --model")
+    had_clips = any(map(_has_clips, inputs.replaced.values()))
+    suite = get_suite(name, clips or (had_clips and name == DIVERSITY.name))
+    if not requested and suite.frames == 1 and any(map(has_numbered_folders, inputs.folders)):
+        log("numbered images count as single ones; if each folder has the frames of a clip, add --suite motion")
+    return suite
+
+
+def _has_clips(saved: SavedResult) -> bool:
+    return any(row["frames"] not in ("0", "1") for row in saved.items)
+
+
+def _results_folder(out: Path | None, suite: Suite, inputs: _Inputs) -> Path:
+    """Return the folder for the new results. It is a subfolder if a result is outdated, so that this result stays."""
+    folder = Path(out) if out else Path("bench") / suite.name
+    if inputs.outdated:
+        return folder / (inputs.flow or "again")
+    return folder
+
+
+def _patterns_of_unmeasured(name_patterns: Sequence[str], paths: Sequence[Path], inputs: _Inputs) -> Sequence[str]:
+    """Return the patterns of --names for the Request. If each path has a pattern, those of results are dropped."""
+    if len(name_patterns) != len(paths):
+        return name_patterns
+    pattern_of = dict(zip((path.resolve() for path in paths), name_patterns, strict=True))
+    return [pattern_of[folder] for folder in inputs.unmeasured]
+
+
+def _each_required(gates: Gates | None, saved: Mapping[Path, SavedResult]) -> list[str]:
+    """Return the metrics that the gates need and that no saved result has.
+
+    The run stops early if any of these metrics cannot be measured.
+    """
+    if gates is None:
+        return []
+    return [name for name in needed(gates) if not _is_in_any(name, saved)]
+
+
+def _any_required(gates: Gates | None, saved: Mapping[Path, SavedResult]) -> list[str]:
+    """Return the metrics of the user's gates, optional or not, apart from the metrics of prompt fidelity.
+
+    The run stops early if none of these metrics can be measured. The list is empty, which turns that check off, if a
+    saved result has one of the metrics. It is also empty if a metric compares embeddings, since only measuring shows
+    whether such a metric is available.
+    """
+    if not gates:
+        return []
+    names = [gate.metric for gate in gates.gates if gate.metric not in PROMPT_FIDELITY_METRICS]
+    for name in names:
+        if name in MISSING_REASON_FROM or _is_in_any(name, saved):
+            return []
+    return names
+
+
+def _is_in_any(metric: str, saved: Mapping[Path, SavedResult]) -> bool:
+    return any(side.result.metric(metric) for side in saved.values())
