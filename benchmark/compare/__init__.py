@@ -1,9 +1,11 @@
-"""`pdmd compare`: from two paths to a comparison.
+"""The work behind `pdmd compare`: it turns two paths, a base and a student, into a comparison. Start at steps.py.
 
-pairs_or_sets.py  chooses one of the three kinds of comparison
-steps.py          prompt by prompt: pair the files (pair/), score them (run.py), judge them (judge.py)
-same_seed.py      each sample against its reference; same_seed_folders.py pairs the files
-accept.py         makes a result the new baseline
+pairs_or_sets.py      the entry point, which chooses one of the three kinds of comparison
+steps.py              the usual kind, prompt by prompt: pair the files, score them (../run.py), judge them (../judge.py)
+pair/                 decides which files belong together, and what still has to be scored
+same_seed.py          the second kind: checks each sample against its reference from the same seed
+same_seed_folders.py  pairs the files of two folders for that check
+accept.py             makes a result the new baseline, for --accept
 
-Folders without any pairs are compared in ../unpaired/.
+The third kind compares two folders without any pairs as sets of images, and is in ../unpaired/.
 """

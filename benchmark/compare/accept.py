@@ -1,8 +1,13 @@
-"""Accept a new result as the baseline. Its result.json then records which baseline it replaced, when and why.
+"""Accepts a new result as the baseline, for `pdmd compare --accept`.
 
-The first baseline is kept too, so that a series of small losses is noticed. If a result is accepted although a gate
-failed, the loss is intended, and that result becomes the first baseline. The same happens if the two results cannot be
-compared. No baseline is lost: what an acceptance replaces is kept in earlier/.
+A baseline is a stored result that later students are compared with, for example in CI. Its result.json records which
+baseline it replaced, when and why. Its folder has two subfolders:
+
+first/    the first baseline. Students are judged against it too, so that a series of small losses is noticed
+earlier/  whatever else an acceptance has replaced, so that no baseline is ever lost
+
+If a result is accepted although a gate failed, the loss is intended, and losses count from that result on: it becomes
+the first baseline. The same happens if the old and the new result cannot be compared.
 """
 
 from __future__ import annotations
@@ -50,9 +55,14 @@ HAS_SAMPLES = (
 
 @dataclass(frozen=True)
 class Accepted:
-    """The baseline's file, the new entry of its history, and the comparison (None if the two cannot be compared). If
-    the first baseline was reset, `anew` says to which result and why; otherwise it is empty. `set_aside` has the
-    folders in earlier/ that were written, by what they hold."""
+    """What `accept` has done.
+
+    path        the baseline's result.json
+    entry       the new entry in the baseline's history
+    comparison  of the new result with the old baseline; None if there was no baseline, or the two cannot be compared
+    anew        if the first baseline was reset, words that say to which result and why; otherwise empty
+    set_aside   the folders that were written in earlier/, by a description of what they hold
+    """
 
     path: Path
     entry: dict[str, Any]
@@ -64,11 +74,13 @@ class Accepted:
 def accept(
     baseline: Path, new: Path, reason: str, gates: Path | None = None, *, same_noise: bool = True, metrics: Any = ()
 ) -> Accepted:
-    """Replace the baseline by `new`: first the other files that a comparison reads, then result.json.
+    """Replace the `baseline` by the result `new`, and add an entry with the `reason` to the baseline's history.
 
     The two results are compared first, but neither a failed gate nor another version of the prompts or estimators stops
-    the replacement. provenance["accepted"] keeps the old baseline's history and gains an entry. Raises UserError if the
-    new result is incomplete or lacks its `metrics`, the suites differ, or the baseline is not a result.
+    the replacement. `metrics` are the user's metrics from --metric.
+
+    Raises UserError if the new result is incomplete or lacks these metrics, if the suites differ, or if the baseline is
+    not a result.
     """
     if not reason.strip():
         raise UserError("a new baseline needs a reason: --reason TEXT")
@@ -110,7 +122,7 @@ def accept(
 
 
 def _check_not_samples(new: Path) -> None:
-    """Raises UserError if the new side is a folder of samples or of several results."""
+    """Raise UserError if `new` is a folder of samples or of several results, and not a single result."""
     if not new.is_dir() or is_result(new):
         return
     check_not_above_results(new)
@@ -128,9 +140,12 @@ def _check_destination(baseline: Path, target: Path, new: SavedResult) -> None:
 
 
 def _check_first_folder(baseline: Path, new: SavedResult) -> None:
-    """A first baseline stands for its folder in every later comparison. The folder may hold pictures, clips and other
-    baselines. Raises UserError if it is the benchmark's folder above the `new` result, or if it holds another model's
-    counterpart of every new sample."""
+    """Raise UserError if `baseline` is an existing folder without a result, and a baseline would hide its content.
+
+    Once a folder has a result.json, every later comparison reads that result in place of the folder. Pictures, clips
+    and other baselines may be in the folder. But it must not be the benchmark's folder above the `new` result, or hold
+    another model's counterpart of every new sample.
+    """
     if not baseline.is_dir() or is_result(baseline) or baseline.samefile(new.home):
         return
     if new.path.resolve().is_relative_to(baseline.resolve()):
@@ -159,8 +174,11 @@ def _describe_replaced(old: schema.Result, old_file: Path) -> dict[str, Any]:
 
 
 def _compare(old: Path, new: Path, same_noise: bool, gates: Gates | None) -> tuple[Comparison | None, str]:
-    """The comparison and its outcome in words, or None and why there is none. If the user's own gates do not fit, the
-    default gates decide whether the first baseline stays."""
+    """Return the comparison of two results and its outcome in words, such as "gates failed: sharpness".
+
+    If the results cannot be compared, returns None and the reason. If the user's `gates` do not fit the results, the
+    default gates decide whether the first baseline stays.
+    """
     try:
         aligned = align(old, new, same_noise)
         try:
@@ -179,8 +197,10 @@ def _compare(old: Path, new: Path, same_noise: bool, gates: Gates | None) -> tup
 
 
 def _why_first_is_reset(baseline: Path, comparison: Comparison | None) -> str:
-    """Which result replaces the first baseline, and why; empty if none does. `comparison` is that of the old and the
-    new baseline, or None if they cannot be compared."""
+    """Say which result replaces the first baseline, and why. Returns "" if the first baseline stays.
+
+    `comparison` is that of the old and the new baseline, or None if they cannot be compared.
+    """
     if comparison is None:
         return "this one, since it cannot be compared with the one before"
     if comparison.failed:
@@ -238,7 +258,7 @@ def _write_baseline(saved: SavedResult, target: Path, history: list[Any]) -> Non
 
 
 def _files_of(result_file: Path) -> list[Path]:
-    """Those of a result's files that exist."""
+    """Return a result.json and its companion files, such as items.csv, as far as they exist."""
     companions = [result_file.with_name(name) for name in COMPANION_FILES]
     return [file for file in (result_file, *companions) if file.is_file()]
 

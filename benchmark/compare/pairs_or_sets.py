@@ -1,5 +1,12 @@
-"""Two folders are compared pair by pair. Folders of images that have no pairs are compared as sets instead. Two
-files, and samples from the same seed, are checked one by one."""
+"""The entry point of `pdmd compare` and `pdmd.compare`, which chooses how to compare a base with a student.
+
+The two paths are called the sides. There are three kinds of comparison:
+
+- As pairs, which is the usual kind. The samples of two folders or results are matched prompt by prompt, and gates limit
+  the student's loss in each metric (steps.py).
+- As sets. Two folders of images that have no pairs are compared by their distributions (../unpaired/).
+- From the same seed. Each sample is checked against its reference, which it should nearly equal (same_seed.py).
+"""
 
 from __future__ import annotations
 
@@ -52,11 +59,16 @@ def as_pairs_or_sets(
     allow: Sequence[str] = (),
     **settings: Any,
 ) -> Comparison | SetComparison | SameSeedComparison:
-    """Compare two folders or results prompt by prompt, or as sets: with `as_sets`, if one is an archive, or if they are
-    folders of images without pairs. Two files, and each pair with `same_seed`, are checked with this `tolerance`.
+    """Compare two folders or results as pairs, unless the paths or the options call for another kind of comparison.
 
-    Gates, votes, `needs_pairs` and the settings in NEED_PAIRS rule out the comparison as sets. Raises UserError if
-    the two sides cannot be compared, and if a comparison of sets lacks the weights of DINOv2.
+    - Two single files, or any sides with `same_seed`, get the check from the same seed. `tolerance` multiplies its
+      limits, and `allow` names the differences that may pass.
+    - The sides are compared as sets with `as_sets`, if one is an archive, or if they are folders of images without
+      pairs. Gates, the `ballots` of human voters, `needs_pairs` and the settings in NEED_PAIRS rule that out.
+
+    `same_noise` demands that paired samples have the same seeds, and `settings` say how folders are measured.
+
+    Raises UserError if the two sides cannot be compared, and if a comparison of sets lacks the weights of DINOv2.
     """
     gates = read_gates(gates_file) if gates_file else None
     sides = [base, student]
@@ -136,7 +148,10 @@ def _sets_have_no_pairs(has_archive: bool, as_sets: bool) -> str:
 
 
 def _fewest_images(sides: list[Path], beside_videos: bool = False) -> int:
-    """The number of images on the smaller side; 0 unless both are folders of images."""
+    """Return the number of images on the smaller side, or 0 unless both sides are folders of images.
+
+    A folder that also has videos counts as a folder of images only with `beside_videos`.
+    """
     for side in sides:
         if is_result(side) or not side.is_dir() or (has_videos(side) and not beside_videos):
             return 0
@@ -144,7 +159,10 @@ def _fewest_images(sides: list[Path], beside_videos: bool = False) -> int:
 
 
 def _as_sets(sides: list[Path], refusal: NoPairsError | None, settings: dict[str, Any]) -> SetComparison:
-    """`refusal` is why the sides have no pairs, unless the user asked for sets."""
+    """Compare two folders or archives as sets of images, by their DINOv2 embeddings.
+
+    `refusal` says why the sides have no pairs. It is None if the user asked for sets, or gave an archive.
+    """
     from ..running.request import distinct_names
     from ..unpaired.folders import compare_folders
 

@@ -1,4 +1,9 @@
-"""`pdmd compare` with two files or with --same-seed: from two paths to a SameSeedComparison."""
+"""Runs `pdmd compare` for two single files, or for two folders or results with --same-seed.
+
+This check is for changes that should leave the samples nearly the same, such as a cache or fewer bits. Each of the
+student's samples is compared with its reference, which the base made from the same seed. pairs_or_sets.py calls this
+module with the two paths, called sides. It finds the pairs, and ../same_seed/ judges them.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +25,7 @@ FOLDER = Path("bench", "same-seed")  # where the HTML page goes, unless --out na
 
 
 def is_sample(path: Path) -> bool:
-    """Whether a side of a comparison is meant as one image or clip, and not as a folder, a result or an archive."""
+    """Return whether a path is meant as one image or clip, and not as a folder, a result or an archive."""
     if path.exists():
         return path.is_file() and path.suffix.lower() not in (".json", ".npz", ".zip")
     return path.suffix.lower() in IMAGES | VIDEOS
@@ -37,8 +42,11 @@ def compare_samples(
     out: Path | None = None,
     **settings: Any,
 ) -> SameSeedComparison:
-    """Check two files, or every pair of two folders or results. `settings` say how the files of folders are paired.
-    Raises UserError for bad input."""
+    """Check two files, or every pair of two folders or results. Raises UserError for bad input.
+
+    `rule` has the tolerance and the differences that may pass. `gates` may add limits on PSNR, SSIM and LPIPS, and
+    `weights`, `device` and `fetch` are for the network of LPIPS. `settings` say how the files of folders are paired.
+    """
     if gates and gates.has_suite_gates:
         keys = "min_psnr, min_ssim and max_lpips_to_base"
         raise UserError(
@@ -63,7 +71,10 @@ def compare_samples(
 
 
 def names_of(sides: Sequence[Path]) -> tuple[str, str]:
-    """The shortest endings of two paths that differ, such as "a/cat.png" and "b/cat.png"."""
+    """Return names for the base and the student: the shortest endings of their paths that differ.
+
+    For example, runs/a/cat.png and runs/b/cat.png are called "a/cat.png" and "b/cat.png".
+    """
     base, student = map(_path_parts, sides)
     depth = next((n for n in range(1, len(base) + 1) if base[-n:] != student[-n:]), 1)
     return "/".join(base[-depth:]), "/".join(student[-depth:])

@@ -1,4 +1,8 @@
-"""The pairs of files in two folders, for --same-seed. They are paired as usual, but nothing is measured."""
+"""Finds the pairs of files in two folders or results, for `pdmd compare --same-seed`. same_seed.py calls `pairs_in`.
+
+A pair is one of the student's samples and its reference, which the base made from the same seed. The files are paired
+by their names as in any comparison (pair/folders.py), but no metric of a suite is measured.
+"""
 
 from __future__ import annotations
 
@@ -21,8 +25,13 @@ from .pair.sides import check_not_above_results, suite_of
 
 
 def pairs_in(paths: Sequence[Path], out: Path, suite: str | None = None, clips: bool = False, **settings: Any) -> Pairs:
-    """The pairs of two folders or results. `settings` are fields of a Request. Raises UserError if there is no pair,
-    if the seeds differ, or if a result's samples are gone."""
+    """Return the pairs of the two `paths`, the base first. Each path is a folder of samples or a saved result.
+
+    The `suite` decides whether clips or images are read, and is guessed from the paths by default. `settings` are
+    fields of a benchmark Request.
+
+    Raises UserError if there is no pair, if the seeds differ, or if a result's samples are gone.
+    """
     saved = {path: with_samples(read_saved(path)) for path in paths if is_result(path)}
     folders = list({path.resolve(): path for path in paths if path not in saved}.values())  # each folder once
     if not folders:
@@ -66,8 +75,11 @@ def _with_image_pairs(pairs: Pairs, paths: Sequence[Path], request: Request) -> 
 
 
 def _images_beside_clips(paths: Sequence[Path], clips: Pairs) -> list[str]:
-    """The base's images, other than the posters of its clips. An engine's tests keep the references of image and video
-    models together, whereas a suite reads one kind."""
+    """Return the names of the images that the base's folder has beside its videos.
+
+    An image that is named like a clip is that clip's poster, and is left out. The list is empty if pdmd generated the
+    folder, or if its clips are folders of frames.
+    """
     base = paths[0]
     has_frame_folders = any(pair.reference.is_dir() for pair in clips.pairs)
     if read_record(base) or has_frame_folders or not (has_videos(base) and has_images(base)):

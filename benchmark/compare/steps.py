@@ -1,4 +1,9 @@
-"""`pdmd compare`, from two paths to an answer. The command and `pdmd.compare` call it through pairs_or_sets.py."""
+"""The steps of the usual `pdmd compare`, which judges a student against its base prompt by prompt.
+
+Each of the two paths, called sides, is a folder of samples or a saved result. `compare_sides` pairs their files, scores
+the sides that have no usable result, aligns the two results by prompt, and judges the differences with the gates, which
+limit the loss in each metric. The command and `pdmd.compare` call it through pairs_or_sets.py.
+"""
 
 from __future__ import annotations
 
@@ -34,8 +39,11 @@ def compare_sides(
     ballots: Ballots | None = None,
     **settings: Any,
 ) -> Comparison:
-    """Compare two folders of media, or saved results. `settings` say how folders are measured: `suite`, `out`, `clips`,
-    and the fields of a benchmark Request.
+    """Compare two folders of media or saved results, and return the comparison with its summary in words.
+
+    Without `gates`, the suite's default gates are used. `same_noise` demands that paired samples have the same seeds,
+    and `ballots` are the votes of people. `settings` say how folders are measured: `suite`, `out`, `clips`, and the
+    fields of a benchmark Request.
 
     Raises NoPairsError if no prompt or name is on both sides, and UserError for other bad input.
     """
@@ -59,7 +67,7 @@ def compare_sides(
 
 
 def checked_metrics(metrics: Any, *students: Path) -> tuple[Any, ...]:
-    """Load the metrics of --metric. Raises UserError if a stored student was not measured with them."""
+    """Load the user's metrics from --metric. Raises UserError if a stored student was not measured with them."""
     from ..running.load_user_metrics import check_measured, load_metrics  # slow to import
 
     loaded = load_metrics(metrics)
@@ -69,8 +77,10 @@ def checked_metrics(metrics: Any, *students: Path) -> tuple[Any, ...]:
 
 
 def results_of(sides: Sides) -> list[Path]:
-    """The result.json of each side. A side without one is scored as in any benchmark. Raises UserError if nothing in
-    a folder can be measured."""
+    """Return the result.json of each side. A side without a usable result is first scored, as in any benchmark.
+
+    Raises UserError if nothing in a folder can be measured.
+    """
     new_results = {}  # by the resolved path of the samples
     if sides.request:
         from ..run import make_results  # slow to import, and a comparison of results does not need it
@@ -94,8 +104,12 @@ def _copy_stale_mark(old_result: Path, new_result: Path) -> None:
 
 
 def with_flow_of_base(base: SavedResult, student: SavedResult, metrics: Any = ()) -> SavedResult:
-    """The student's result by the base's version of DIS, if the two differ only because the default of their world has
-    changed since the base was stored. Otherwise, or if its clips are gone, the result stays as it is."""
+    """Return the student's result, measured again with the base's estimator of optical flow if that is needed.
+
+    Each of pdmd's test worlds, such as sprites, has a default version of the estimator DIS. A stored base may be older
+    than that default, and values of two versions cannot be compared. So a student that merely got the default is
+    measured again with the base's version. In all other cases, and if its clips are gone, the result stays as it is.
+    """
     domain = domain_of(student.result.generation.get("prompts", {}).get("domain") or "open")
     got_default = domain.is_world and flow_of(student) == domain.flow and not causes_of(student.result).chose_flow
     if got_default and flow_of(base) in VERSIONS and flow_of(base) != domain.flow:

@@ -1,6 +1,8 @@
-"""Which files of the two sides belong together. Nothing is measured yet, so bad input is refused at once.
+"""Decides which files of a base and a student belong together, and what has to be measured. Start at sides.py.
 
-sides.py      `pair`: what each side is, and what has to be measured
-folders.py    the table of two folders' files, and its summary for the log
-downscale.py  the size at which a larger sample is measured
+Nothing is measured yet at this point, so bad input is refused at once.
+
+sides.py      `pair`: finds out whether each path is a folder or a result, and what has to be measured
+folders.py    pairs the files of two folders by name, checks the pairs, and logs a summary
+downscale.py  chooses the size at which the larger sample of a pair is measured
 """

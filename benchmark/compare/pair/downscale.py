@@ -1,4 +1,8 @@
-"""With --downscale, the larger sample of each pair is measured at the size of the smaller. No file is changed."""
+"""Prepares `pdmd compare --downscale`, which measures the larger sample of each pair at the size of the smaller.
+
+Metrics such as optical flow depend on the size, so a base and a student of different sizes cannot be compared as they
+are. folders.py uses this module to choose the sizes. No file is changed.
+"""
 
 from __future__ import annotations
 
@@ -15,8 +19,13 @@ from ...samples.sample_folder import SampleFolder
 
 
 def smaller_sizes(table: JointTable, side: int, formats: Sequence[Formats]) -> dict[str, Size]:
-    """The size at which to measure each file of a `side` that is larger than its partner. A file without a partner is
-    downscaled like the other files of its size, so that all of them can be averaged."""
+    """Return the size at which to measure each file of one side that is larger than its partner, by file name.
+
+    `side` is 0 for the base and 1 for the student. For each side, `formats` has a function that returns a file's size
+    and frame rate, or None if the file cannot be read.
+
+    A file without a partner is downscaled like the other files of its size, so that all of them can be averaged.
+    """
     other_side = 1 - side
     format_of, partner_format_of = formats[side], formats[other_side]
     sizes: dict[str, Size] = {}
@@ -39,7 +48,10 @@ def smaller_sizes(table: JointTable, side: int, formats: Sequence[Formats]) -> d
 
 
 def media_of(saved: SavedResult, path: Path) -> SampleFolder:
-    """The samples of the result at `path`, to measure them again. Raises UserError if its files are gone."""
+    """Describe a saved result's samples as a folder of media, so that they can be measured again at a smaller size.
+
+    `path` is how the user named the result. Raises UserError if its samples are gone.
+    """
     if not any((saved.home / sample.file).exists() for sample in saved.samples):
         raise UserError(f"--downscale has to measure {path} again, but its samples are gone; name their folder instead")
     generation = saved.result.generation

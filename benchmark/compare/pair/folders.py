@@ -1,4 +1,12 @@
-"""The files of two folders are paired by their names, before they are measured."""
+"""Pairs the files of a base and a student by their names, and checks the pairs before anything is measured.
+
+Measuring may take hours, so a comparison that cannot work is refused here, and the log says how the files were paired.
+sides.py calls `pair_and_check`.
+
+All functions take the two sides in the order base, student. Each of the two `paths` is a folder of media or a result,
+and `saved` has the results by their paths. `request` is the benchmark Request that will measure the folders. The
+outcome of pairing is a JointTable, which lists the prompts that both sides have, and those that one side has `alone`.
+"""
 
 from __future__ import annotations
 
@@ -37,9 +45,14 @@ def pair_and_check(
     most_must_pair: bool,
     downscale: bool,
 ) -> dict[Path, SampleFolder]:
-    """Pair the files of two `paths`, log how they were paired, and return what has to be measured, by resolved path:
-    the media of `request`, and with `downscale` the larger samples of a `saved` result. Raises UserError if the paths
-    cannot be compared."""
+    """Pair the files of two paths, log how they were paired, and return the media to measure, by resolved path.
+
+    same_noise      demand that paired samples have the same seeds
+    most_must_pair  refuse pairs that may be accidents: a few among many files, or numbered files of different sizes
+    downscale       measure the larger sample of a pair at its partner's size, even if it has a result already
+
+    Raises UserError if the paths cannot be compared.
+    """
     table, folders = pair_folders(paths, saved, request)
     folder_paths = dict.fromkeys(path.resolve() for path in paths if path not in saved)
     to_measure = dict(zip(folder_paths, folders, strict=True))
@@ -105,10 +118,12 @@ def _names_of(paths: Sequence[Path]) -> list[str]:
 def pair_folders(
     paths: Sequence[Path], saved: Mapping[Path, SavedResult], request: Request
 ) -> tuple[JointTable, list[SampleFolder]]:
-    """Pair two folders, or a folder and a `saved` result, by their names alone. Also returns the media of `request`.
+    """Pair two folders, or a folder and a result, by the names of their files.
 
-    Files that are not named after the suite's prompts are not lost: if many of them have a partner, all files are
-    paired by name, and no prompts are known.
+    Returns the table of pairs, and the folders of `request.media` with the ids that their samples have in that table.
+
+    Files are first matched to the suite's prompts. Files that are not named after these prompts are not lost: if many
+    of them have a partner, all files are paired by name instead, and no prompts are known.
     """
     folders = request.match_media(alone=False)
     table = _table_of(paths, saved, folders)
@@ -137,8 +152,12 @@ def _table_of(paths: Sequence[Path], saved: Mapping[Path, SavedResult], folders:
 
 
 def summary(table: JointTable, names: Sequence[str], remarks: Sequence[str] = ()) -> list[str]:
-    """At most two lines, so that a user can stop a wrong comparison before it is measured: how many pairs there are,
-    with the `remarks`, and what deserves a look most. The comparison's notes have the rest. Empty without pairs."""
+    """Return at most two lines for the log, so that a user can stop a wrong comparison before it is measured.
+
+    The first line counts the pairs and adds the `remarks`, as in "8 pairs of base and student; 1 file left out". The
+    second line has the detail that most deserves a look, and the comparison's notes have the rest. Without pairs, there
+    are no lines.
+    """
     if not table.pairs:
         return []
     pair_count, prompt_count = table.paired_files, len(table.pairs)

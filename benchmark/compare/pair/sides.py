@@ -1,4 +1,15 @@
-"""The sides of a comparison are folders of media or saved results. This module finds what is left to measure."""
+"""Finds out what has to be measured before a base and a student can be compared. Nothing is measured here.
+
+The two paths of `pdmd compare` are called its sides. A side is one of three things:
+
+- A folder of media, which has to be measured.
+- A saved result, which is used as it is.
+- An outdated result, which was measured with other estimators than the base, such as another estimator of optical flow.
+  Its values are not comparable, so its samples are measured again.
+
+`pair` sorts the paths into these kinds, pairs their files (folders.py), and returns the plan as `Sides`.
+compare/steps.py carries it out. The `gates` are the user's limits on each metric's loss, or None for the defaults.
+"""
 
 from __future__ import annotations
 
@@ -32,8 +43,14 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Sides:
-    """The `paths` that the user named. `to_measure` has the media of the paths without a usable result, by resolved
-    path. `request` says how to measure them, and the `gates` may choose the estimators."""
+    """The sides of a comparison, and what has to be measured for them.
+
+    paths       the paths that the user named, with the folder of its samples in place of an outdated result
+    to_measure  the media of each side without a usable result, by resolved path
+    request     how to measure these media; None if there are none
+    gates       the gates that may choose the estimators
+    replaced    the outdated results, by the resolved path of their samples
+    """
 
     paths: Sequence[Path]
     to_measure: Mapping[Path, SampleFolder] = field(default_factory=dict)
@@ -78,13 +95,19 @@ def pair(
     flow: str | None = None,
     **settings: Any,
 ) -> Sides:
-    """Pair the files of two folders, or of a folder and a result. A result is measured again if its estimators are not
-    the base's, or not `flow`. A single path is only matched to its prompts.
+    """Pair the files of a base and a student, and return what has to be measured.
 
-    `suite` defaults to the suite of the first result among the paths. Without a result, videos are measured for motion
-    and images for diversity. Results will go into out/NAME or bench/SUITE/NAME. `settings` are other fields of Request.
-    With `most_must_pair`, a few pairs among many other files count as none, and so do counted files of other sizes.
-    With `downscale`, the larger sample of a pair is measured at its partner's size, even if it has a result already.
+    `paths` may also be a single path, whose files are then only matched to their prompts.
+
+    same_noise      demand that paired samples have the same seeds
+    suite           by default that of the first result; without a result, motion for videos and diversity for images
+    out             new results go into out/NAME, by default into bench/SUITE/NAME
+    clips           make the diversity suite compare clips instead of images
+    name_patterns   how the files are named, from --names
+    most_must_pair  a few pairs among many other files count as none, and so do numbered files of different sizes
+    downscale       measure the larger sample of a pair at its partner's size, even if it has a result already
+    flow            a version of the flow estimator DIS. A result with another estimator is measured again
+    settings        other fields of a benchmark Request
 
     Raises UserError if a path is neither a result nor a folder of media, if no files belong together or have the same
     size and frame rate, if the `gates` do not fit, or, with `same_noise`, if the seeds differ.
@@ -174,8 +197,11 @@ def _read_inputs(paths: Sequence[Path], gates: Gates | None, flow: str | None, u
 
 
 def check_not_above_results(folder: Path) -> None:
-    """Raises UserError if a folder that is no result holds results in place of samples, as bench/motion and bench do.
-    The folder above a single result with its own samples passes, since it is a folder of these samples."""
+    """Raise UserError if a folder that is no result holds results in place of samples, as bench/motion and bench do.
+
+    The folder passes if it holds a single result whose samples pdmd generated, since it is then a folder of these
+    samples. It also passes if it has other content, and none of its direct subfolders is a result.
+    """
     result_folders = [file.parent for file in saved_in(folder)] if folder.is_dir() else []
     if not result_folders or (len(result_folders) == 1 and read_record(result_folders[0])):
         return
@@ -218,7 +244,10 @@ def _has_samples(saved: SavedResult) -> bool:
 
 
 def _check_keeps_metrics(saved: SavedResult, available: Sequence[str]) -> None:
-    """Raises UserError if measuring a result again would drop a metric of --metric, and with it perhaps a gate."""
+    """Raise UserError if measuring a result again would drop a user's metric, and with it perhaps a gate.
+
+    `available` has the names of the metrics whose code was given with --metric.
+    """
     for metric in user_metrics_of(saved.result):
         name = metric.removesuffix(DIS)
         if name not in available:
@@ -244,8 +273,11 @@ def _without_outdated(paths: Sequence[Path], inputs: _Inputs) -> tuple[Sequence[
 
 
 def suite_of(paths: Sequence[Path]) -> str:
-    """The suite of the first result or generation.json among the paths. Falls back to motion if there is a video, and
-    to diversity otherwise. Raises UserError for a path that is neither a result nor a folder."""
+    """Return the name of the suite that the first result or generation.json among the paths records.
+
+    Falls back to motion if there is a video, and to diversity otherwise. Raises UserError for a path that is neither a
+    result nor a folder.
+    """
     for path in paths:
         if is_result(path):
             return schema.load(locate(path)).suite

@@ -1,8 +1,14 @@
 """The reports of a comparison between a student and its base. Start at comparison_reporter.py.
 
-comparison_reporter.py  what the terminal, Markdown, HTML, JUnit and JSON reports say
-comparison_page.py      what only the HTML page shows; decay_plot.py draws one of its plots
-artefact_table.py       the counts of artefacts; base_ids.py matches a student's samples with the base's
-blind_page.py           the page on which people vote
-overview_rows.py        fills the table of `pdmd bench` from the verdicts; overview_notes.py adds its notes
+`pdmd compare` reports one comparison. `pdmd bench` and `pdmd report` show several students in one table, which is
+called the overview. The sentences of both come from ../verdict/.
+
+comparison_reporter.py  the content of the terminal, Markdown, HTML, JUnit and JSON reports
+comparison_page.py      the samples and plots that only the HTML page or a notebook shows
+decay_plot.py           the page's plot of clips that decay over time
+blind_page.py           the page on which people vote without knowing the models
+overview_rows.py        fills the overview from the students' verdicts
+overview_notes.py       the advice and the notes below the overview
+artefact_table.py       the table of artefact counts, for the page and for the overview
+base_ids.py             gives a student's samples the ids of their partners in the base
 """

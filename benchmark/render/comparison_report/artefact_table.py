@@ -1,4 +1,10 @@
-"""The table of artefacts of a base and its students, with the counts that their verdicts rest on."""
+"""Builds the table that says how many samples of a base and of its students have each artefact, such as flicker.
+
+The page of a comparison and the table of several models both show it. An artefact can be counted in two ways. The
+unpaired count covers all samples of one model. The paired count covers only the samples that a comparison has matched
+with the base's, and the verdict rests on it. This module starts from the unpaired counts and puts in the paired counts,
+so that the table agrees with the headlines.
+"""
 
 from __future__ import annotations
 
@@ -15,8 +21,10 @@ from .base_ids import ids_in_base
 
 
 def artefact_table(by_label: Mapping[str, SavedResult], comparisons: Mapping[str, Comparison]) -> ArtefactTable:
-    """The artefact table of these results, the base first. A student's paired counts from `comparisons`, which are by
-    label, replace its unpaired counts, so that the table agrees with the headlines."""
+    """Return the table with a column for each result in `by_label`, whose first entry is the base.
+
+    `comparisons` has each student's comparison with the base, by the student's label.
+    """
     unpaired = unpaired_table(by_label)
     columns = dict(unpaired.columns)
     base, *_ = by_label.values()
@@ -79,8 +87,11 @@ def _labels_of(prompt_ids: Sequence[str], comparison: Comparison) -> list[str]:
 
 
 def _merged(paired: ModelCount, unpaired: ModelCount | None) -> ModelCount:
-    """The comparison's count, with the file names of the `unpaired` count if both counts cover the same samples. A
-    blank or noisy sample counts even if the comparison has left it out."""
+    """Return the entry to show for one artefact, which is usually the `paired` count.
+
+    If both counts cover the same samples, the entry takes the file names of the `unpaired` count. Blank and noisy
+    samples are shown even if the comparison has left them out, so for these artefacts the larger count is used.
+    """
     if unpaired is None:
         return paired
     if paired.name in (BLANK, STATIC) and unpaired.affected > paired.affected:

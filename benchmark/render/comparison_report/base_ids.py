@@ -1,6 +1,8 @@
-"""Gives a student's samples the ids of the base's, so that a page of several models can show them side by side.
+"""Gives a student's samples the ids of the base's samples, so that a page of several models can show them side by side.
 
-Without prompts, a sample's id is its file name, which may differ between two folders. Each comparison pairs them anew.
+A sample's id is usually that of its prompt, and is the same in all results. Without prompts, the id is the file's name,
+which may differ between two folders. Each comparison then pairs the files anew, and may rename the ids on either side.
+This module translates those ids back to the ids in the base's stored result.
 """
 
 from __future__ import annotations
@@ -12,7 +14,7 @@ from ...results.saved import SavedResult
 
 
 def ids_in_base(base: SavedResult, comparison: Comparison) -> dict[str, str]:
-    """The id that each prompt of the comparison has in this `base`; empty if the comparison has kept the base's ids."""
+    """Map each id in the comparison to the id in the stored `base`. Returns {} if the base's ids were not renamed."""
     compared_base = comparison.results.base
     if not compared_base.renamed:
         return {}
@@ -22,7 +24,7 @@ def ids_in_base(base: SavedResult, comparison: Comparison) -> dict[str, str]:
 
 
 def with_ids_of_base(student: SavedResult, base: SavedResult, comparison: Comparison) -> SavedResult:
-    """The student's result, in which each sample that has a partner has that partner's id."""
+    """Return the student's result, in which each sample that is paired with a sample of the `base` has that id."""
     results = comparison.results
     if not (results.base.renamed or results.student.renamed):
         return student

@@ -1,4 +1,9 @@
-"""A page on which people say which of two clips they prefer, without knowing which model made which."""
+"""Writes the page of `pdmd compare --blind`, on which people say which of two clips or images they prefer.
+
+Each pair has a sample of the base and a sample of the student for the same prompt. Voters must not be able to tell
+which model made which, so the page shows anonymous copies, which are named after hashes and have no metadata. The
+page's script (templates/blind.js.j2) shuffles the pairs and saves the votes, which judging/votes.py counts later.
+"""
 
 from __future__ import annotations
 
@@ -28,8 +33,10 @@ MIME = {".mp4": "video/mp4", ".png": "image/png"}
 
 
 def write_blind_page(results: AlignedResults, page: Path, question: str = QUESTION) -> str:
-    """Write the page. The clips are embedded if they total at most EMBED_LIMIT bytes, and otherwise go into a folder
-    next to the page. Returns a line that says where they are."""
+    """Write the page, and return a line for the user that says how many pairs it has and where the clips are.
+
+    The clips are embedded if they total at most EMBED_LIMIT bytes. Otherwise they go into a folder next to the page.
+    """
     pairs = blind_pairs(results)
     clips_folder = page.with_name(f"{page.stem}_clips")
     page.parent.mkdir(parents=True, exist_ok=True)
@@ -79,7 +86,7 @@ def _write_copies(pair: BlindPair, folder: Path) -> dict[str, Path]:
 
 
 def _plays_at(path: Path, size: Size) -> bool:
-    """Whether a file is an MP4 of this size that browsers play."""
+    """Return whether a file is an MP4 of this size that browsers play."""
     original = format_in(path.parent, True, path.name)
     return playable(path) == MIME[".mp4"] and original is not None and original.pixels == size
 

@@ -1,7 +1,11 @@
-"""A comparison for a browser and a notebook.
+"""Chooses the samples and plots that show a comparison in a browser or in a notebook.
 
-The page has the answers, the numbers, and the prompts that changed most, base and student side by side. A notebook
-shows the answers, and the pair that lost most.
+The HTML page has the verdict, the table of metrics, and the prompts that changed most, with base and student side by
+side. ComparisonReporter renders it from templates/comparison.html.j2, and takes the template's variables from
+`exhibits`. A notebook shows less: the summary, and the pair of samples that lost most.
+
+A Change says how one metric differs between the two models. Its `prompts` run from the greatest loss to the greatest
+gain. An ArtefactCount says how many samples have an artefact, and lists their prompts.
 """
 
 from __future__ import annotations
@@ -45,7 +49,10 @@ SHOWN_PROMPTS = 3  # with the greatest losses of a metric, and as many with the 
 
 
 def exhibits(comparison: Comparison, folder: Path | None) -> dict[str, Any]:
-    """What comparison.html.j2 needs, for a page that is saved in `folder`. Without a folder, it links to no clip."""
+    """Return the variables of comparison.html.j2, for a page that is saved in `folder`.
+
+    Without a folder, the page is self-contained and links to no clip.
+    """
     base, student = f"base: {comparison.base.model}", f"student: {comparison.student.model}"
     means: dict[str, dict[str, dict[str, float]]] = {base: {}, student: {}}  # by model, metric and prompt id
     if comparison.has_prompts:
@@ -69,20 +76,27 @@ def exhibits(comparison: Comparison, folder: Path | None) -> dict[str, Any]:
 
 
 def paths_in(folder: Path, comparison: Comparison) -> tuple[Path, Path]:
-    """Where the page goes in the folder of the results: the latest page, and a file that is named after both results,
-    so that each comparison keeps its page."""
+    """Return the two paths under which the page is saved in the `folder` of the results.
+
+    The first path always holds the latest page. The second is named after both results, so that each comparison keeps
+    its page.
+    """
     names = [side.path.resolve().parent.name for side in (comparison.results.base, comparison.results.student)]
     return folder / LATEST_PAGE, folder / file_name(names)
 
 
 def file_name(names: Sequence[str]) -> str:
-    """The name of the page that compares the results with these names."""
+    """Return the name of the page that compares the results with these names, such as "compare-base-student.html"."""
     short_names = [os.fsencode(name.replace("/", "-"))[-MAX_NAME_BYTES:].decode(errors="ignore") for name in names]
     return f"compare-{'-'.join(short_names)}.html"
 
 
 def opening_evidence(comparison: Comparison) -> dict[str, str]:
-    """The id of the prompt that best shows what the headline is about, with the reason. Empty if no sample shows it."""
+    """Choose the prompt that best shows what the headline is about, for the top of the page.
+
+    Returns {prompt id: reason}, with a reason such as "Clips that stand still", or {} if no sample shows the finding.
+    After a failure, an artefact that only the student has is preferred to a loss in a metric.
+    """
     if comparison.verdict == UNDECIDED:
         prompts, reason = doubtful_prompts(comparison)
         return {prompts[0]: reason[0].upper() + reason[1:]} if prompts else {}
@@ -111,8 +125,12 @@ def _has_loss(change: Change) -> bool:
 
 
 def prompts_to_show(comparison: Comparison) -> list[PromptGroup]:
-    """The first prompts of each artefact that stands out, and for each metric those with the greatest losses and the
-    greatest gains. What failed comes first, and each prompt comes once. Samples without prompts are shown in order."""
+    """Return the groups of prompts for the page's gallery, each with its heading.
+
+    Each artefact that stands out has a group. Each metric has a group for its greatest losses, and another for its
+    greatest gains. The groups of failed checks come first, and no prompt appears twice. Samples without prompts are
+    simply shown in order.
+    """
     if not comparison.has_prompts:
         return first_samples(comparison.results.student)
     groups: list[tuple[str, str, tuple[str, ...]]] = []  # the check's name, the heading, and the prompt ids
@@ -140,9 +158,14 @@ def _gains_or_rises(change: Change, comparison: Comparison) -> str:
 
 
 def forest(row: tables.TableRow) -> dict[str, float] | None:
-    """One row of the forest plot: the positions of a change, its interval and its gate's allowed range, in percent of
-    an axis with 0 in the middle. A far end on the good side is cut off. Without a gate, the axis has room for a large
-    change, so that a small change looks small. None if the row has no interval."""
+    """Lay out one row of the forest plot, which draws each change with its interval. Returns None without an interval.
+
+    All positions are in percent of an axis that has "no change" at 50:
+
+    estimate    the change
+    low, high   the ends of its interval. A far end on the good side is cut off at 0 or 100
+    start, end  the band that the gate allows; absent without a gate
+    """
     if row.interval is None or row.change is None:
         return None
     allowed = row.allowed or 0.0
@@ -176,7 +199,7 @@ def _large_change(row: tables.TableRow) -> float:
 
 
 def shown(comparison: Comparison) -> Comparison:
-    """The same comparison, able to display itself in a notebook."""
+    """Return the same comparison, able to display itself in a notebook."""
     return replace(comparison, to_html=notebook_cell)
 
 
@@ -188,8 +211,10 @@ def notebook_cell(comparison: Comparison) -> str:
 
 
 def worst_pair(comparison: Comparison) -> Markup:
-    """Both samples of the prompt with the greatest loss, preferring a metric that failed. Empty if nothing was lost
-    or the samples are gone."""
+    """Return the HTML of both samples of the prompt with the greatest loss, preferring a metric that failed.
+
+    The HTML is empty if nothing was lost, or if the samples are gone.
+    """
     failures_first = sorted(comparison.changes, key=lambda change: change.metric not in comparison.failed)
     with_loss = [change for change in failures_first if _has_loss(change)]
     if not with_loss or not comparison.has_prompts:

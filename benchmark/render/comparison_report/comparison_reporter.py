@@ -1,4 +1,11 @@
-"""Reports a prompt-by-prompt comparison in the five formats of render/formats/reporter.py."""
+"""Supplies the content of the reports of `pdmd compare`: the terminal, Markdown, JUnit XML, JSON and the HTML page.
+
+The base class Reporter (render/formats/reporter.py) writes these five formats. ComparisonReporter fills them for a
+student that was compared with its base prompt by prompt. The sentences and tables come from render/verdict/.
+
+A comparison consists of checks. A check is usually a gate, which limits the loss in one metric, or a count of the
+samples that have an artefact. An "answer" is a check whose text is a sentence for people.
+"""
 
 from __future__ import annotations
 
@@ -39,8 +46,14 @@ JSON_KEYS = {"base": "old", "student": "new", "base_file": "old_file", "student_
 
 
 class ComparisonReporter(Reporter[Comparison]):
-    """With `has_page`, the terminal omits details that the HTML page shows and that do not change the answer. A page
-    saved in the results' `folder` may link to large clips; without a folder, the page is self-contained."""
+    """Reports one comparison.
+
+    fail_if_undecided  whether Markdown and JUnit XML say that an undecided verdict fails the job
+    has_page           whether the HTML page is written too. The terminal then omits details that the page shows and
+                       that do not change the answer
+    folder             the folder of the results, if the page is saved there and so may link to large clips. Without a
+                       folder, the page is self-contained
+    """
 
     template = "comparison.html.j2"
     json_layout: ClassVar = {"indent": 2}
@@ -61,7 +74,7 @@ class ComparisonReporter(Reporter[Comparison]):
         return self.comparison.suite
 
     def findings(self, medium: Medium) -> Findings:
-        """A narrow terminal's table lacks the two means."""
+        """Return what people read in this medium: the headline, the answers, the table, the notes and the advice."""
         comparison = self.comparison
         is_narrow = medium == Medium.NARROW_TERMINAL
         is_brief = self.has_page and medium in (Medium.TERMINAL, Medium.NARROW_TERMINAL)
@@ -105,7 +118,7 @@ class ComparisonReporter(Reporter[Comparison]):
         return cases
 
     def record(self) -> dict[str, Any]:
-        """Programs split `failures` at the first colon, so each starts with its gate's name."""
+        """Return the content of the JSON. Programs split `failures` at the first colon to get each gate's name."""
         comparison = self.comparison
         record: dict[str, Any] = {
             "failures": [answer.under(answer.name) for answer in words.answers(comparison) if answer.status == FAILED],
@@ -124,8 +137,10 @@ class ComparisonReporter(Reporter[Comparison]):
 
 
 def _answers_beside_the_table(comparison: Comparison, headline: Headline, is_brief: bool) -> dict[str, bool]:
-    """The lines below the headline, each mapped to whether it reports a failure. Facts that the headline or the table
-    already shows get no line."""
+    """Return the lines between the headline and the table, each mapped to whether it reports a failure.
+
+    Facts that the headline or the table already shows get no line.
+    """
     lines = {remark.text: False for remark in headline.remarks if not remark.is_shown_below}
     in_table = {change.metric for change in comparison.changes if tables.has_row(change)}
     answers = [answer for answer in words.current_answers(comparison) if not answer.is_repeat]
@@ -145,9 +160,11 @@ def _answers_beside_the_table(comparison: Comparison, headline: Headline, is_bri
 
 
 def _line_of_count(check: Check, count: ArtefactCount, headline: Headline, is_brief: bool) -> str:
-    """The line for an artefact count: the count and its first prompts, or only the prompts if the headline or table has
-    the count. Empty for a small rise in an artefact that the base has too. With `is_brief`, also empty for new but rare
-    artefacts other than blank samples."""
+    """Return the line for an artefact count, with its first prompts, or "" if the count is not worth a line.
+
+    The line omits the numbers if the headline or the table has them. A small rise in an artefact that the base has too
+    gets no line. With `is_brief`, neither do new but rare artefacts, other than blank samples.
+    """
     examples = listed(count.as_judged.prompts)
     is_suspicion = check.fault is not None and check.fault.is_suspicion
     table_says_all = check.holds_up and not count.joint and not is_suspicion

@@ -1,4 +1,8 @@
-"""What the page shows of clips that decay: the decay over time, and frames of the worst pair below it."""
+"""Prepares the section "Decay" of a comparison's page.
+
+A clip decays if it burns, discolours or melts as it goes on (artefacts/decay.py). The section plots the decay over time
+for the base and the student, and shows frames of the worst pair of clips below the plot.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,10 @@ from ..formats.time_plot import TimePlot, time_plot
 
 @dataclass(frozen=True)
 class DecayPlot:
-    """`strips` are the URLs of pictures, by their captions. A side whose samples are gone has none."""
+    """The plot with its caption, and the `strips`, each a picture of one clip's frames side by side.
+
+    `strips` maps a caption to the picture's URL. A model whose samples are gone has no strip.
+    """
 
     plot: TimePlot
     caption: str
@@ -28,7 +35,7 @@ class DecayPlot:
 
 
 def decay_plot(comparison: Comparison) -> DecayPlot | None:
-    """The median curves of both models; None unless the comparison names decay."""
+    """Return the plot of both models' median decay, or None if the comparison reports no decay."""
     results = comparison.results
     reports_decay = any(count.name == DRIFTING and count.notable for count in comparison.faults)
     if not reports_decay or not has_decay_curves(results):

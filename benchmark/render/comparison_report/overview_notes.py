@@ -1,4 +1,13 @@
-"""The lines around the table of several models: advice, undistilled baselines, and metrics without a column."""
+"""Writes the lines around the overview, which is the table of several models that `pdmd bench` prints.
+
+The overview's first row is the base, and each other row shows the shares of the base's metrics that a model keeps.
+overview_rows.py and report.py call one function for each kind of line:
+
+advice_for           what to do about the models that did not pass
+against_undistilled  what a student gains over the undistilled baselines, which are its teacher with fewer steps
+differences          the changes in metrics that have no column
+warn_of_fast_base    a warning if the wrong model seems to be the base
+"""
 
 from __future__ import annotations
 
@@ -29,8 +38,11 @@ CLEARLY_SLOWER = 1.5
 
 
 def advice_for(comparisons: Mapping[str, Comparison], command: str, pace: float) -> list[str]:
-    """One thing to do about each model that did not pass. Models that get the same advice share a line. `command` has
-    just made the results, at this `pace`."""
+    """Return one thing to do about each model that did not pass. Models that get the same advice share a line.
+
+    `comparisons` are by the model's label. `command` is the benchmark that has just made the results, and `pace` is the
+    seconds that it needs for one more sample of every model.
+    """
     labels_by_advice: dict[str, list[str]] = {}
     neediest = _neediest_of_benchmark(comparisons, command)
     for label in comparisons:
@@ -57,8 +69,11 @@ def _neediest_of_benchmark(comparisons: Mapping[str, Comparison], command: str) 
 
 
 def against_undistilled(rows: Sequence[ModelRow]) -> list[str]:
-    """What training gained: a sentence for each model against the cheapest undistilled baseline that keeps as much,
-    and one sentence for all models that no baseline matches."""
+    """Say what training has gained for each model that has not failed. Returns [] without undistilled baselines.
+
+    A model gets a sentence with its speed-up over the cheapest undistilled baseline that keeps as much of the base. One
+    last sentence names all models that no baseline matches.
+    """
     baselines = [row for row in rows if is_undistilled(row.saved.result)]
     if not baselines:
         return []
@@ -82,8 +97,10 @@ def against_undistilled(rows: Sequence[ModelRow]) -> list[str]:
 
 
 def keeps_as_much(baseline: ModelRow, model: ModelRow) -> bool:
-    """Whether `row` has not failed, and keeps as much as `model` in every topic, including sharpness, up to
-    SHARE_TOLERANCE. A share of `model` above 100 % counts as 100 %."""
+    """Return whether `baseline` has not failed, and keeps as much as `model` in every topic, including sharpness.
+
+    It may keep SHARE_TOLERANCE less. A share of `model` above 100 % counts as 100 %.
+    """
     if baseline.status == FAILED:
         return False
     for topic, kept in model.kept.items():
@@ -130,7 +147,10 @@ def _nfe(row: ModelRow) -> int:
 
 
 def differences(comparison: Comparison) -> list[str]:
-    """How two results differ in each metric that has no share in the table, a line each."""
+    """Return a line on the change in each metric that has no share in the overview.
+
+    A metric is skipped if it has too few prompts for an interval, unless some prompts have lost all motion.
+    """
     lines = []
     for change in map(words.with_leading_row, further_changes(comparison)):
         if not (change.judged.interval or change.judged.stopped > 0):

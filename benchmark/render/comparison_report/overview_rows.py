@@ -1,4 +1,11 @@
-"""Fills the table of several models from their results and verdicts."""
+"""Fills the overview, which is the table of several models that `pdmd bench` and `pdmd report` show.
+
+The first result is the base. Every other model has a Verdict against it, and a row with the shares of the base's
+metrics that it keeps. A Verdict's `status` is empty if the gates, which set the allowed losses, do not fit the model.
+An undistilled baseline is a teacher that was sampled with fewer steps, to show what a student has to beat.
+
+report.py first calls `model_rows`, and then `overview_with_sentences`, which adds the text around the table.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +32,11 @@ from .overview_notes import advice_for, against_undistilled, differences
 
 
 def model_rows(results: Mapping[str, SavedResult], verdicts: Mapping[str, Verdict]) -> list[ModelRow]:
-    """The row of the base, which is the first result, and a row for each verdict."""
+    """Return the row of the base, which is the first result, and a row for each verdict. Both mappings are by label.
+
+    The students get a headline above the table, and decide which columns of shares it has. An undistilled baseline
+    counts as a student only if it has the only verdict.
+    """
     (base_label, base), *_ = results.items()
     students = [label for label in verdicts if len(verdicts) == 1 or not is_undistilled(results[label].result)]
     columns = share_columns(verdicts[label].comparison for label in students or verdicts)
@@ -37,7 +48,7 @@ def model_rows(results: Mapping[str, SavedResult], verdicts: Mapping[str, Verdic
 
 
 def _row(label: str, base: SavedResult, student: SavedResult, verdict: Verdict, has_answer: bool) -> ModelRow:
-    """A model's row: its verdict, what it keeps of the base, and what else a reader has to know."""
+    """Return a model's row, still without its shares. `has_answer` says whether its headline is above the table."""
     comparison = verdict.comparison
     details = _details(base, student, verdict, has_answer)
     base_ids = ids_in_base(base, comparison)
@@ -80,8 +91,11 @@ def _details(base: SavedResult, student: SavedResult, verdict: Verdict, has_answ
 def overview_with_sentences(
     base_row: ModelRow, rows: list[ModelRow], verdicts: Mapping[str, Verdict], command: str, started: float | None
 ) -> Overview:
-    """The rows with the headlines above them, and the notes and the advice below. `command` is the benchmark that has
-    just made the results, and `started` is when it began."""
+    """Return the overview of these rows, with the headlines above the table, and the notes and the advice below it.
+
+    `command` is the benchmark that has just made the results, and `started` is the Unix time at which it began. The
+    advice uses them to say how to add seeds, and how long that takes.
+    """
     base_label, base = base_row.label, base_row.saved
     results = [row.saved for row in (base_row, *rows)]
     comparisons = {label: verdict.comparison for label, verdict in verdicts.items()}

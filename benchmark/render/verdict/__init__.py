@@ -1,9 +1,16 @@
-"""Puts a verdict into words. Start at headline.py.
+"""Puts the verdict of a comparison into words, which all report formats share. Start at headline.py.
 
-headline.py     the verdict in at most 25 words; key_numbers.py formats the number that decides it
-causes.py       ranks the failures, to choose the one that the headline is about
-words.py        a sentence for each metric; sampler_notes.py says if the two models were sampled differently
-shares_kept.py  what a student keeps, as shares of its base
-tables.py       the table of gates
-next_step.py    what to do next, with remedies.py and more_seeds.py
+A comparison judges a student against its base, which is the model or stored result that the student should match. The
+verdict is "passed", "undecided" or "failed". judge.py has already decided it, and this folder only explains it.
+
+headline.py       the verdict and its main reason, in at most 25 words
+causes.py         ranks the failures and the undecided gates, to choose what the headline is about
+key_numbers.py    words the number that the headline quotes
+words.py          a sentence for each metric, the notes below the table, and the format of numbers
+sampler_notes.py  says whether the two models were sampled with different settings
+shares_kept.py    what a student keeps of its base, such as 93 % of the motion
+tables.py         the rows and legends of the tables
+next_step.py      the line that says what to do next
+remedies.py       what to change in training after a failure
+more_seeds.py     how many seeds would decide an undecided verdict
 """

@@ -1,5 +1,15 @@
-"""What a comparison that did not pass is about: a failure, a count or an estimate. The headline names it, the advice
-is about it, and the page opens with its samples."""
+"""Chooses what a comparison that did not pass is about.
+
+A comparison of a student with its base often has several findings. The headline, the advice and the samples at the top
+of the page must all be about the same finding, so they all take it from here:
+
+- For a failed comparison, it is the first of `ranked_failures`.
+- For an undecided comparison, it is the `leading_count`, or else the first of `ranked_estimates`.
+
+A finding is a Check. Its evidence is either the Outcome of a gate, which limits the loss in one metric, or an
+ArtefactCount, which says how many samples have an artefact. A check that is `since_first` compares the student with the
+first accepted baseline instead of the base. A check that `is_repeat` duplicates another check, and is skipped.
+"""
 
 from __future__ import annotations
 
@@ -25,9 +35,7 @@ def since_words(check: Check) -> str:
 
 
 def ranked_failures(comparison: Comparison) -> list[Check]:
-    """The failed checks in order of importance: samples that are missing, show nothing or stand still; artefacts in
-    most samples, which a viewer sees first; the suite's main metrics; other artefacts; sharpness; unspecific damage;
-    and the other gates. Failures since the first baseline come last."""
+    """Return the failed checks, with the most important first. Failures since the first baseline come last."""
     failures = each_count_once(check for check in comparison.failed_checks if not check.is_repeat)
     return sorted(failures, key=lambda check: (check.since_first, *_rank(check, comparison.suite)))
 
@@ -64,7 +72,11 @@ def open_checks(comparison: Comparison) -> list[Check]:
 
 
 def leading_count(comparison: Comparison) -> tuple[Check, ArtefactCount] | None:
-    """The count that an undecided comparison is about, if it has one. Visible artefacts come before any estimate."""
+    """Return the check and the artefact count that an undecided comparison is about, or None if it has no such count.
+
+    A count that blocks the pass is preferred to a count that is only notable. Both come before any gate's estimate,
+    because artefacts are visible.
+    """
     for check in [*open_checks(comparison), *notable_counts(comparison)]:
         if isinstance(check.evidence, ArtefactCount):
             return check, check.evidence
@@ -72,7 +84,10 @@ def leading_count(comparison: Comparison) -> tuple[Check, ArtefactCount] | None:
 
 
 def ranked_estimates(comparison: Comparison) -> list[Estimate]:
-    """The estimates of the undecided gates. The most worrying leads, and among equals the suite's own question."""
+    """Return the estimated losses of the undecided gates, with the most worrying first.
+
+    Among estimates of equal concern, the suite's main metrics come first.
+    """
     estimates = []
     for check in open_checks(comparison):
         if judged := judged_change(check, comparison):
@@ -86,8 +101,11 @@ def ranked_estimates(comparison: Comparison) -> list[Estimate]:
 
 
 def judged_change(check: Check, comparison: Comparison) -> tuple[Change, Outcome, Comparison] | None:
-    """The change that a gate has judged, its outcome, and the comparison that has both. None for a count, for the
-    speed, and if the gate could not be judged."""
+    """Return the change that a gate has judged, the gate's outcome, and the comparison that has both.
+
+    That is `comparison.first` for a check against the first baseline. Returns None for an artefact count, for the gate
+    on speed, and for a gate that could not be judged.
+    """
     source = comparison.first if check.since_first else comparison
     if source is None or not isinstance(check.evidence, Outcome) or not check.evidence.rows:
         return None
@@ -98,8 +116,11 @@ def judged_change(check: Check, comparison: Comparison) -> tuple[Change, Outcome
 
 
 def doubtful_prompts(comparison: Comparison) -> tuple[list[str], str]:
-    """The prompts that best show what an undecided comparison is about, and why, such as "clips that flicker". There
-    are none if no sample shows it."""
+    """Return the ids of the prompts that best show what an undecided comparison is about, and the reason to look.
+
+    A reason is, for example, "clips that flicker" or "greatest loss of motion". The list is empty if no sample shows
+    the finding.
+    """
     if not comparison.has_prompts:
         return [], ""
     if leading := leading_count(comparison):
@@ -119,7 +140,10 @@ def doubtful_prompts(comparison: Comparison) -> tuple[list[str], str]:
 
 
 def _worst_prompt(change: Change, comparison: Comparison) -> str:
-    """The prompt with the greatest loss in the change's judged row; empty if none has lost anything."""
+    """Return the id of the prompt with the greatest loss, or "" if no prompt has lost anything.
+
+    Flow and sharpness can each be judged in two ways, called rows. The loss is measured as in the row that was judged.
+    """
     losses = {prompt.id: prompt.loss for prompt in change.prompts}
     if change.judged.name == MEAN:  # the mean flow depends on absolute losses, not on ratios
         losses = {prompt.id: prompt.base - prompt.student for prompt in change.prompts if prompt.loss > 0}
@@ -132,7 +156,7 @@ def _worst_prompt(change: Change, comparison: Comparison) -> str:
 
 
 def is_in_most_samples(check: Check) -> bool:
-    """Whether a check counts one specific artefact, and over half of the samples have gained that artefact."""
+    """Return whether a check counts one specific artefact, and over half of the samples have gained that artefact."""
     count = check.evidence
     if not isinstance(count, ArtefactCount) or count.joint or (check.fault and check.fault.is_catch_all):
         return False

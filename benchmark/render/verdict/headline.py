@@ -1,7 +1,14 @@
-"""The headline of a comparison: the verdict, and the one figure that decides it. All formats take it from here.
+"""Writes the headline of a comparison: the verdict, and the one number that decides it.
 
-A headline is chosen from a few wordings, the fullest first, so that it has at most MAX_WORDS words. The cause has the
-first claim to the room, and the advice on seeds has the last. The rest follows as a short list.
+An example is "FAILED: it keeps only 48 % of the motion (39 to 62)", where "it" is the student, and the share is that of
+its base. All report formats take the headline from `headline_of`.
+
+A headline has at most MAX_WORDS words. Each verdict therefore has a few wordings, and the fullest wording that fits is
+used. The advice on seeds is dropped first, and the cause last. What does not fit follows as a short list of remarks.
+
+The cause is either a gate, which limits the loss in one metric, or a count of the samples that have an artefact.
+causes.py chooses it. A caveat says what the verdict does not cover, such as missing prompts. Tone means contrast,
+colour and brightness, which no gate judges.
 """
 
 from __future__ import annotations
@@ -41,8 +48,12 @@ VERDICT_VERBS = {PASSED: "passed", UNDECIDED: "is undecided", FAILED: "FAILED"}
 
 @dataclass(frozen=True)
 class Remark:
-    """Something that a reader has to know beside the verdict. A caveat also has a `short` form, without its cause.
-    `is_shown_below` means that a comparison has a row or a line for it anyway. Tone is not a caveat."""
+    """Something that a reader has to know beside the verdict.
+
+    short           for a caveat, the text without its cause; otherwise empty
+    is_shown_below  whether the report of a comparison has a row or a line for the same fact anyway
+    is_tone         whether the remark is about a change of tone, which does not count as a caveat
+    """
 
     text: str
     short: str = ""
@@ -52,22 +63,27 @@ class Remark:
 
 @dataclass(frozen=True)
 class Headline:
-    """A `verdict`, the `reason` that follows it with its punctuation, and the `remarks` that it has no room for."""
+    """The first thing that a report says.
+
+    verdict  "passed", "undecided" or "failed"
+    reason   what follows the verdict, with its punctuation, such as ": it keeps only 48 % of the motion (39 to 62)"
+    remarks  the further causes and caveats, for which the reason has no room
+    """
 
     verdict: str
     reason: str
     remarks: Sequence[Remark]
 
     def __str__(self) -> str:
-        """Such as "FAILED: it keeps only 48 % of the motion (39 to 62)"."""
+        """Return the verdict and its reason, such as "FAILED: it keeps only 48 % of the motion (39 to 62)"."""
         return word(self.verdict) + self.reason
 
     def about(self, label: str) -> str:
-        """A sentence about the model with this label."""
+        """Return the headline as a sentence whose subject is the model with this label."""
         return f"{label} {VERDICT_VERBS[self.verdict]}{self.reason}" + ("" if self.reason.endswith("?") else ".")
 
     def in_full(self, comparison: Comparison) -> str:
-        """The first line of a comparison, with the suite and both models."""
+        """Return the first line of a comparison, which also names the suite and both models."""
         return f"{comparison.suite}: {comparison.student.model} against {comparison.base_label}: {self}"
 
 
@@ -84,7 +100,7 @@ def headline_of(comparison: Comparison) -> Headline:
 
 
 def with_summary(comparison: Comparison) -> Comparison:
-    """The comparison with its `summary`: the headline, its caveats, and then one answer for each metric."""
+    """Return the comparison with the lines of its `summary`: the headline, its caveats, and a line for each metric."""
     first = None if comparison.first is None else with_summary(comparison.first)
     headline = headline_of(comparison)
     caveats = [remark.text for remark in headline.remarks if remark.is_tone or not remark.is_shown_below]
@@ -101,7 +117,7 @@ def with_summary(comparison: Comparison) -> Comparison:
 
 
 def failed_gates(comparison: Comparison) -> list[str]:
-    """The names of the gates that failed, without the counts."""
+    """Return the names of the gates that failed, each once. Failed artefact counts are not included."""
     return list(dict.fromkeys(check.name for check in comparison.failed_checks if isinstance(check.evidence, Outcome)))
 
 
@@ -138,14 +154,18 @@ def _describe_failure(check: Check, comparison: Comparison) -> str:
 
 
 def _second_artefact(check: Check) -> str:
-    """A clause on a further artefact that most samples have, since a viewer may well see that one first."""
+    """Return a clause on a further artefact if most samples have it, since a viewer may well notice it first."""
     if not isinstance(check.evidence, ArtefactCount) or check.since_first or not is_in_most_samples(check):
         return ""
     return f", and {check.evidence.student} show {check.evidence.title}"
 
 
 def _further_failures(failures: Sequence[Check], cause: Check) -> list[Remark]:
-    """Remarks on the failures other than `cause`: one for each of the first artefact counts, and one for the rest."""
+    """Return remarks on the `failures` other than the headline's `cause`.
+
+    The first few artefact counts get a remark each, with their numbers. One remark before them lists all other failures
+    by title. A failure since the first baseline is left out if the same check is already mentioned.
+    """
     current = [check for check in failures if not check.since_first]
     named_counts = [check for check in current if isinstance(check.evidence, ArtefactCount)][:NAMED_COUNTS]
     titles = [words.check_title(check) for check in current if check not in named_counts]
@@ -164,7 +184,7 @@ def _further_failures(failures: Sequence[Check], cause: Check) -> list[Remark]:
 
 
 def _passed(comparison: Comparison) -> Headline:
-    """The headline of a comparison that passed. If words are short, the caveats take priority over the figure."""
+    """Say what the student keeps, and add the remarks after a "but". If both do not fit, the caveats have priority."""
     after, remarks = _after_round(comparison), _remarks(comparison)
     is_unchanged = comparison.results.is_unchanged
     figure = words.UNCHANGED if is_unchanged else kept_words(comparison)
@@ -206,7 +226,7 @@ def _short_caveats(after: str, remarks: Sequence[Remark]) -> tuple[str, Sequence
 
 
 def _undecided(comparison: Comparison) -> Headline:
-    """What was seen, and why that decides nothing. Visible artefacts come before an estimate."""
+    """Say what was seen, and why that decides nothing. Visible artefacts come before the estimate of a loss."""
     estimates = ranked_estimates(comparison)
     if leading := leading_count(comparison):
         check, count = leading
@@ -236,9 +256,10 @@ def _undecided_with_estimate(estimates: Sequence[Estimate], comparison: Comparis
 def _undecided_with_count(
     check: Check, count: ArtefactCount, estimates: Sequence[Estimate], comparison: Comparison
 ) -> Headline:
-    """The headline of an undecided comparison with an artefact count. If the artefact has its own advice, the headline
-    asks for a look at the samples, not for more prompts. A count that passed shares the headline with a loss that seems
-    to exceed its margin."""
+    """Quote the artefact `count` of this `check`, and ask the reader to look at the samples.
+
+    A count that does not block the pass shares the headline with a loss that seems to exceed its margin.
+    """
     seen = count.brief + since_words(check) + _missing_clause(comparison, "and")
     remarks = [remark for remark in _remarks(comparison) if remark.text != count.brief]
     if not check.holds_up and estimates and estimates[0].concern >= Concern.POSSIBLE:
@@ -310,7 +331,7 @@ def _fits(reason: str) -> bool:
 
 
 def _fullest(*reasons: str) -> str:
-    """The first reason that fits, or else the last."""
+    """Return the first reason that fits, or the last reason if none does."""
     for reason in reasons:
         if _fits(reason):
             return reason
@@ -329,7 +350,10 @@ def _missing_clause(comparison: Comparison, conjunction: str) -> str:
 
 
 def _remarks(comparison: Comparison, tone: Sequence[str] | None = None) -> list[Remark]:
-    """What has not failed, but has to be said. `tone` replaces the comparison's changes of tone."""
+    """Return the remarks on what has not failed but has to be said. A remark on tone comes last.
+
+    `tone` has the changes of tone to mention. By default, these are all clear and large changes.
+    """
     remarks = []
     if comparison.same_files and not comparison.results.is_unchanged:
         remarks.append(Remark(words.SAME_FILES))

@@ -1,4 +1,16 @@
-"""The one figure of a headline, in words: what a student keeps, what it has lost, or what it seems to have lost."""
+"""Words the one number that a headline quotes. headline.py and causes.py call one function for each verdict:
+
+passed     `kept_words`     "it keeps 96 % of the motion (92 to 103)"
+failed     `failure_words`  "it keeps only 48 % of the motion (39 to 62)"
+undecided  `estimate_of`    "it may have lost 30 % of the motion"
+
+Here "it" is the student, and a share is relative to its base. A Change says how one metric differs between the two
+models. An Outcome is the decision of the metric's gate, whose margin is the largest loss that it allows.
+
+A Change has one or two rows, each an estimate with its interval, and `judged` is the row to quote. Sharpness grows with
+contrast, so it has a plain row and a row "at equal contrast". If a change of contrast explains a loss of sharpness, the
+words say so.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +28,7 @@ from .words import DIGITS, LARGE_CHANGE, ROW_WORDS, amount
 
 
 class Concern(IntEnum):
-    """Where the estimate of an undecided loss lies."""
+    """How worrying an undecided gate is, by where its estimated loss lies."""
 
     FINE = 0  # within half of the margin
     BORDERLINE = 1  # within the margin
@@ -26,8 +38,14 @@ class Concern(IntEnum):
 
 @dataclass(frozen=True)
 class Estimate:
-    """An undecided gate's estimate from `n` prompts, in `words`. Its `change` is set to the row that they quote. The
-    `neutral_words` never call the estimate fine. Both wordings mention the contrast if the loss `is_from_contrast`."""
+    """What an undecided gate suggests about the student.
+
+    change            the metric's change, with `judged` set to the row that the words quote
+    n                 the number of prompts behind the estimate
+    words             the estimate with a judgement, such as "its motion looks fine (95 % kept)"
+    neutral_words     a wording that never calls the estimate fine, such as "it keeps 95 % of the motion"
+    is_from_contrast  whether a change of contrast explains the loss; both wordings then mention the contrast
+    """
 
     change: Change
     n: int
@@ -38,19 +56,22 @@ class Estimate:
 
     @property
     def topic(self) -> str:
-        """What its words call the metric, such as "motion". Several metrics are about "diversity"."""
+        """Return what the words call the metric, such as "motion". Several metrics are about "diversity"."""
         if _is_similarity(self.change):
             return "diversity"
         return _topic_noun(self.change) or plain_title(self.change.metric)
 
 
 def plain_title(metric: str) -> str:
-    """A metric's title without its estimator, which the table names."""
+    """Return a metric's title without its estimator of optical flow, which the table names anyway."""
     return title(metric.removesuffix(DIS))
 
 
 def kept_words(comparison: Comparison) -> str:
-    """Such as "it keeps 96 % of the motion (92 to 103)", of the first topic with a gate; empty if no share is known."""
+    """Say what a student keeps in the first topic that has a gate, such as "it keeps 96 % of the motion (92 to 103)".
+
+    A gain in sharpness is not quoted. Returns "" if no share is known, or if both models have the same files.
+    """
     for noun, change in by_noun(comparison, TABLE_NOUNS).items():
         has_gate = bool(change.judged.status)
         kept = share_kept(change) if has_gate else None
@@ -63,7 +84,10 @@ def kept_words(comparison: Comparison) -> str:
 
 
 def failure_words(change: Change, outcome: Outcome, comparison: Comparison) -> str:
-    """Such as "it keeps only 48 % of the motion (39 to 62)", or "its steadiness fell by 0.07 (0.06 to 0.09)"."""
+    """Describe a proven loss as a share of the base, such as "it keeps only 48 % of the motion (39 to 62)".
+
+    A metric without such a share is described by its difference: "its steadiness fell by 0.07 (0.06 to 0.09)".
+    """
     change = words.with_leading_row(change)
     noun, kept = _topic_noun(change), share_kept(change)
     if noun and kept:
@@ -79,7 +103,7 @@ def failure_words(change: Change, outcome: Outcome, comparison: Comparison) -> s
 
 
 def estimate_of(change: Change, outcome: Outcome, comparison: Comparison, since: str = "") -> Estimate:
-    """The estimate of an undecided gate's leading row. `since` follows the figure."""
+    """Return the Estimate of an undecided gate. `since` follows the number, as " since the first baseline" does."""
     change = words.with_leading_row(change)
     loss = next(row.loss for row in outcome.rows if row.name == change.judged.name)
     concern = _concern(loss, outcome.margin, change)
@@ -117,7 +141,7 @@ def _about_change(change: Change, since: str, concern: Concern) -> tuple[str, st
 
 
 def _about_share(noun: str, share: float, suffix: str, concern: Concern) -> tuple[str, str]:
-    """The words and the neutral words for a share of the base."""
+    """Return the words and the neutral words for a share of the base. `suffix` is, for example, the row's qualifier."""
     percent = f"{100 * share:.0f} %"
     if concern >= Concern.POSSIBLE:
         lost = "probably lost" if concern == Concern.PROBABLE else "may have lost"
@@ -131,7 +155,7 @@ def _about_share(noun: str, share: float, suffix: str, concern: Concern) -> tupl
 
 
 def _about_difference(change: Change, suffix: str, concern: Concern) -> tuple[str, str]:
-    """The words and the neutral words for a change that cannot be given as a share of the base."""
+    """Return the words and the neutral words for a change that cannot be given as a share of the base."""
     name, size = plain_title(change.metric), _size(change)
     past, participle = ("fell", "fallen") if change.judged.change < 0 else ("rose", "risen")
     judgement = "looks fine" if concern == Concern.FINE else "is borderline"
@@ -149,8 +173,11 @@ def _about_difference(change: Change, suffix: str, concern: Concern) -> tuple[st
 
 
 def _contrast_behind(change: Change, outcome: Outcome, comparison: Comparison) -> Judged | None:
-    """The change of contrast, if it explains a loss of sharpness. Less contrast lowers the plain row, and more contrast
-    can hide a loss in it."""
+    """Return the change of contrast if it explains a loss of sharpness, and None otherwise.
+
+    Less contrast can cause a loss in the plain row. More contrast can hide a loss from the plain row, so that the loss
+    only appears at equal contrast.
+    """
     contrast = next((tone for tone in comparison.tone if tone.name == "contrast"), None)
     if contrast is None:
         return None
@@ -165,8 +192,10 @@ def _contrast_behind(change: Change, outcome: Outcome, comparison: Comparison) -
 
 
 def is_from_contrast(change: Change, outcome: Outcome) -> bool:
-    """Whether less contrast explains a loss of sharpness: at equal contrast, most of the loss is gone, and the rest is
-    within the margin."""
+    """Return whether less contrast explains a loss of sharpness.
+
+    It does if most of the loss is gone at equal contrast, and the remaining loss is within the margin.
+    """
     plain, at_equal_contrast = change.by_row("").judged, change.by_row(AT_EQUAL_CONTRAST).judged
     if at_equal_contrast.name != AT_EQUAL_CONTRAST:  # the metric has no such row
         return False
@@ -178,12 +207,12 @@ def is_from_contrast(change: Change, outcome: Outcome) -> bool:
 
 
 def _is_similarity(change: Change) -> bool:
-    """Whether the metric says how similar a model's own samples are, so that a rise is a loss of diversity."""
+    """Return whether the metric says how similar a model's samples are to each other, so that a rise is a loss."""
     return change.metric in (SIMILARITY, PICTURES_ALIKE, "seeds_alike", "prompts_alike")
 
 
 def _topic_noun(change: Change) -> str:
-    """The word for what a student keeps of this metric, such as "motion"; empty if it has no share."""
+    """Return the word for what a student keeps of this metric, such as "motion", or "" if the metric has no share."""
     if change.direction != "higher":
         return ""
     return next((noun for topic, noun in TABLE_NOUNS.items() if change.metric in TOPICS[topic]), "")

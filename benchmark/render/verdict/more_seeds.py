@@ -1,4 +1,8 @@
-"""More seeds for an undecided verdict: how many, and the command that samples them."""
+"""Works out how many seeds would decide an undecided verdict, how long they take, and which command samples them.
+
+A comparison of a student with its base is undecided if a confidence interval is too wide to pass or fail. More seeds
+for each prompt can narrow the interval. next_step.py builds its advice from the functions here.
+"""
 
 from __future__ import annotations
 
@@ -28,8 +32,11 @@ SEEDS_OPTION = re.compile(r" --seeds[ =]\d+")
 
 
 def seeds_needed(comparison: Comparison) -> int:
-    """About how many seeds would decide the gates with the same prompts; 0 if seeds cannot. More seeds only help as far
-    as the losses vary by chance and not by prompt."""
+    """Estimate how many seeds per prompt would decide the gates with the same prompts. Returns 0 if seeds cannot.
+
+    The estimate lets a further seed count as much as a further prompt. In truth, more seeds only help as far as the
+    losses vary by chance and not by prompt.
+    """
     prompt_count = _prompt_count(comparison)
     if prompt_count < MIN_PROMPTS or not comparison.has_prompts:
         return 0
@@ -37,8 +44,10 @@ def seeds_needed(comparison: Comparison) -> int:
 
 
 def next_seeds(comparison: Comparison) -> int:
-    """The number to give to `pdmd bench --seeds` next; 0 if that would not help, if it is too large, or if pdmd did not
-    sample both models."""
+    """Return the number to give to `pdmd bench --seeds` next.
+
+    Returns 0 if more seeds would not help, if too many are needed, or if pdmd did not sample both models.
+    """
     needed = seeds_needed(comparison)
     if not needed or comparison.results.base.may_lack_prompts or comparison.results.student.may_lack_prompts:
         return 0
@@ -46,7 +55,7 @@ def next_seeds(comparison: Comparison) -> int:
 
 
 def is_out_of_reach(comparison: Comparison) -> bool:
-    """Whether a verdict would take more samples than anybody is advised to make."""
+    """Return whether a verdict would take more samples than anybody is advised to make."""
     if comparison.has_prompts:
         return comparison.prompts_needed * _seeds_now(comparison) > MAX_ADVISED_SAMPLES
     return comparison.suite != UNCONDITIONAL or words.number_needed(comparison) > MAX_IMAGES
@@ -65,8 +74,12 @@ def _seeds_now(comparison: Comparison) -> int:
 
 
 def pace_of(results: Iterable[SavedResult], started: float) -> float:
-    """The seconds that a benchmark needs to generate and measure one more sample of each model, estimated from the
-    `results` that it has made since the time `started`. 0 if it made no new sample."""
+    """Estimate a benchmark's pace: the seconds that it needs to generate and measure one more sample of every model.
+
+    The benchmark began at the Unix time `started`, and has just made the `results`. A sample is taken to cost its
+    model's sampling time, plus an equal share of the time that sampling does not explain. Returns 0 if the benchmark
+    made no new sample.
+    """
     sampling_seconds, new_samples = [], []  # one entry for each model
     for saved in results:
         if saved.result.speed and not saved.result.is_baseline:
@@ -84,8 +97,11 @@ def pace_of(results: Iterable[SavedResult], started: float) -> float:
 
 
 def time_for(comparison: Comparison, seeds: int, pace: float) -> str:
-    """How long the further `seeds` take at a benchmark's `pace`, such as "about 4 min". Without a pace, only the time
-    of sampling is known. Empty if a model was not timed."""
+    """Say how long it takes to reach `seeds` seeds per prompt, such as "about 4 min".
+
+    `pace` comes from `pace_of`. If it is 0, the text gives the time of sampling alone, and is empty unless both models
+    were timed.
+    """
     further_samples = (seeds - _seeds_now(comparison)) * _prompt_count(comparison)
     if pace:
         return f"about {duration(further_samples * pace)}"
@@ -96,9 +112,12 @@ def time_for(comparison: Comparison, seeds: int, pace: float) -> str:
 
 
 def command_for_both(comparison: Comparison, running: str = "") -> str:
-    """The command that samples both models again; empty if no single run made both results, as with a stored base.
-    `running` is the command that has just made the student's result. Without it, the recorded command counts if it
-    would work here."""
+    """Return the command that samples both models again.
+
+    That is `running`, the command that has just made the student's result. Without `running`, the command that the
+    results record is used if it would work from the current folder. Returns "" if no single run made both results, as
+    with a stored base.
+    """
     base, student = comparison.results.base, comparison.results.student
     recorded = str(student.result.provenance.get("command", ""))
     have_same_name = base.result.model == student.result.model  # the models of one run never do
@@ -110,16 +129,21 @@ def command_for_both(comparison: Comparison, running: str = "") -> str:
 
 
 def _is_found_here(saved: SavedResult) -> bool:
-    """Whether a result is inside the working folder and, for a student, its recorded model path exists from here. A
-    result does not record the folders of other paths."""
+    """Return whether the paths in a result's recorded command seem to work from the current folder.
+
+    The result must be inside the current folder, and a student's recorded path must exist from here. Other paths cannot
+    be checked, because a result does not record their folders.
+    """
     model = saved.result.generation.get("model", {})
     has_model = model.get("kind") != "student" or Path(str(model.get("path"))).exists()
     return has_model and saved.path.resolve().is_relative_to(Path.cwd().resolve())
 
 
 def how_to_add_seeds(seeds: int, command: str, cost: str = "") -> str:
-    """The advice to repeat a benchmark with this many seeds, whose time is the `cost`. If `command` is a
-    `pdmd bench` command, the advice ends with its new form."""
+    """Return the advice to repeat a benchmark with this many seeds. `cost` is the text from `time_for`, or empty.
+
+    If `command` is a `pdmd bench` command, the advice ends with that command and the new --seeds.
+    """
     in_brackets = f" ({cost})" if cost else ""
     if BENCH_COMMAND.match(command):
         return f"sample more seeds{in_brackets}: {SEEDS_OPTION.sub('', command)} --seeds {seeds}"

@@ -1,4 +1,12 @@
-"""What to do after a comparison that did not pass."""
+"""Writes the line "What to do" that follows a comparison that did not pass. The reports call `next_step`.
+
+After a failure, the advice is about the most important cause, and usually says what to change in training
+(remedies.py). After an undecided verdict, it says which samples to look at, and how to get enough samples for a verdict
+(more_seeds.py).
+
+A cause is a Check of the student against its base. It is either a gate, which limits the loss in one metric, or a count
+of the samples that have a fault, such as flicker. Some faults come with fixed advice (artefacts/faults.py).
+"""
 
 from __future__ import annotations
 
@@ -20,9 +28,11 @@ from .words import check_title, more_prompts, number_needed
 
 
 def next_step(comparison: Comparison, command: str = "", pace: float = 0.0, max_remedies: int | None = None) -> str:
-    """One line that says what to do about the headline's failure, or about an undecided verdict. Empty if it passed.
-    `command` is the benchmark that has just made the student's result, at this `pace`. `ways` limits the number of
-    a failure's remedies."""
+    """Return one line that says what to do next, or "" if the comparison passed.
+
+    If a benchmark has just made the student's result, `command` is its command line, and `pace` is the seconds that it
+    needs for one more sample of every model. `max_remedies` limits the number of things to try after a failure.
+    """
     if comparison.is_unfinished:
         return "continue its benchmark with --until-decided, against this base and with these gates"
     if comparison.verdict == FAILED:
@@ -33,7 +43,7 @@ def next_step(comparison: Comparison, command: str = "", pace: float = 0.0, max_
 
 
 def advised_seeds(comparison: Comparison) -> int:
-    """The number of seeds that `next_step` advises; 0 if it advises something else."""
+    """Return the number of seeds that `next_step` advises, or 0 if it advises something else."""
     if comparison.verdict != UNDECIDED or comparison.is_unfinished or _before_more_samples(comparison):
         return 0
     return next_seeds(comparison)
@@ -62,7 +72,7 @@ def _after_failure(comparison: Comparison, max_remedies: int | None) -> str:
 
 
 def _diagnosis(cause: Check, comparison: Comparison, max_remedies: int | None) -> str:
-    """What a loss or an artefact says about the student, and what to try; empty if nothing is known."""
+    """Say what a loss or an artefact means for the student, and what to try. Returns "" if nothing is known."""
     if cause.fault and cause.fault.advice:
         return cause.fault.advice
     if _is_accelerated_base(comparison) and not (cause.fault and cause.fault.is_from_training):
@@ -71,7 +81,7 @@ def _diagnosis(cause: Check, comparison: Comparison, max_remedies: int | None) -
 
 
 def _where_to_look(gate: Check, comparison: Comparison) -> str:
-    """The advice for a failed gate without a diagnosis."""
+    """Point to the prompts with the greatest losses, for a failed gate that has no diagnosis."""
     source = comparison.first if gate.since_first and comparison.first else comparison
     change = next(change for change in source.changes if change.metric == gate.name)
     worst = [prompt.id for prompt in change.prompts if prompt.loss > 0]
@@ -79,7 +89,10 @@ def _where_to_look(gate: Check, comparison: Comparison) -> str:
 
 
 def _is_accelerated_base(comparison: Comparison) -> bool:
-    """Whether the student seems to be its base with a cache, another kernel or fewer bits, and was not trained."""
+    """Return whether the student seems to be no trained model, but its base with a cache, another kernel or fewer bits.
+
+    Such a model draws nearly the same frames as its base.
+    """
     student = comparison.results.student.result
     is_known_kind = student.generation.get("model", {}).get("kind") == "student" or is_undistilled(student)
     return comparison.follows_its_base and not is_known_kind
@@ -89,7 +102,7 @@ def _is_accelerated_base(comparison: Comparison) -> bool:
 
 
 def _advice_on_counts(comparison: Comparison) -> str:
-    """The advice for the first undecided count that more prompts would not decide; empty if there is none."""
+    """Return the fixed advice of the first undecided count that has any, or "". More prompts would not decide it."""
     for check in comparison.checks:
         if check.decides and check.status == UNDECIDED and check.fault and check.fault.advice:
             return check.fault.advice
@@ -97,8 +110,10 @@ def _advice_on_counts(comparison: Comparison) -> str:
 
 
 def _look_and_decide(comparison: Comparison, command: str, pace: float) -> str:
-    """The advice for an undecided verdict: which samples to look at, what their artefact would mean, and how to get a
-    verdict. A benchmark that more seeds will decide needs no look, unless it has an artefact."""
+    """Say which samples to look at, what their artefact would mean, and how to get a verdict.
+
+    If more seeds will decide the verdict and no artefact was seen, there is no need to look at samples.
+    """
     how_to_decide = _before_more_samples(comparison) or _more_samples(comparison, command, pace)
     prompts, reason = doubtful_prompts(comparison)
     artefact = leading_count(comparison)
@@ -113,7 +128,7 @@ def _look_and_decide(comparison: Comparison, command: str, pace: float) -> str:
 
 
 def _before_more_samples(comparison: Comparison) -> str:
-    """The advice for an undecided verdict that does not need more samples, or not yet; empty if there is none."""
+    """Return what to try before anybody generates more samples, or "" if there is nothing."""
     results = comparison.results
     if advice := _advice_on_counts(comparison):
         return advice
@@ -131,7 +146,7 @@ def _before_more_samples(comparison: Comparison) -> str:
 
 
 def _more_samples(comparison: Comparison, command: str, pace: float) -> str:
-    """The one way to more samples that will probably turn "undecided" into a verdict."""
+    """Advise more seeds if they will probably decide the verdict, and otherwise more prompts or samples."""
     if seeds := next_seeds(comparison):
         command = command_for_both(comparison, command)
         cost = time_for(comparison, seeds, pace if command else 0.0)
@@ -147,13 +162,16 @@ def _more_samples(comparison: Comparison, command: str, pace: float) -> str:
 
 
 def _then_accept(comparison: Comparison) -> str:
-    """Only the seeds that both sides have are compared, so a stored baseline needs the further seeds too."""
+    """Return the reminder to renew the base if it is an accepted baseline, and "" otherwise.
+
+    Only the seeds that both results have are compared, so a stored baseline needs the further seeds too.
+    """
     is_baseline = "accepted" in comparison.results.base.result.provenance
     return "; then make the base's new result the baseline with --accept" if is_baseline else ""
 
 
 def _where_prompts_are(comparison: Comparison) -> str:
-    """How to get the prompts that are needed, as the end of a sentence. The suite may have too few."""
+    """Return the end of a sentence that says where to get more prompts, or "" if the suite ships none that fit."""
     student = comparison.results.student
     suite = SUITES.get(_suite_for_prompts(comparison))
     if suite is None:

@@ -1,4 +1,9 @@
-"""What to try if a gate fails, as far as it applies to this student. docs/symptoms.md has the evidence."""
+"""Suggests what to change in training or sampling when a student fails a comparison. next_step.py calls `remedy`.
+
+Metrics and artefacts map to a few diagnoses, such as "the student moves too little" (metrics/common/diagnoses.py). Each
+diagnosis has a list of remedies, and only those that apply to this student are shown. For example, a student that was
+trained with SGTS is not told to use SGTS. docs/symptoms.md has the evidence for the remedies.
+"""
 
 from __future__ import annotations
 
@@ -23,8 +28,15 @@ HIGHEST_TRIED_SHIFT = 10.0
 
 @dataclass(frozen=True)
 class Training:
-    """How a student was trained. `guidance` is its teacher's highest CFG weight, and `checkpoints` is the number
-    of saved checkpoints. None stands for unknown, as for another program's samples, or if the run is not at hand."""
+    """How a student was trained. None means unknown, as for another program's samples or a run that is not at hand.
+
+    method             such as "phased" or "sgts"
+    guidance           the teacher's highest CFG weight
+    checkpoints        the number of saved checkpoints
+    finished_rollouts  whether the critic learnt from finished rollouts
+    shift, t_shift     the run's settings of these names. `shift` is also None if the teacher's scheduler has fixed the
+                       steps
+    """
 
     method: str | None = None
     guidance: float | None = None
@@ -35,7 +47,10 @@ class Training:
 
 
 def remedy(name: str, student: Result, most: int | None = None) -> str:
-    """The diagnosis for a failed metric or artefact, and the first `most` things to try; empty if the name has none."""
+    """Return the diagnosis for the failed metric or artefact `name`, followed by at most `most` things to try.
+
+    Returns "" if the name has no diagnosis.
+    """
     diagnosis = gate_spec_in(student, name).diagnosis or diagnosis_of(name)
     if not diagnosis:
         return ""
@@ -51,7 +66,7 @@ def remedy(name: str, student: Result, most: int | None = None) -> str:
 
 
 def diagnosis_of(name: str) -> str:
-    """The diagnosis for a failed metric or artefact; empty if the name has none."""
+    """Return the diagnosis for a built-in metric or artefact that failed, or "" if the name has none."""
     if diagnosis := gate_spec(name).diagnosis:
         return diagnosis
     return FAULTS[name].diagnosis if name in FAULTS else ""
@@ -134,8 +149,11 @@ def _shift_remedies(training: Training, steps: int | None) -> dict[str, bool]:
 
 
 def training_of(student: Result) -> Training:
-    """How a result's student was trained, read from the run folder that contains the student. The fields keep their
-    defaults if the model is not a pdmd student, or if its run folder cannot be read from the working folder."""
+    """Read how a result's student was trained from the run folder that contains the student.
+
+    The fields keep their defaults if the model is not a pdmd student, or if its run folder cannot be read from the
+    working folder.
+    """
     model = student.generation.get("model", {})
     if model.get("kind") != "student":
         return Training()

@@ -1,16 +1,21 @@
-"""Says if two results were sampled differently. A change may then come from the sampler, and not from the weights."""
+"""Says whether a student and its base were sampled with different settings.
+
+A change in a metric may then come from the sampler, and not from the weights, so the reports mention each difference.
+"""
 
 from __future__ import annotations
 
 from ...results.schema import Result
 
-#: The name of these remarks in an answer.
+#: The name under which these remarks appear among a comparison's answers (words.py).
 SAMPLING = "sampling"
 
 
 def other_sampling(base: Result, student: Result) -> list[str]:
-    """A remark for each difference in sampler, time shift or the noise of a seed. These settings are unknown for a
-    user's function and for other programs' files."""
+    """Return a remark for each known difference in the sampler, the time shift or the noise that a seed gives.
+
+    These settings are unknown for a user's function and for other programs' files.
+    """
     remarks = []
     before, after = base.sampling, student.sampling
     if before.sampler and after.sampler and before.sampler != after.sampler:
@@ -23,6 +28,6 @@ def other_sampling(base: Result, student: Result) -> list[str]:
 
 
 def has_other_noise(base: Result, student: Result) -> bool:
-    """Whether a seed is known to give the two models different noise."""
+    """Return whether the same seed is known to give the two models different noise."""
     before, after = base.sampling.noise, student.sampling.noise
     return bool(before and after and before != after)

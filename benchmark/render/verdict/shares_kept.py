@@ -1,4 +1,12 @@
-"""What a student keeps of its base, as shares: for the table of several models, for headlines, and for the JSON."""
+"""Expresses a student's metrics as shares of its base's metrics, such as "93 % of the motion (88 to 98)".
+
+Headlines, the JSON of a comparison and the table of several models all use these shares. They group metrics into topics
+(metrics/table.py), and call each topic by a noun. For example, optical flow is "motion", and LPIPS is "diversity".
+
+A Change says how one metric differs between the two models. It has one or two rows, each an estimate with its interval,
+and `judged` is the row to quote. Optical flow has a second row for the typical prompt, and sharpness has a second row
+at equal contrast.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +35,10 @@ class AtLeast(ShareOfBase):
 
 
 def by_noun(comparison: Comparison, nouns: Mapping[str, str]) -> dict[str, Change]:
-    """The leading row of the first metric of each topic that could be compared, by the topic's noun."""
+    """Return one change for each topic, by the topic's noun. `nouns` maps the wanted topics to their nouns.
+
+    The change is that of the topic's first metric that could be compared, set to the row that reports quote.
+    """
     changes = {change.metric: change for change in comparison.changes if change.n and not change.problem}
     change_by_noun = {}
     for topic, noun in nouns.items():
@@ -37,8 +48,11 @@ def by_noun(comparison: Comparison, nouns: Mapping[str, str]) -> dict[str, Chang
 
 
 def share_kept(change: Change) -> ShareOfBase | None:
-    """The judged row as a share of the base. None if the metric has no such share, or too few prompts for one.
-    An inflated value has no share."""
+    """Return the judged row as a share of the base, with its interval. For example, a change of -7 % gives 0.93.
+
+    Returns None if the metric has no such share, or too few prompts for an interval. A value that has risen more than
+    in any sound model has no share either, because artefacts may have inflated it.
+    """
     row = change.judged
     if change.kept is None or row.interval is None or change.has_still_base:
         return None
@@ -56,14 +70,17 @@ def share_kept(change: Change) -> ShareOfBase | None:
 
 
 def share_words(noun: str, change: Change, kept: ShareOfBase) -> str:
-    """Such as "93 % of the motion (88 to 98)"."""
+    """Return a phrase such as "93 % of the motion (88 to 98)"."""
     qualifier = words.ROW_WORDS.get(change.judged.name, "")
     return f"{kept.percent} of the {noun} {qualifier}({kept.interval()})"
 
 
 def gained_and_kept(comparison: Comparison) -> str:
-    """Such as "20 times fewer calls, 17 times as fast; keeps 93 % of the motion (88 to 98)", for the JSON.
-    The sentence ends with any caveats, such as clips that stand still."""
+    """Sum up the speed that a student gains and the shares that it keeps. This is the `answer` in the JSON.
+
+    An example is "20 times fewer calls, 17 times as fast; keeps 93 % of the motion (88 to 98)". The sentence ends with
+    any caveats, such as clips that stand still.
+    """
     caveats = words.artefacts_in_brief(comparison)
     shares, other_changes = [], []
     for noun, change in by_noun(comparison, TOPIC_NOUNS).items():
@@ -86,8 +103,11 @@ def gained_and_kept(comparison: Comparison) -> str:
 
 
 def share_columns(comparisons: Iterable[Comparison]) -> dict[str, set[str]]:
-    """The names of the rows that the gates judged, by topic, such as "motion". The table of several models shows these
-    rows, so that its numbers agree with the headlines."""
+    """Choose the columns of shares in the table of several models: for each topic's noun, the names of its rows.
+
+    An example is {"motion": {"mean", "typical prompt"}}. A row gets a column if any comparison quotes it, so that the
+    numbers in the table agree with the headlines.
+    """
     columns: dict[str, set[str]] = {}
     for comparison in comparisons:
         for noun, change in by_noun(comparison, TABLE_NOUNS).items():
@@ -96,7 +116,7 @@ def share_columns(comparisons: Iterable[Comparison]) -> dict[str, set[str]]:
 
 
 def shares_kept(comparison: Comparison, columns: Mapping[str, set[str]]) -> dict[str, ShareOfBase]:
-    """What the student keeps in each of the `share_columns`, by a topic such as "motion" or "typical motion"."""
+    """Return the student's share in each of the `share_columns`, by a head such as "motion" or "typical motion"."""
     shares = {}
     for noun, change in by_noun(comparison, TABLE_NOUNS).items():
         for row_name in sorted(columns.get(noun, {change.judged.name})):
@@ -108,7 +128,7 @@ def shares_kept(comparison: Comparison, columns: Mapping[str, set[str]]) -> dict
 
 
 def beside_the_shares(comparison: Comparison) -> list[str]:
-    """What `shares_kept` leaves out: changes that are no share, and prompts that have lost all motion."""
+    """Return remarks on what `shares_kept` leaves out: topics without a share, and prompts that lost all motion."""
     remarks = []
     for change in by_noun(comparison, TABLE_NOUNS).values():
         if share_kept(change) is None:
@@ -119,7 +139,7 @@ def beside_the_shares(comparison: Comparison) -> list[str]:
 
 
 def further_changes(comparison: Comparison) -> list[Change]:
-    """The changes that neither `shares_kept` nor `beside_the_shares` reports."""
+    """Return the changes that neither `shares_kept` nor `beside_the_shares` reports."""
     reported = {change.metric for change in by_noun(comparison, TABLE_NOUNS).values()}
     return [change for change in comparison.changes if change.metric not in reported]
 

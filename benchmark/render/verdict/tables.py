@@ -1,4 +1,17 @@
-"""The tables of a comparison. The main table has the rows that decide, each with its interval and its margin."""
+"""Builds the rows and legends of the tables that compare a student with its base.
+
+comparison_reporter.py and comparison.html.j2 lay out three tables from them:
+
+- The main table has the columns HEAD. It consists of `check_rows`, `table_rows` and `speed_rows`, and has a `legend`.
+- The table of gates has the columns GATE_HEAD. Its `gate_rows` say how large a loss each gate could have caught.
+- `origins` lists where the two results come from, and how each interval was computed.
+
+A gate limits the loss in one metric to a margin, and an Outcome is its decision. An ordinary ("not-worse") gate fails
+if the loss is shown to exceed the margin. A non-inferior gate fails unless the loss is shown to be within the margin.
+
+A Change has a metric's values in one or two rows, each an estimate with its interval. Optical flow has the rows MEAN
+and TYPICAL, and sharpness has a second row AT_EQUAL_CONTRAST.
+"""
 
 from __future__ import annotations
 
@@ -36,8 +49,16 @@ TONE_DECIMALS = 3
 
 @dataclass(frozen=True)
 class TableRow:
-    """A change with its interval. `allowed` is the change at the gate's margin, and `means` are the base's and the
-    student's, if the change follows from them. A row that does not hold up the verdict has `counts` False."""
+    """A row of the main table that has a change with its interval.
+
+    means         the base's mean and the student's mean; None if the change does not follow from two means
+    scale         how the change is expressed, such as "ratio" for a relative change
+    change        from the base to the student; None if the base has no motion
+    allowed       the change at the gate's margin, such as -0.2; None without a gate
+    status        such as "passed"; empty without a gate
+    counts        False for an undecided gate that does not hold up the verdict
+    is_geometric  whether the means are geometric
+    """
 
     title: str
     means: tuple[float, float] | None
@@ -51,7 +72,7 @@ class TableRow:
 
     @property
     def is_open_ended(self) -> bool:
-        """Whether the upper end of its interval tells nothing. Never if that end can fail the gate."""
+        """Return whether the upper end of the interval is too uninformative to print."""
         if self.change is None or self.interval is None or self.scale != Ratio.name:
             return False
         if self.allowed is not None and self.allowed > 0:  # a rise is a loss, so the upper end can fail the gate
@@ -60,7 +81,7 @@ class TableRow:
 
     @property
     def cells(self) -> list[str]:
-        """The text under HEAD."""
+        """Return the text for each column of HEAD."""
         mark = GEOMETRIC if self.is_geometric else ""
         means = [f"{mean:.4g}{mark}" for mean in self.means] if self.means else ["", ""]
         change = "the base is still" if self.change is None else amount(self.change, self.scale, DIGITS, sign="+")
@@ -75,7 +96,7 @@ class TableRow:
 
 @dataclass(frozen=True)
 class CheckRow:
-    """A row without an interval: a check that holds up the verdict, or the speed. `cells` are the text under HEAD."""
+    """A row of the main table without an interval. `cells` has the text for each column of HEAD."""
 
     cells: list[str]
     status: str
@@ -85,7 +106,7 @@ class CheckRow:
 
 
 def table_rows(comparison: Comparison) -> list[TableRow]:
-    """The rows of each metric, and then those of tone."""
+    """Return the rows of the metrics, followed by the rows of tone: contrast, colour and brightness."""
     outcomes = {outcome.metric: outcome for outcome in comparison.outcomes}
     rows = []
     for change in filter(has_row, comparison.changes):
@@ -136,7 +157,7 @@ def _table_row(change: Change, row: Judged, outcome: Outcome | None) -> TableRow
 
 
 def _tone_row(tone: Judged) -> TableRow:
-    """A change of tone, to a tenth of a percent."""
+    """Return the row for a change of tone, rounded to a tenth of a percent."""
     change, interval = round(tone.change, TONE_DECIMALS), tone.interval
     if interval:
         interval = replace(interval, low=round(interval.low, TONE_DECIMALS), high=round(interval.high, TONE_DECIMALS))
@@ -144,8 +165,11 @@ def _tone_row(tone: Judged) -> TableRow:
 
 
 def check_rows(comparison: Comparison) -> list[CheckRow]:
-    """A row for each check that blocks a pass and is not among the `table_rows`: an artefact count, the speed gate, a
-    gate that cannot be judged, or a loss since the first baseline. The last three have a sentence above the table."""
+    """Return a row for each check that blocks a pass and is not among the `table_rows`.
+
+    A count of artefacts shows its numbers. The other rows point to a sentence above the table. They are for the gate
+    on speed, a gate that cannot be judged, and a loss since the first accepted baseline.
+    """
     in_table = {change.metric for change in comparison.changes if has_row(change)}
     rows = []
     open_checks = [check for check in comparison.checks if check.holds_up and not check.is_repeat]
@@ -166,7 +190,7 @@ def check_rows(comparison: Comparison) -> list[CheckRow]:
 
 
 def speed_rows(comparison: Comparison) -> list[CheckRow]:
-    """The NFE and the speed-up from prompt to pixels, as far as they can be compared."""
+    """Return rows for the NFE and for the speed-up from prompt to pixels, as far as they can be compared."""
     base, student = comparison.results.base.result.speed, comparison.results.student.result.speed
     speedup = comparison.speedup
     if base is None or student is None or speedup is None:
@@ -186,7 +210,7 @@ def speed_rows(comparison: Comparison) -> list[CheckRow]:
 
 
 def legend(comparison: Comparison, has_means: bool = True) -> str:
-    """How to read the main table, with or without its columns of means."""
+    """Explain how to read the main table. `has_means` is False if the table is shown without its columns of means."""
     sentences = [about_intervals(comparison)]
     rows = table_rows(comparison)
     if any(row.means is None for row in rows):
@@ -205,7 +229,10 @@ def legend(comparison: Comparison, has_means: bool = True) -> str:
 
 
 def about_intervals(comparison: Comparison) -> str:
-    """The level of the gates' intervals, which all gates share, and their two tails."""
+    """Return a sentence on the confidence level of the gates' intervals, and on their tails if these are unequal.
+
+    All gates share the level, so the sentence takes it from the first gate that has an interval.
+    """
     prompt_count = max((change.n for change in comparison.changes), default=0)
     if prompt_count < MIN_PROMPTS:
         return f"An interval needs {MIN_PROMPTS} {comparison.units} or more."
@@ -230,7 +257,7 @@ def about_intervals(comparison: Comparison) -> str:
 
 
 def gate_rows(comparison: Comparison) -> list[list[str]]:
-    """The rows of the table of gates, under GATE_HEAD. Gates without a measurement are left out."""
+    """Return the rows of the table of gates, with the columns GATE_HEAD. Gates without a measurement are left out."""
     rows = []
     for outcome in comparison.outcomes:
         if outcome.status != NOT_MEASURED and outcome.metric != SPEED:  # the gate on speed has no loss to list
@@ -241,7 +268,7 @@ def gate_rows(comparison: Comparison) -> list[list[str]]:
 
 
 def loss_text(outcome: Outcome, scale: str) -> str:
-    """What the data show of the loss: "at least 2.54 %", or "none shown"."""
+    """Describe the end of the loss's interval that can fail the gate, such as "at least 2.54 %" or "none shown"."""
     if outcome.bound is None:
         return "–"
     if outcome.bound <= 0:
@@ -250,14 +277,17 @@ def loss_text(outcome: Outcome, scale: str) -> str:
 
 
 def sensitivity(outcome: Outcome, scale: str) -> str:
-    """The smallest loss that a not-worse gate catches, or how often a non-inferior one passes an unchanged model."""
+    """Return the cell "catches": the smallest loss that a not-worse gate would usually catch.
+
+    For a non-inferior gate, the cell says how often the gate passes an unchanged model.
+    """
     if outcome.unchanged is not None:
         return unchanged_words(outcome)
     return "–" if outcome.detectable is None else amount(outcome.detectable, scale)
 
 
 def gate_in_words(outcome: Outcome, scale: str) -> str:
-    """What a gate's row under GATE_HEAD says, as a sentence; empty if the gate has no interval."""
+    """Return a gate's row in the table of gates as a sentence, or "" if the gate has no interval."""
     if outcome.bound is None:
         return ""
     loss = f"the loss is {loss_text(outcome, scale)}" if outcome.bound > 0 else "no loss is shown"
@@ -280,7 +310,7 @@ def gate_legend(comparison: Comparison) -> str:
 
 
 def origins(comparison: Comparison) -> list[tuple[str, str]]:
-    """Where both results come from, as far as it is known, and how each change was judged; by side and metric."""
+    """Return pairs of a title and a text: where each result comes from, and how each metric's interval was computed."""
     rows = [("base", _origin_text(comparison.base)), ("student", _origin_text(comparison.student))]
     for change in comparison.changes:
         if interval := change.judged.interval:

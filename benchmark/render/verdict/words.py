@@ -1,4 +1,16 @@
-"""A comparison in plain words, which all formats share. headline.py has its first line, and tables.py the cells."""
+"""Describes the findings of a comparison in plain words, which all report formats share.
+
+A comparison judges a student against its base, and consists of checks of two main kinds:
+
+- A gate limits the loss in one metric to a margin. Its evidence is an Outcome, and a Change has the metric's values.
+- A count says how many samples have an artefact, such as clips that stand still. Its evidence is an ArtefactCount.
+
+A Change usually has one row, which is an estimate with its confidence interval. Optical flow has a second row for the
+typical prompt, and sharpness has a second row at equal contrast.
+
+The main entry points are `answers`, which gives a sentence for each metric, and `notes` and `background`, which give
+the lines below the table. The other functions supply phrases and numbers, also to headline.py and tables.py.
+"""
 
 from __future__ import annotations
 
@@ -36,13 +48,19 @@ ROW_WORDS = {TYPICAL: "in the typical prompt ", AT_EQUAL_CONTRAST: "at equal con
 
 
 def answers(comparison: Comparison) -> list[Check]:
-    """One sentence for every metric that either result has, with failures first. They are followed by one sentence for
-    every significant loss or failure since the first accepted baseline."""
+    """Return the answers about the base, followed by the answers about the first accepted baseline.
+
+    An answer is a Check whose `text` is a sentence for people. Its status is empty if nothing judges the finding.
+    """
     return current_answers(comparison) + answers_since_first(comparison)
 
 
 def current_answers(comparison: Comparison) -> list[Check]:
-    """The answers about the current baseline only."""
+    """Return the answers about the base, with the failures first.
+
+    There is an answer for each metric, each artefact that has become more frequent, each question that people voted on,
+    the speed, and any difference in sampling.
+    """
     outcomes = {outcome.metric: outcome for outcome in comparison.outcomes if outcome.status != NOT_MEASURED}
     changes = {change.metric: change for change in comparison.changes}
     speed_gate = outcomes.pop(SPEED, None)
@@ -74,7 +92,11 @@ def answers_since_first(comparison: Comparison) -> list[Check]:
 
 
 def answer(change: Change | None, outcome: Outcome | None) -> Check:
-    """A sentence such as "36 % less motion (34 to 38), more than the 20 % allowed", with the gate's status."""
+    """Return the answer for one metric, such as "36 % less motion (34 to 38), more than the 20 % allowed".
+
+    `outcome` is None for a metric without a gate, and `change` is None for a gate without values. The answer has the
+    gate's status.
+    """
     if outcome:
         failed_without_interval = outcome.bound is None and outcome.status == FAILED
         if change is None or failed_without_interval:
@@ -125,8 +147,11 @@ def with_leading_row(change: Change) -> Change:
 
 
 def change_words(change: Change, margin: float | None = None) -> str:
-    """A change with its interval, such as "36 % less motion (34 to 38)" or "no clear change (7.1 % less to 5.6 % more
-    motion)"."""
+    """Describe the judged row of a change with its interval.
+
+    Examples are "36 % less motion (34 to 38)" and "no clear change (7.1 % less to 5.6 % more motion)". With the gate's
+    `margin`, the ends of the interval get enough digits to be told from the margin.
+    """
     if change.has_still_base:
         return STILL_BASE
     row = change.judged
@@ -168,7 +193,7 @@ def _no_clear_change(change: Change, margin: float | None) -> str:
 
 
 def loss_range(change: Change, margin: float | None = None) -> str:
-    """Both ends of an interval that excludes 0, without their signs, such as "34 to 38"."""
+    """Return both ends of an interval that excludes 0, without their signs, such as "34 to 38"."""
     if math.isclose(*change.losses, rel_tol=1e-4):
         return "all prompts alike"
     near, far = (number(abs(end), change.scale, digits_beside(end, margin)) for end in sorted(change.losses, key=abs))
@@ -179,7 +204,7 @@ def loss_range(change: Change, margin: float | None = None) -> str:
 
 
 def notes(comparison: Comparison) -> list[str]:
-    """The notes that bear on the answer: gates that are out of reach, and samples that were left out."""
+    """Return the notes that affect the answer, such as gates with too few prompts, and samples that were left out."""
     lines = []
     blind = [f"{title(outcome.metric)} {unchanged_words(outcome)}" for outcome in comparison.outcomes if outcome.blind]
     if blind:  # these non-inferior gates would often fail even an unchanged model
@@ -195,7 +220,7 @@ def unchanged_words(outcome: Outcome) -> str:
 
 
 def background(comparison: Comparison) -> list[str]:
-    """The notes that do not change the answer: figures without a gate, and what further downloads would judge."""
+    """Return the notes that do not change the answer: numbers without a gate, and metrics that were not judged."""
     judged = {outcome.metric.removesuffix(DIS) for outcome in comparison.outcomes if outcome.status != NOT_MEASURED}
     lines = []
     if comparison.distance:
@@ -209,7 +234,10 @@ def background(comparison: Comparison) -> list[str]:
 
 
 def _not_judged(comparison: Comparison, judged: Set[str]) -> Iterator[str]:
-    """The gated metrics that neither result has, and which of them `--fetch` would add. The caveats name the rest."""
+    """Yield up to two notes on the gated metrics that neither result has. The second says what `--fetch` would add.
+
+    `judged` has the metrics that were judged. A metric that only one result has is left to the comparison's caveats.
+    """
     absent = [outcome.metric for outcome in comparison.outcomes if outcome.metric.removesuffix(DIS) not in judged]
     absent = [metric for metric in absent if not why_one_sided(comparison.results, metric)]
     fetchable = _fetchable(absent, judged, comparison)
@@ -240,7 +268,11 @@ def _fetchable(absent: Sequence[str], judged: Set[str], comparison: Comparison) 
 
 
 def each_count_once(checks: Iterable[Check]) -> list[Check]:
-    """The checks, in which the first part of a joint count stands for all its parts."""
+    """Return the checks, keeping only the first part of each joint count.
+
+    Artefacts that get their status only together share a joint count. Each of them has a check, and all these checks
+    would print the same number.
+    """
     kept_checks, seen = [], set()
     for check in checks:
         joint = check.evidence.joint if isinstance(check.evidence, ArtefactCount) else None
@@ -251,21 +283,21 @@ def each_count_once(checks: Iterable[Check]) -> list[Check]:
 
 
 def notable_counts(comparison: Comparison) -> list[Check]:
-    """The counts that have not failed, but are worth a remark; the most frequent first."""
+    """Return the counts that have not failed but are worth a remark, with the most frequent artefact first."""
     counts = [(check, count) for check, count in comparison.with_evidence(ArtefactCount) if count.notable]
     counts.sort(key=lambda pair: -pair[1].student)
     return each_count_once(check for check, _ in counts if check.status != FAILED and not check.is_repeat)
 
 
 def artefacts_in_brief(comparison: Comparison) -> list[str]:
-    """The failed and the notable counts, such as "5 of 10 clips stand still"."""
+    """Return a phrase for each failed or notable count, such as "5 of 10 clips stand still"."""
     failed = [check for check, _ in comparison.with_evidence(ArtefactCount) if check.status == FAILED]
     checks = each_count_once(check for check in failed if not check.is_repeat) + notable_counts(comparison)
     return [check.evidence.brief for check in checks if isinstance(check.evidence, ArtefactCount)]
 
 
 def switched_off(comparison: Comparison) -> str:
-    """A clause that names the counts that only pass because the gates allow them; empty if there is none."""
+    """Return a clause that names the counts that pass only because the gates allow them, or "" if there are none."""
     allowed = dict.fromkeys(check.name for check in comparison.checks if check.would_fail)
     names = [f'"{name}"' for name in allowed]
     if not names:
@@ -277,7 +309,7 @@ def switched_off(comparison: Comparison) -> str:
 
 
 def tone_changes(comparison: Comparison) -> list[str]:
-    """The clear and large changes of tone, the largest first, such as "32 % more colour"."""
+    """Return the clear and large changes of tone, such as "32 % more colour", with the largest first."""
     changes = []
     for tone in sorted(comparison.tone, key=lambda tone: -abs(math.log1p(tone.change))):
         is_small = 1 / LARGE_CHANGE < 1 + tone.change < LARGE_CHANGE
@@ -304,23 +336,25 @@ def with_and(items: Sequence[str]) -> str:
 
 
 def with_gate(metric: str) -> str:
-    """A metric's title, with its name in gates files if that differs."""
+    """Return a metric's title, followed by its name in a gates file if the two differ."""
     return metric if title(metric) == metric else f"{title(metric.removesuffix(DIS))} (gate {metric})"
 
 
 def check_title(check: Check) -> str:
-    """The plain title of a gate or of a count."""
+    """Return the title of a count or of a gate. A gate's title leaves out DIS, the estimator of optical flow."""
     return check.evidence.title if isinstance(check.evidence, ArtefactCount) else title(check.name.removesuffix(DIS))
 
 
 def line_of(check: Check) -> str:
-    """A check as one line, under its title. The title of a gate names its estimator."""
+    """Return a check as "title: text: status". Unlike in `check_title`, the title of a gate names its estimator."""
     return check.under(check_title(check)) if isinstance(check.evidence, ArtefactCount) else str(check)
 
 
 def more_prompts(comparison: Comparison) -> str:
-    """A single prompt more or less can change the number that is needed severalfold, so it is rounded up to one
-    digit."""
+    """Return advice such as "compare more prompts (roughly 200)".
+
+    One prompt more or less can change the estimate severalfold, so it is rounded up to one digit: 137 becomes 200.
+    """
     count = number_needed(comparison)
     advice = "compare more prompts" if comparison.has_prompts else "compare more samples"
     if not count:
@@ -343,19 +377,25 @@ def number_needed(comparison: Comparison) -> int:
 
 
 def amount(value: float, scale: str, digits: int = 3, sign: str = "") -> str:
-    """A change with its unit, such as "-9.45 %"."""
+    """Format a change with its unit. For example, -0.0945 is "-9.45 %" as a ratio, and "-9.45 points" as a share."""
     return number(value, scale, digits, sign) + {Ratio.name: " %", Share.name: " points"}.get(scale, "")
 
 
 def number(value: float, scale: str, digits: int = 3, sign: str = "") -> str:
-    """A change without its unit: in percent or points on the scales that have them."""
+    """Format a change without its unit, to `digits` significant digits. Ratios and shares are multiplied by 100.
+
+    With `sign="+"`, a positive number gets a plus sign.
+    """
     factor = 100 if scale in (Ratio.name, Share.name) else 1
     rounded = float(f"{factor * value:.{digits}g}") + 0.0  # + 0.0: 0, not -0
     return f"{rounded:{sign if rounded else ''}.{max(digits, MAX_DIGITS)}g}"
 
 
 def digits_beside(end: float, margin: float | None) -> int:
-    """The significant digits for an end of an interval: enough to show on which side of the margin it lies."""
+    """Return how many significant digits an interval's end needs to show on which side of the margin it lies.
+
+    For example, 0.2004 needs four digits beside a margin of 0.2. The result is between DIGITS and MAX_DIGITS.
+    """
     if margin is None:
         return DIGITS
     for digits in range(DIGITS, MAX_DIGITS):
@@ -373,6 +413,8 @@ def _side_of_margin(end: float, margin: float) -> int:
 
 
 def is_open_ended(change: float, low: float, high: float) -> bool:
-    """Whether the upper bound of a relative change is uninformative, as with a few very uneven prompts. That bound is
-    then a large gain, so it cannot decide a gate."""
+    """Return whether the upper bound of a relative change is uninformative, as with a few very uneven prompts.
+
+    Reports then print only the lower bound. The upper bound is a large gain, so it cannot decide a gate.
+    """
     return low <= 0 and high > LARGE_GAIN and high - change > LOPSIDED * (change - low)
