@@ -57,8 +57,8 @@ def words(text: str) -> tuple[str, ...]:
 
 def compact(parts: Iterable[str]) -> str:
     """Join words into a key that does not depend on a tool's separators, or on leading zeros in numbers."""
-    apart = re.sub(r"(?<=\d) (?=\d)", "_", " ".join(parts)).replace(" ", "")
-    return re.sub(r"(?<!\d)0+(?=\d)", "", apart)
+    joined = re.sub(r"(?<=\d) (?=\d)", "_", " ".join(parts)).replace(" ", "")
+    return re.sub(r"(?<!\d)0+(?=\d)", "", joined)
 
 
 def is_number(text: str) -> bool:
@@ -94,8 +94,7 @@ class Name:
         """The seed that each word belongs to, by the word's index: seed42, and with `apart` both words of seed_42."""
         seeds = {}
         for i, word in enumerate(self.words):
-            before = self.words[i - 1] if i else word
-            follows_seed = before.text == "seed" and before.depth == word.depth
+            follows_seed = i > 0 and self.words[i - 1].text == "seed" and self.words[i - 1].depth == word.depth
             if word.text.startswith("seed") and is_number(word.text[4:]):
                 seeds[i] = int(word.text[4:])
             elif apart and follows_seed and is_number(word.text) and not word.kind:
@@ -119,34 +118,46 @@ class Name:
 def name_of(file: str, signed: bool = False) -> Name:
     """The name of a file, given relative to its folder. With `signed`, a dash before a number is a minus sign."""
     path = PurePosixPath(unicodedata.normalize("NFC", file))
-    stem, wan = path.stem, WAN.fullmatch(path.stem)
+    stem = path.stem
+    wan = WAN.fullmatch(stem)
     if wan:
         stem = stem[wan.start("prompt") :]
-    parts, all_words, offset = [*path.parent.parts, stem], [], 0
+    parts = [*path.parent.parts, stem]
+    all_words = []
+    offset = 0  # where the current part starts in the whole path
     for position, part in enumerate(parts):
+        depth = len(parts) - 1 - position
         for text, start, end, kind in _split(part, SIGNED if signed else UNSIGNED):
-            all_words.append(Word(text, (offset + start, offset + end), len(parts) - 1 - position, kind))
+            all_words.append(Word(text, (offset + start, offset + end), depth, kind))
         offset += len(part) + 1
-    return Name("/".join(parts), tuple(all_words), COUNTED.fullmatch(stem) is not None, wan is not None)
+    is_counted = COUNTED.fullmatch(stem) is not None
+    return Name("/".join(parts), tuple(all_words), counted=is_counted, has_prompt=wan is not None)
 
 
 def names_of(files: Sequence[str], signed: bool = False, others: Iterable[str] = ()) -> list[Name]:
     """Parse a folder's file names together, since one name cannot show whether a long number is a Unix time. `others`
     are the files of the folder to compare with; if they have the same long numbers, the numbers are seeds or ids."""
     names = [name_of(file, signed) for file in files]
+    times = _possible_unix_times(names)
+    matches = list(times.values())
+    in_most_names = 2 * len(times) > len(names)
+    if in_most_names and _are_of_one_run(matches) and not _are_shared(matches, others):
+        for row, index in times:
+            marked = list(names[row].words)
+            marked[index] = replace(marked[index], kind="time")
+            names[row] = replace(names[row], words=tuple(marked))
+    return names
+
+
+def _possible_unix_times(names: Sequence[Name]) -> dict[tuple[int, int], re.Match[str]]:
+    """Return the words that look like Unix times and are not marked as seeds, by (index of name, index of word)."""
     times = {}
     for row, name in enumerate(names):
         for index in range(len(name.words)):
             time = UNIX_TIME.fullmatch(name.spelling(index))
             if time and index not in name.marked_seeds():
                 times[row, index] = time
-    matches = list(times.values())
-    if 2 * len(times) > len(names) and _are_of_one_run(matches) and not _are_shared(matches, others):
-        for row, index in times:
-            marked = list(names[row].words)
-            marked[index] = replace(marked[index], kind="time")
-            names[row] = replace(names[row], words=tuple(marked))
-    return names
+    return times
 
 
 def _are_of_one_run(times: Sequence[re.Match[str]]) -> bool:
@@ -159,23 +170,28 @@ def _are_of_one_run(times: Sequence[re.Match[str]]) -> bool:
 
 def _are_shared(times: Sequence[re.Match[str]], others: Iterable[str]) -> bool:
     """Whether the folders share most time-like numbers of the folder that has fewer. A few may agree by chance."""
-    own = {time[0] for time in times}
-    of_others = {time[0] for time in UNIX_TIME.finditer(" ".join(others))}
-    return 2 * len(own & of_others) > min(len(own), len(of_others))
+    in_this_folder = {time[0] for time in times}
+    in_other_folder = {time[0] for time in UNIX_TIME.finditer(" ".join(others))}
+    return 2 * len(in_this_folder & in_other_folder) > min(len(in_this_folder), len(in_other_folder))
 
 
 def _split(part: str, compounds: re.Pattern[str]) -> Iterator[tuple[str, int, int, str]]:
     """The text, start, end and kind of each word in one part of a path."""
     position = 0
-    for compound in [*compounds.finditer(part), None]:
-        plain = part[position : compound.start() if compound else None]
-        for word in re.finditer(r"[^ ]+", plain.translate(LETTERS)):
-            yield "".join(words(word[0])), position + word.start(), position + word.end(), ""
-        if compound:
-            sign = "minus " if compound[0].startswith("-") else ""
-            separator = " " if compound.lastgroup == "setting" else ""
-            yield sign + separator.join(words(compound[0])), *compound.span(), str(compound.lastgroup)
-            position = compound.end()
+    for compound in compounds.finditer(part):
+        yield from _plain_words(part[position : compound.start()], position)
+        kind = str(compound.lastgroup)
+        sign = "minus " if compound[0].startswith("-") else ""
+        separator = " " if kind == "setting" else ""
+        yield sign + separator.join(words(compound[0])), compound.start(), compound.end(), kind
+        position = compound.end()
+    yield from _plain_words(part[position:], position)
+
+
+def _plain_words(text: str, offset: int) -> Iterator[tuple[str, int, int, str]]:
+    """Yield the words of a text that has no compounds, as `_split` does. `offset` is where the text starts."""
+    for word in re.finditer(r"[^ ]+", text.translate(LETTERS)):
+        yield "".join(words(word[0])), offset + word.start(), offset + word.end(), ""
 
 
 def counting_order(file: str) -> tuple[list[str | int], str]:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from .file_names import is_number
 from .name_columns import NameColumn
-from .name_sides import DEPTHS, Side
+from .name_sides import DEPTHS, FolderState
+
+#: What the log line says of a number that identifies the prompt.
+TELLS_PROMPT = "tells the prompt"
 
 
 @dataclass(frozen=True)
@@ -23,102 +26,172 @@ class Label:
     short_keys: Sequence[str]
 
 
-def _seeds(side: Side, has_samples: bool) -> NameColumn | None:
-    """The column with the seeds: the marked one, or the last plain number that tells the samples of a prompt apart."""
-    marked, keys = side.folder.seeds, side.folder.keys(side.ignored, added=True)
-    plain = [column for column in side.folder.columns if column in side.ignored and column.kind == "plain"]
-    plain = [column for column in plain if has_samples and (column.last or not column.counts_files)]
-    plain.sort(key=lambda column: not column.counts_files)  # a counter tells samples apart too
-    spellings = _spellings(side) if marked or plain else []
-    for column in [marked] if marked else reversed(plain):
-        if len(set(zip(keys, spellings, column.values, strict=True))) == len(keys):
+def labels_of(side: FolderState, has_sample_groups: bool) -> list[Label]:
+    folder = side.folder
+    seeds = _seed_column(side, has_sample_groups)
+    keys_by_depth = [folder.keys(side.ignored, depth, keep_added=True) for depth in DEPTHS]
+    short_keys_by_depth = [folder.keys(side.ignored, depth) for depth in DEPTHS]
+    ambiguous_keys = _keys_of_several_prompts(side, seeds)
+    first_spelling: dict[str, str] = {}  # by key, so that all samples of a prompt get the same text
+    labels = []
+    for row, name in enumerate(folder.names):
+        seed = int(seeds.values[row]) if seeds and is_number(seeds.values[row]) else None
+        keys = [keys_at_depth[row] for keys_at_depth in keys_by_depth]
+        short_keys = [keys_at_depth[row] for keys_at_depth in short_keys_by_depth]
+        whole_key = keys[0]
+        left_out = folder.word_indices(row, side.ignored)
+        prompt = ""
+        if not whole_key and seed is not None:  # the name is nothing but a seed, so the seed identifies the prompt
+            keys = short_keys = [f"seed{seed}"] * len(DEPTHS)
+        elif left_out:
+            prompt = name.without(left_out)
+            if whole_key not in ambiguous_keys:
+                prompt = first_spelling.setdefault(whole_key, prompt)
+        labels.append(Label(prompt, seed, keys, short_keys))
+    return labels
+
+
+def _seed_column(side: FolderState, has_sample_groups: bool) -> NameColumn | None:
+    """Return the column that holds the seeds, or None if no column tells all samples of a prompt apart.
+
+    If the names mark their seeds, as cat_seed42.png does, only that column is tried.
+    """
+    if side.folder.seeds:
+        candidates = [side.folder.seeds]
+    elif has_sample_groups:
+        candidates = _possible_seed_columns(side)
+    else:
+        candidates = []
+    if not candidates:
+        return None
+    keys = side.folder.keys(side.ignored, keep_added=True)
+    spellings = _spellings(side)
+    for column in candidates:
+        distinct_samples = set(zip(keys, spellings, column.values, strict=True))
+        if len(distinct_samples) == len(keys):
             return column
     return None
 
 
-def _spellings(side: Side) -> list[str]:
+def _possible_seed_columns(side: FolderState) -> list[NameColumn]:
+    """Return the ignored columns of plain numbers that may be seeds, the most likely first.
+
+    Later columns are more likely. A column that just counts the files tells samples apart too, so it is the last
+    resort, and only if it is the names' last number.
+    """
+    plain = [column for column in reversed(side.folder.columns) if column in side.ignored and column.kind == "plain"]
+    likely = [column for column in plain if not column.counts_files]
+    counters = [column for column in plain if column.counts_files and column.is_last]
+    return likely + counters
+
+
+def _spellings(side: FolderState) -> list[str]:
     """Each name as it is written, without its seed and its ignored numbers."""
-    return [name.without(side.folder.indices(row, side.ignored)) for row, name in enumerate(side.folder.names)]
+    return [name.without(side.folder.word_indices(row, side.ignored)) for row, name in enumerate(side.folder.names)]
 
 
-def _keys_of_several_prompts(side: Side, seeds: NameColumn | None) -> set[str]:
+def _keys_of_several_prompts(side: FolderState, seeds: NameColumn | None) -> set[str]:
     """The keys that have a seed twice. Their prompts differ only in case or punctuation, as two of VBench's do."""
     if seeds is None:
         return set()
-    counts = Counter(zip(side.folder.keys(side.ignored, added=True), seeds.values, strict=True))
+    counts = Counter(zip(side.folder.keys(side.ignored, keep_added=True), seeds.values, strict=True))
     return {key for (key, _), count in counts.items() if count > 1}
 
 
-def labels_of(side: Side, has_samples: bool) -> list[Label]:
-    folder, seeds = side.folder, _seeds(side, has_samples)
-    keys = [folder.keys(side.ignored, depth, added=True) for depth in DEPTHS]
-    short_keys = [folder.keys(side.ignored, depth) for depth in DEPTHS]
-    shared_keys = _keys_of_several_prompts(side, seeds)
-    labels, prompts = [], dict[str, str]()
-    for row, name in enumerate(folder.names):
-        seed = int(seeds.values[row]) if seeds and is_number(seeds.values[row]) else None
-        file_keys, file_short_keys = [key[row] for key in keys], [key[row] for key in short_keys]
-        left_out = folder.indices(row, side.ignored)
-        if not file_keys[0] and seed is not None:  # the name is nothing but a seed, so the seed identifies the prompt
-            file_keys = file_short_keys = [f"seed{seed}"] * len(DEPTHS)
-            left_out = set()
-        prompt = name.without(left_out) if left_out else ""
-        if left_out and file_keys[0] not in shared_keys:
-            prompt = prompts.setdefault(file_keys[0], prompt)
-        labels.append(Label(prompt, seed, file_keys, file_short_keys))
-    return labels
+# The line for the log
 
 
-def in_words(sides: Sequence[Side], folders: Sequence[Sequence[str]], has_samples: bool, doubt: str) -> str:
-    """One line that says how each number in a name was interpreted; empty if nothing had to be assumed."""
-    examples: dict[tuple[str, ...], str] = {}
+def log_line(
+    sides: Sequence[FolderState], folders: Sequence[Sequence[str]], has_sample_groups: bool, doubt: str
+) -> str:
+    """Return a line that shows, by an example, how the numbers in the names were interpreted. For example:
+
+        names: in a_red_fox-0.png, 0 is the seed; if it tells the prompt, add --names "{prompt}"
+
+    `folders` has the files of each side. `doubt` is name_rule.py's warning about the pairs, and may be empty. If
+    nothing had to be assumed, the line is just the `doubt`.
+    """
+    examples: dict[tuple[str, ...], str] = {}  # by their roles, so that two folders named alike give one example
     for side, files in zip(sides, folders, strict=True):
-        roles = _roles(side, has_samples)
-        assumed = any(role != "tells the prompt" for role in roles.values()) or _could_be_seeds(side)
-        if assumed:
-            row = max(range(len(files)), key=lambda row: sum(bool(column.indices[row]) for column in roles))
-            name = side.folder.names[row]
-            if has_samples:  # the rest of the name tells the prompt, which needs no saying
-                roles = {column: role for column, role in roles.items() if role != "tells the prompt"} or roles
-            parts = [f"{name.spelling(c.indices[row][-1])} {role}" for c, role in roles.items() if c.indices[row]]
-            examples.setdefault(tuple(roles.values()), f"in {files[row]}, {', '.join(parts)}")
+        roles = _roles(side, has_sample_groups)
+        other_roles = {column: role for column, role in roles.items() if role != TELLS_PROMPT}
+        if not other_roles and not _could_be_seeds(side):
+            continue
+        row = _fullest_row(roles, len(files))
+        if has_sample_groups and other_roles:  # the rest of the name tells the prompt, which needs no saying
+            roles = other_roles
+        examples.setdefault(tuple(roles.values()), f"in {files[row]}, {_describe_numbers(side, row, roles)}")
     if not examples:
         return doubt
-    advice = ""
-    if has_samples and not all(side.folder.seeds for side in sides if side.folder.names):
-        advice = 'if it tells the prompt, add --names "{prompt}"'
-    elif any(map(_could_be_seeds, sides)):
-        advice = f'if it is a seed, add --names "{_with_seed_last(next(filter(_could_be_seeds, sides)))}"'
-    return "names: " + "; ".join(filter(None, [*examples.values(), doubt or advice]))
+    parts = list(examples.values())
+    advice = _advice(sides, has_sample_groups)
+    if doubt or advice:
+        parts.append(doubt or advice)
+    return "names: " + "; ".join(parts)
 
 
-def _roles(side: Side, has_samples: bool) -> dict[NameColumn, str]:
+def _roles(side: FolderState, has_sample_groups: bool) -> dict[NameColumn, str]:
     """How each varying column was interpreted."""
-    seeds, roles = _seeds(side, has_samples), {}
+    seeds = _seed_column(side, has_sample_groups)
+    roles = {}
     for column in [*side.folder.columns, side.folder.seeds]:
         if column is None or column.constant:
             continue
         if column is seeds:
             roles[column] = "is the seed"
         elif column in side.prompt_columns:
-            roles[column] = "tells the prompt"
+            roles[column] = TELLS_PROMPT
+        elif has_sample_groups and not seeds:
+            roles[column] = "only numbers the samples"
         else:
-            roles[column] = "only numbers the samples" if has_samples and not seeds else "does not count"
+            roles[column] = "does not count"
     return roles
 
 
-def _could_be_seeds(side: Side) -> bool:
+def _fullest_row(roles: Mapping[NameColumn, str], file_count: int) -> int:
+    """Return the first file that has a number in the most of these columns. It makes the best example."""
+
+    def numbers_in(row: int) -> int:
+        return len([column for column in roles if column.indices[row]])
+
+    return max(range(file_count), key=numbers_in)
+
+
+def _describe_numbers(side: FolderState, row: int, roles: Mapping[NameColumn, str]) -> str:
+    """Return the numbers of one file name with their roles, such as "rank0 does not count, 3 is the seed"."""
+    name = side.folder.names[row]
+    phrases = []
+    for column, role in roles.items():
+        if column.indices[row]:
+            phrases.append(f"{name.spelling(column.indices[row][-1])} {role}")
+    return ", ".join(phrases)
+
+
+def _advice(sides: Sequence[FolderState], has_sample_groups: bool) -> str:
+    """Return the --names option that would give the other reading of a number; empty if no number is in doubt."""
+    all_mark_seeds = all(side.folder.seeds for side in sides if side.folder.names)
+    if has_sample_groups and not all_mark_seeds:
+        return 'if it tells the prompt, add --names "{prompt}"'
+    for side in sides:
+        if _could_be_seeds(side):
+            return f'if it is a seed, add --names "{_pattern_with_seed_last(side)}"'
+    return ""
+
+
+def _could_be_seeds(side: FolderState) -> bool:
     """Whether files count as different prompts although they differ only in a plain last number after some words."""
-    last = [column for column in side.prompt_columns if column.last and column.kind in ("plain", "counter")]
-    groups = side.groups(set(last))
+    last_columns = [column for column in side.prompt_columns if column.is_last and column.kind in ("plain", "counter")]
+    groups = side.groups(without=set(last_columns))
     return side.folder.seeds is None and "" not in groups and len(groups) < len(side.groups())
 
 
-def _with_seed_last(side: Side) -> str:
-    """The pattern by which the last number of a folder's names is the seed, such as "{prompt}_{seed}"."""
-    column = [column for column in side.prompt_columns if column.last][-1]
+def _pattern_with_seed_last(side: FolderState) -> str:
+    """Return the pattern for --names that makes the names' last number the seed, such as "{prompt}_{seed}"."""
+    column = [column for column in side.prompt_columns if column.is_last][-1]
     row = next(row for row, indices in enumerate(column.indices) if indices)
     name = side.folder.names[row]
     start, end = name.words[column.indices[row][-1]].span
-    separator = name.written[:start][-1:]
-    return "{prompt}" + (separator if separator in "-_ ./" else "*") + "{seed}" + "*" * (end < len(name.written))
+    character_before = name.written[:start][-1:]
+    separator = character_before if character_before in "-_ ./" else "*"
+    ending = "*" if end < len(name.written) else ""
+    return "{prompt}" + separator + "{seed}" + ending

@@ -47,8 +47,9 @@ class Field:
         """Where the field may end if it begins at `start`, the most likely place first. A prompt takes as much as it
         can, because its text may contain the separators."""
         longest = re.compile(rf"\d{{0,{MAX_DIGITS}}}" if self.is_number else "[^/]*").match(name, start)
-        assert longest  # it may be empty
-        shortest_first = range(start + bool(self.role), longest.end() + 1)
+        assert longest  # both expressions also match an empty text
+        min_length = 1 if self.role else 0
+        shortest_first = range(start + min_length, longest.end() + 1)
         return shortest_first[::-1] if self.is_number or self.role == PROMPT else shortest_first
 
 
@@ -73,17 +74,18 @@ class NamePattern:
         """What a path in its folder says; None if it does not fit."""
         path = PurePosixPath(file)
         depth = 1 + sum(part.count("/") for part in self.parts if isinstance(part, str))
-        for last in path.stem, path.name:  # a folder of frames has no extension
-            names = [*path.parent.parts, last]
-            texts = self._texts("/".join(names[-depth:]))
+        for base_name in path.stem, path.name:  # a folder of frames has no extension
+            components = [*path.parent.parts, base_name]
+            texts = self._texts("/".join(components[-depth:]))
             if texts is not None:
-                return self._as_match("/".join(names[:-depth]), texts)
+                return self._as_match("/".join(components[:-depth]), texts)
         return None
 
     def _texts(self, name: str) -> list[str] | None:
         """The text of each part in a name; None if it does not fit. "{prompt}_*" fits cat_00001_ in two ways: the last
         * gets the counter, rather than nothing."""
-        texts, counter = _split(self.parts, name), CLOSED_COUNTER.search(name)
+        texts = _split(self.parts, name)
+        counter = CLOSED_COUNTER.search(name)
         ends_with_star = self.parts[-1] == Field("") and isinstance(self.parts[-2], str)
         if texts and counter and ends_with_star and not texts[-1]:
             before_counter = _split(self.parts[:-1], name[: counter.start()])
@@ -112,7 +114,8 @@ def parse_pattern(written: str) -> NamePattern:
     roles = [part.role for part in parts if isinstance(part, Field)]
     if any(isinstance(part, str) and {"{", "}"} & set(part) for part in parts):
         raise UserError(f"--names {written}: a brace has no partner; write it like {EXAMPLE}")
-    if not {PROMPT, CATEGORY} & set(roles) or roles.count(SEED) > 1 or len(roles) > MAX_PLACEHOLDERS:
+    tells_prompts_apart = PROMPT in roles or CATEGORY in roles
+    if not tells_prompts_apart or roles.count(SEED) > 1 or len(roles) > MAX_PLACEHOLDERS:
         limits = f"{{prompt}}, at most one {{seed}}, and at most {MAX_PLACEHOLDERS} placeholders"
         raise UserError(f"--names {written}: a pattern needs {limits}, as in {EXAMPLE}")
     return NamePattern(written, tuple(part for part in parts if part))
@@ -125,7 +128,8 @@ def _field(placeholder: re.Match[str], written: str) -> Field:
         advice = f"{suggest(name, FIELDS)}; write * for a part that does not count"
         raise UserError(f"--names {written}: there is no field {{{name}}}; {advice}")
     has_number_format = bool(re.fullmatch(r":(?:0\d+d?|\d*d)", placeholder["format"] or ""))
-    return Field(role, int(placeholder["shift"] or 0), role == SEED or bool(placeholder["shift"]) or has_number_format)
+    only_digits = role == SEED or bool(placeholder["shift"]) or has_number_format
+    return Field(role, shift=int(placeholder["shift"] or 0), is_number=only_digits)
 
 
 def _split(parts: Sequence[str | Field], name: str) -> list[str] | None:
@@ -158,31 +162,40 @@ def samples_by_pattern(matches: dict[str, PatternMatch]) -> list[Sample]:
     unless all files are in the same one. If the pattern has no seed, the files of a prompt are numbered in the
     order of their names and numbers."""
     folders_differ = len({match.folders for match in matches.values()}) > 1
-    samples, counts = [], Counter[str]()
+    samples = []
+    files_so_far = Counter[str]()  # by id
     for file in sorted(matches, key=counting_order):
         match = matches[file]
-        id = "/".join(filter(None, [match.folders * folders_differ, *match.categories, match.prompt]))
-        seed, why = (counts[id], PATTERN + NO_SEED) if match.seed is None else (match.seed, PATTERN)
-        samples.append(Sample(id, "", seed, file, why=why))
-        counts[id] += 1
+        id_parts = [match.folders if folders_differ else "", *match.categories, match.prompt]
+        id = "/".join(part for part in id_parts if part)
+        if match.seed is None:
+            samples.append(Sample(id, "", files_so_far[id], file, why=PATTERN + NO_SEED))
+        else:
+            samples.append(Sample(id, "", match.seed, file, why=PATTERN))
+        files_so_far[id] += 1
     return samples
 
 
-def other_reading(pattern: NamePattern, matches: dict[str, PatternMatch]) -> str:
-    """A warning if the pattern is ambiguous: a * may stand for several parts of a name, such as a date and a time, and
-    {prompt} has absorbed some of these parts. Otherwise empty."""
+def ambiguity_warning(pattern: NamePattern, matches: dict[str, PatternMatch]) -> str:
+    """Return a warning if the user probably meant a pattern with more stars, and otherwise an empty string.
+
+    A user may write one * for several parts of a name, such as a date and a time. {prompt} then absorbs some of these
+    parts, and the samples of one prompt count as different prompts. So this function tries patterns with more stars,
+    and suggests the pattern that gives the fewest prompts, but at least two.
+    """
     prompts = {match.prompt for match in matches.values()}
-    fewest, warning = len(prompts), ""
+    fewest_prompts = len(prompts)
+    warning = ""
     for wider in _with_more_stars(pattern.written):
-        others = _plausible_matches(wider, matches)
-        count = len({match.prompt for match in others.values()})
-        if 1 < count < fewest:
-            file = next(file for file in matches if matches[file].prompt != others[file].prompt)
-            fewest = count
+        wider_matches = _plausible_matches(wider, matches)
+        count = len({match.prompt for match in wider_matches.values()})
+        if 1 < count < fewest_prompts:
+            file = next(file for file in matches if matches[file].prompt != wider_matches[file].prompt)
+            fewest_prompts = count
             warning = (
                 f"--names {pattern.written} fits in more than one way: {file} counts as the prompt "
-                f"{matches[file].prompt}, one of {len(prompts)}. If it is {others[file].prompt}, one of {count}, write "
-                f'--names "{wider.written}"'
+                f"{matches[file].prompt}, one of {len(prompts)}. If it is {wider_matches[file].prompt}, one of "
+                f'{count}, write --names "{wider.written}"'
             )
     return warning
 
@@ -199,11 +212,13 @@ def _with_more_stars(written: str) -> Iterator[NamePattern]:
 def _plausible_matches(pattern: NamePattern, matches: dict[str, PatternMatch]) -> dict[str, PatternMatch]:
     """Match the files of `matches` against another pattern. Empty if a file does not fit, if two files become the same
     sample, or if a prompt loses words where no seed marks its end."""
-    others = {}
+    new_matches = {}
     for file, match in matches.items():
-        other = pattern.read(file)
-        if other is None or (other.seed is None and LETTER.findall(other.prompt) != LETTER.findall(match.prompt)):
+        new_match = pattern.read(file)
+        if new_match is None:
             return {}
-        others[file] = other
-    with_seeds = [other for other in others.values() if other.seed is not None]
-    return others if len(set(with_seeds)) == len(with_seeds) else {}
+        if new_match.seed is None and LETTER.findall(new_match.prompt) != LETTER.findall(match.prompt):
+            return {}
+        new_matches[file] = new_match
+    with_seeds = [match for match in new_matches.values() if match.seed is not None]
+    return new_matches if len(set(with_seeds)) == len(with_seeds) else {}

@@ -14,47 +14,61 @@ DEPTHS = (None, 1, 0)
 
 
 @dataclass
-class Side:
-    """A folder while its file names are interpreted. `known` has the ids and texts of the prompts that a manifest or a
-    suite states. `ignored` are the columns that do not identify the prompt."""
+class FolderState:
+    """A folder's file names, and what has been decided about them so far.
+
+    folder       the names, as a table of columns
+    known_texts  the ids and texts of the folder's prompts, where a manifest or a suite states them
+    ignored      the columns that do not identify the prompt
+    """
 
     folder: FolderNames
-    known: Collection[str]
+    known_texts: Collection[str]
     ignored: set[NameColumn] = field(default_factory=set)
-    _key_sets: dict[tuple[frozenset[NameColumn], bool], list[set[str]]] = field(default_factory=dict)
+    _cached_key_sets: dict[tuple[frozenset[NameColumn], bool], list[set[str]]] = field(default_factory=dict)
 
     @property
     def prompt_columns(self) -> list[NameColumn]:
-        """The columns that still identify the prompt."""
+        """Return the columns that are not ignored, and so still identify the prompt."""
         return [column for column in self.folder.columns if column not in self.ignored]
 
-    def short(self, text: str) -> str:
-        return compact(word for word in words(text) if word not in self.folder.added)
+    def short_key(self, text: str) -> str:
+        """Return the key of a known text, without the words that one folder adds to all names, such as "student"."""
+        return compact(word for word in words(text) if word not in self.folder.added_words)
 
     def key_sets(self, without: Set[NameColumn] = frozenset(), with_seeds: bool = False) -> list[set[str]]:
-        """The keys of the folder's prompts at each of DEPTHS, if the columns `without` are ignored too. With
-        `with_seeds`, the keys include the marked seeds and so identify samples."""
-        request = frozenset(self.ignored | without), with_seeds
-        if request not in self._key_sets:
-            known = {self.short(text) for text in self.known}
-            self._key_sets[request] = [known | set(self.names(without, depth, with_seeds)) for depth in DEPTHS]
-        return self._key_sets[request]
+        """Return a set for each of DEPTHS, with the `file_keys` at that depth and the keys of the known texts."""
+        cache_key = frozenset(self.ignored | without), with_seeds
+        if cache_key not in self._cached_key_sets:
+            known_keys = {self.short_key(text) for text in self.known_texts}
+            key_sets = [known_keys | set(self.file_keys(without, depth, with_seeds)) for depth in DEPTHS]
+            self._cached_key_sets[cache_key] = key_sets
+        return self._cached_key_sets[cache_key]
 
-    def names(self, without: Set[NameColumn], depth: int | None = None, with_seeds: bool = False) -> list[str]:
-        """The key of each file if these columns are ignored too, perhaps with its marked seed."""
-        keys, seeds = self.folder.keys(self.ignored | without, depth), self.folder.seeds
+    def file_keys(self, without: Set[NameColumn], depth: int | None = None, with_seeds: bool = False) -> list[str]:
+        """Return the key of each file, if the columns `without` are ignored too.
+
+        With `with_seeds`, a key ends in the seed that its name marks, as cat_seed42.png does. The key then identifies a
+        sample instead of a prompt.
+        """
+        keys = self.folder.keys(self.ignored | without, depth)
+        seeds = self.folder.seeds
         if with_seeds and seeds:
             return [f"{key} {seed}" for key, seed in zip(keys, seeds.values, strict=True)]
         return keys
 
     def groups(self, without: Set[NameColumn] = frozenset()) -> Counter[str]:
-        """The number of files of each prompt, if these columns are ignored too."""
-        return Counter(self.folder.keys(self.ignored | without, added=True))
+        """Return the number of files that have each key, if the columns `without` are ignored too."""
+        return Counter(self.folder.keys(self.ignored | without, keep_added=True))
 
     @property
-    def has_samples(self) -> bool:
-        """Whether marked seeds or ignored numbers tell the files of a prompt apart. Names that differ only in case or
-        punctuation share a key too, but no number makes them samples."""
-        keys, seeds = self.folder.keys((), added=True), self.folder.seeds
-        names = set(zip(keys, seeds.values, strict=True)) if seeds else set(keys)
-        return len(self.groups()) < len(names)
+    def has_sample_groups(self) -> bool:
+        """Return whether some prompt has several samples, which differ in a marked seed or an ignored number.
+
+        Names that differ only in case or punctuation share a key too. They do not count, since no number makes them
+        samples of one prompt.
+        """
+        full_keys = self.folder.keys(ignored=(), keep_added=True)
+        seeds = self.folder.seeds
+        distinct_names = set(zip(full_keys, seeds.values, strict=True)) if seeds else set(full_keys)
+        return len(self.groups()) < len(distinct_names)

@@ -27,67 +27,78 @@ MAX_STATED_DEPTH = 3  # parts of a path that may be needed to tell files apart
 
 
 @dataclass(frozen=True)
-class Named:
-    """The `prompts` that a file's name fits, and the `seed` that it states."""
+class NameMatch:
+    """The `prompts` that a file's name fits, usually one, and the `seed` that the name states, or None."""
 
     prompts: Sequence[Prompt]
     seed: int | None
 
 
 @dataclass(frozen=True)
-class _Parts:
-    """A name as the `words` that may be a prompt's, and the words of its `ending`, which state `seed`."""
+class _PromptAndSeed:
+    """A file name in two parts: the `words` that may be a prompt's, and the `ending` that spells the `seed`.
+
+    For a_cat_seed_3.png, these are ("a", "cat"), ("seed", "3") and 3.
+    """
 
     words: tuple[str, ...]
     ending: tuple[str, ...] = ()
     seed: int | None = None
 
 
-def named_after(files: Sequence[str], prompts: Sequence[Prompt], others: Sequence[str] = ()) -> dict[str, Named]:
+def named_after(files: Sequence[str], prompts: Sequence[Prompt], others: Sequence[str] = ()) -> dict[str, NameMatch]:
     """What each file is named after, without the files that fit no prompt. `others` is as in `names_of`."""
-    names = dict(zip(files, names_of(files, others=others), strict=True))
-    texts = [_parts(name).words for name in names.values()]
-    by_id = {prompt: words(prompt.id) for prompt in prompts}
-    by_text = {prompt: words(prompt.text) for prompt in prompts}
-    added_to_ids, added_to_texts = shared_words(texts, [*by_id.values()]), shared_words(texts, [*by_text.values()])
-    rounds = [
-        ([by_id, by_text], set[str](), False),
-        ([by_id], added_to_ids, False),
-        ([by_text], added_to_texts, False),
-        ([by_text], added_to_texts, True),
-    ]
-    named: dict[str, Named] = {}
-    for known, added, cut in rounds:
-        index = _index(known, added)
-        for file, name in names.items():
-            if file in named:
-                continue
-            fitting = _look_up(name, index, added, cut)
-            if fitting:
-                named[file] = _by_punctuation(name, fitting)
-    ids = {prompt.id: prompt for prompt in prompts}
+    matches = _by_words(files, prompts, others)
+    prompt_by_id = {prompt.id: prompt for prompt in prompts}
     for file, prompt in _by_stated_file(files, prompts).items():
-        if PurePosixPath(file).stem not in ids:  # a list may also name the images that its clips start from
-            named[file] = Named([prompt], None)
+        if PurePosixPath(file).stem not in prompt_by_id:  # a list may also name the images that its clips start from
+            matches[file] = NameMatch([prompt], None)
     for file in files:  # as in nature/007.mp4, where the folder is not the prompt and the number is not a seed
-        if file not in named and PurePosixPath(file).stem in ids:
-            named[file] = Named([ids[PurePosixPath(file).stem]], None)
-    return named
+        stem = PurePosixPath(file).stem
+        if file not in matches and stem in prompt_by_id:
+            matches[file] = NameMatch([prompt_by_id[stem]], None)
+    return matches
+
+
+def _by_words(files: Sequence[str], prompts: Sequence[Prompt], others: Sequence[str]) -> dict[str, NameMatch]:
+    """Look up the files by the words of their names. The attempts go from strict to lenient; the first fit counts."""
+    names = dict(zip(files, names_of(files, others=others), strict=True))
+    name_words = [_split_off_seed(name).words for name in names.values()]
+    id_words = {prompt: words(prompt.id) for prompt in prompts}
+    text_words = {prompt: words(prompt.text) for prompt in prompts}
+    added_to_ids = shared_words(name_words, list(id_words.values()))
+    added_to_texts = shared_words(name_words, list(text_words.values()))
+    attempts = [  # what to compare the names with, the added words to leave out, and whether a name may be cut
+        ([id_words, text_words], set[str](), False),
+        ([id_words], added_to_ids, False),
+        ([text_words], added_to_texts, False),
+        ([text_words], added_to_texts, True),
+    ]
+    matches: dict[str, NameMatch] = {}
+    for prompt_words, added, is_cut in attempts:
+        index = _index(prompt_words, added)
+        for file, name in names.items():
+            if file in matches:
+                continue
+            match = _look_up(name, index, added, is_cut)
+            if match:
+                matches[file] = _by_punctuation(name, match)
+    return matches
 
 
 def _by_stated_file(files: Sequence[str], prompts: Sequence[Prompt]) -> dict[str, Prompt]:
     """The files that a list of captions names, each with its first caption. A list may have been written elsewhere, so
     paths are compared from their end, with as many folders as it takes to tell the files apart."""
     matched: dict[str, Prompt] = {}
-    stated = [prompt for prompt in prompts if prompt.file]
+    with_file = [prompt for prompt in prompts if prompt.file]
     for depth in range(1, MAX_STATED_DEPTH + 1):
         captions: dict[tuple[str, ...], list[Prompt]] = {}
-        for prompt in stated:
+        for prompt in with_file:
             captions.setdefault(_path_end(prompt.file, depth), []).append(prompt)
-        for end, same in grouped(files, partial(_path_end, depth=depth)).items():
+        for end, files_with_end in grouped(files, partial(_path_end, depth=depth)).items():
             candidates = captions.get(end, [])
-            if len(same) == 1 and len({prompt.file for prompt in candidates}) == 1:
-                matched.setdefault(same[0], candidates[0])
+            if len(files_with_end) == 1 and len({prompt.file for prompt in candidates}) == 1:
+                matched.setdefault(files_with_end[0], candidates[0])
     return matched
 
 
@@ -102,17 +113,17 @@ def prompts_named(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> dict[s
     """Look up the prompt for each of the `texts`, and return the prompts under the same keys. A text may be a prompt's
     id, its number, its text, or the beginning of a long text. A prompt that several keys match is left out, because
     those keys belong to different categories."""
-    by_id = {prompt: words(prompt.id) for prompt in prompts}
-    by_text = {prompt: words(prompt.text) for prompt in prompts}
-    index = _index([by_id, by_text], set())
+    id_words = {prompt: words(prompt.id) for prompt in prompts}
+    text_words = {prompt: words(prompt.text) for prompt in prompts}
+    index = _index([id_words, text_words], set())
     named = {}
-    for key, text in texts.items():
-        whole, short = compact(words(key)), compact(words(text))
-        fitting = index.equal_to(whole) or index.equal_to(short) or index.starting_with(short)
+    for sample_id, text in texts.items():
+        id_key, text_key = compact(words(sample_id)), compact(words(text))
+        fitting = index.equal_to(id_key) or index.equal_to(text_key) or index.starting_with(text_key)
         if not fitting and is_number(text):  # the prompts of a list without ids are called p001, p002, ...
-            fitting = index.equal_to(f"p{short}")
+            fitting = index.equal_to(f"p{text_key}")
         if len({prompt.text for prompt in fitting}) == 1:
-            named[key] = fitting[0]
+            named[sample_id] = fitting[0]
     return _named_once(named)
 
 
@@ -122,14 +133,15 @@ def prompts_by_line(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> tupl
     the numbers match the prompts' own texts at least as well, as in a list of class labels."""
     if not all(map(is_number, texts.values())):
         return 1, {}
-    numbers = {key: int(text) for key, text in texts.items()}
-    first = 0 if 0 in numbers.values() else 1
-    by_number = dict(enumerate(prompts, first))
-    by_line = {key: by_number[number] for key, number in numbers.items() if number in by_number}
-    classes = {int(prompt.text) for prompt in prompts if is_number(prompt.text)}
-    if sum(number in classes for number in numbers.values()) >= len(by_line):
-        return first, {}
-    return first, _named_once(by_line)
+    numbers = {sample_id: int(text) for sample_id, text in texts.items()}
+    first_line = 0 if 0 in numbers.values() else 1
+    prompt_at_line = dict(enumerate(prompts, first_line))
+    by_line = {sample_id: prompt_at_line[number] for sample_id, number in numbers.items() if number in prompt_at_line}
+    class_labels = {int(prompt.text) for prompt in prompts if is_number(prompt.text)}
+    fitting_labels = [number for number in numbers.values() if number in class_labels]
+    if len(fitting_labels) >= len(by_line):
+        return first_line, {}
+    return first_line, _named_once(by_line)
 
 
 def states_ids(prompts: Sequence[Prompt]) -> bool:
@@ -144,30 +156,33 @@ def _named_once(named: Mapping[str, Prompt]) -> dict[str, Prompt]:
 
 def stated_seed(file: str) -> int | None:
     """The seed that a file's name states, if the rest of the name is a prompt's."""
-    return _parts(name_of(file)).seed
+    return _split_off_seed(name_of(file)).seed
 
 
-def _index(known: Sequence[Mapping[Prompt, Sequence[str]]], added: Set[str]) -> TextIndex[Prompt]:
+def _index(wordings: Sequence[Mapping[Prompt, Sequence[str]]], added: Set[str]) -> TextIndex[Prompt]:
     entries = []
-    for words_by_prompt in known:
+    for words_by_prompt in wordings:
         for prompt, prompt_words in words_by_prompt.items():
             entries.append((compact(word for word in prompt_words if word not in added), prompt))
     return TextIndex(entries)
 
 
-def _look_up(name: Name, index: TextIndex[Prompt], added: Set[str], cut: bool) -> Named | None:
-    for key, seed in _readings(name, added):
-        if prompts := index.starting_with(key) if cut else index.equal_to(key):
-            return Named(prompts, seed)
+def _look_up(name: Name, index: TextIndex[Prompt], added: Set[str], is_cut: bool) -> NameMatch | None:
+    for key, seed in _possible_keys(name, added):
+        prompts = index.starting_with(key) if is_cut else index.equal_to(key)
+        if prompts:
+            return NameMatch(prompts, seed)
     return None
 
 
-def _readings(name: Name, added: Set[str]) -> Iterator[tuple[str, int | None]]:
-    """The keys by which a name may refer to its prompt, each with the seed that it implies. The most reliable comes
-    first."""
-    parts = _parts(name, added)
+def _possible_keys(name: Name, added: Set[str]) -> Iterator[tuple[str, int | None]]:
+    """Yield the keys by which a name may refer to its prompt, the most reliable first, each with a seed or None.
+
+    For example, route_66.png may show the prompt "route 66", or else the prompt "route" with the seed 66.
+    """
+    parts = _split_off_seed(name, added)
     name_words = tuple(word for word in parts.words if word not in added)
-    if parts.words and not name_words and _parts(name).ending:
+    if parts.words and not name_words and _split_off_seed(name).ending:
         return  # a number alone is not a prompt's name
     if not added:
         yield compact(word.text for word in name.words if word.kind not in ("time", "id")), None
@@ -178,32 +193,37 @@ def _readings(name: Name, added: Set[str]) -> Iterator[tuple[str, int | None]]:
         yield compact(name_words[1:]), parts.seed
 
 
-def _parts(name: Name, added: Set[str] = frozenset()) -> _Parts:
-    """The words of the file's base name, or of its folder's name if the base name has only a seed. `added` words may
-    follow the seed."""
+def _split_off_seed(name: Name, added: Set[str] = frozenset()) -> _PromptAndSeed:
+    """Split a name into the words that may be a prompt's, and its seed. Times and ids are dropped.
+
+    The seed is the number that the word "seed" marks, or else the number at the end of the name. `added` words may
+    follow that number. If the file's own name has only a seed, the prompt's words come from the name of its folder.
+    """
     seeds = {i: seed for i, seed in name.marked_seeds().items() if name.words[i].depth <= 1}
     if seeds:  # an earlier "seed 3" belongs to the prompt
-        last = max(seeds)
-        seeds = {i: seed for i, seed in seeds.items() if seed == seeds[last]}
+        last_seed = seeds[max(seeds)]
+        seeds = {i: seed for i, seed in seeds.items() if seed == last_seed}
     rest = [word for i, word in enumerate(name.words) if i not in seeds and word.kind not in ("time", "id")]
     name_words = [word.text for word in rest if word.depth == 0]
     folder_words = [word.text for word in rest if word.depth == 1]
     if seeds:
         ending = tuple(name.words[i].text for i in seeds)
-        return _Parts(tuple(name_words or folder_words), ending, seeds[max(seeds)])
+        return _PromptAndSeed(tuple(name_words or folder_words), ending, seeds[max(seeds)])
     while name_words and name_words[-1] in added and not is_number(name_words[-1]):
         name_words.pop()
     if name_words and is_number(name_words[-1]) and not name.has_prompt:
-        return _Parts(tuple(name_words[:-1] or folder_words), (name_words[-1],), int(name_words[-1]))
-    return _Parts(tuple(name_words or folder_words))
+        number = name_words.pop()
+        return _PromptAndSeed(tuple(name_words or folder_words), (number,), int(number))
+    return _PromptAndSeed(tuple(name_words or folder_words))
 
 
-def _by_punctuation(name: Name, named: Named) -> Named:
+def _by_punctuation(name: Name, match: NameMatch) -> NameMatch:
     """If a name fits several prompts, narrow them to the prompt whose punctuation matches too, if exactly one does."""
-    if len(named.prompts) == 1:
-        return named
+    if len(match.prompts) == 1:
+        return match
     incidental = {i for i, word in enumerate(name.words) if word.kind in ("time", "id")} | set(name.marked_seeds())
-    spellings = {name.written, name.without(incidental), name.without(incidental | {len(name.words) - 1})}
+    last_word = len(name.words) - 1  # it may be an unmarked seed
+    spellings = {name.written, name.without(incidental), name.without(incidental | {last_word})}
     written = {in_file_name(PurePosixPath(spelling).name) for spelling in spellings}
-    exact = [prompt for prompt in named.prompts if written & {prompt.id, in_file_name(prompt.text)}]
-    return Named(exact, named.seed) if len(exact) == 1 else named
+    exact = [prompt for prompt in match.prompts if prompt.id in written or in_file_name(prompt.text) in written]
+    return NameMatch(exact, match.seed) if len(exact) == 1 else match

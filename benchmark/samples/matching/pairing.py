@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence, Set
 from dataclasses import dataclass, replace
+from itertools import chain
 
 from ..manifest import MANIFEST, NAME, NO_SEED, PAIRED, Sample, grouped
 from .file_names import compact, counting_order, listed, name_of, words
@@ -67,11 +68,17 @@ class JointTable:
     @property
     def paired_files(self) -> int:
         """The number of pairs of files. A file's partner has the same seed, unless the sides are of other noise."""
-        base, student = (grouped(side, lambda sample: sample.id) for side in self.sides)
-        other_noise, count = set(without_common_seed(*self.sides)), 0
+        base = grouped(self.sides[0], lambda sample: sample.id)
+        student = grouped(self.sides[1], lambda sample: sample.id)
+        with_other_seeds = set(without_common_seed(*self.sides))
+        count = 0
         for id in base.keys() & student.keys():
-            base_seeds, student_seeds = ({sample.seed for sample in side[id]} for side in (base, student))
-            count += min(len(base_seeds), len(student_seeds)) if id in other_noise else len(base_seeds & student_seeds)
+            base_seeds = {sample.seed for sample in base[id]}
+            student_seeds = {sample.seed for sample in student[id]}
+            if id in with_other_seeds:
+                count += min(len(base_seeds), len(student_seeds))
+            else:
+                count += len(base_seeds & student_seeds)
         return count
 
 
@@ -87,10 +94,12 @@ def own_table(samples: Sequence[Sample], max_samples: int = 1, others: Sequence[
     table = {}
     for unit in _units(samples, reading.labels[0], reading, keep_ids=False):
         for position, (sample, seed) in enumerate(zip(unit.samples, unit.seeds, strict=True)):
-            table[sample] = sample
-            if sample.only_named:
-                why = NAME + NO_SEED * (seed is None)
-                table[sample] = replace(sample, id=unit.id, seed=position if seed is None else seed, why=why)
+            if not sample.only_named:
+                table[sample] = sample
+            elif seed is None:
+                table[sample] = replace(sample, id=unit.id, seed=position, why=NAME + NO_SEED)
+            else:
+                table[sample] = replace(sample, id=unit.id, seed=seed, why=NAME)
     return [table[sample] for sample in samples]
 
 
@@ -101,6 +110,7 @@ def joint_table(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable
     reading = read_names(files, known, grouped=_has_groups(base) or _has_groups(student))
     base_units = _units(base, reading.labels[0], reading)
     student_units = _units(student, reading.labels[1], reading)
+
     if not reading.by_order:
         pairs = _pair_by_keys(base_units, student_units) or _pair_without_folders(base_units, student_units)
         pairs |= _pair_twins(base_units, student_units, pairs)
@@ -108,14 +118,17 @@ def joint_table(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable
         pairs = dict.fromkeys(zip(_in_order(base_units), _in_order(student_units), strict=True), IN_ORDER)
     else:
         return replace(_joined((base, student), [], (base_units, student_units), [UNCOUNTABLE]), is_uncountable=True)
-    partner = dict(pairs.keys())
+
+    partner = dict(pairs.keys())  # the student's unit, by the base's unit
+    in_base_order = [(unit, partner[unit]) for unit in base_units if unit in partner]
     paired = {*partner, *partner.values()}
-    alone = [unit for unit in base_units if unit not in paired], [unit for unit in student_units if unit not in paired]
+    only_base = [unit for unit in base_units if unit not in paired]
+    only_student = [unit for unit in student_units if unit not in paired]
+
     was_guessed = not reading.by_order and any(sample.only_named for sample in (*base, *student))
-    lines = [*_examples(pairs), reading.line if was_guessed else "", _fits_several(*alone)]
-    in_order = [(unit, partner[unit]) for unit in base_units if unit in partner]
-    doubts = [reading.line] if was_guessed and reading.is_unclear else []
-    return replace(_joined((base, student), in_order, alone, [line for line in lines if line]), doubts=doubts)
+    lines = [*_example_lines(pairs), reading.line if was_guessed else "", _why_no_partner(only_base, only_student)]
+    table = _joined((base, student), in_base_order, (only_base, only_student), [line for line in lines if line])
+    return replace(table, doubts=[reading.line] if was_guessed and reading.is_unclear else [])
 
 
 def paired_before(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable | None:
@@ -141,10 +154,10 @@ def _was_paired(samples: Sequence[Sample]) -> bool:
 
 def without_common_seed(base: Sequence[Sample], student: Sequence[Sample]) -> list[str]:
     """The prompts that the two sides made from different noise, if most prompts are like that; else none."""
-    ids = {sample.id for sample in base} & {sample.id for sample in student}
-    same = {(sample.id, sample.seed) for sample in base} & {(sample.id, sample.seed) for sample in student}
-    disjoint = sorted(ids - {id for id, _ in same})
-    return disjoint if 2 * len(disjoint) > len(ids) else []
+    common_ids = {sample.id for sample in base} & {sample.id for sample in student}
+    common_samples = {(sample.id, sample.seed) for sample in base} & {(sample.id, sample.seed) for sample in student}
+    disjoint = sorted(common_ids - {id for id, _ in common_samples})
+    return disjoint if 2 * len(disjoint) > len(common_ids) else []
 
 
 # From samples to units
@@ -152,7 +165,17 @@ def without_common_seed(base: Sequence[Sample], student: Sequence[Sample]) -> li
 
 def _known_texts(samples: Sequence[Sample]) -> set[str]:
     """The ids and prompts that a manifest or a suite states."""
-    return {text for sample in samples if not sample.only_named for text in (sample.id, sample.prompt) if text}
+    texts = set()
+    for sample in samples:
+        texts.update(_stated_texts(sample.id, sample))
+    return texts
+
+
+def _stated_texts(id: str, sample: Sample) -> list[str]:
+    """Return the id and the sample's prompt, where they are not empty. A sample known only by its name has neither."""
+    if sample.only_named:
+        return []
+    return [text for text in (id, sample.prompt) if text]
 
 
 def _has_groups(samples: Sequence[Sample]) -> bool:
@@ -168,9 +191,12 @@ def _units(
     label_of = dict(zip(samples, labels, strict=True))
 
     def prompt_of(sample: Sample) -> tuple[bool, str]:
-        return sample.only_named, label_of[sample].prompt or sample.file if sample.only_named else sample.id
+        if sample.only_named:
+            return True, label_of[sample].prompt or sample.file
+        return False, sample.id
 
-    units, files_with_id = [], Counter(sample.id for sample in samples)
+    files_with_id = Counter(sample.id for sample in samples)
+    units = []
     for (only_named, prompt), group in grouped(samples, prompt_of).items():
         same_group = len({sample.id for sample in group}) == 1 and files_with_id[group[0].id] == len(group)
         keeps_id = same_group and (keep_ids or len(group) == 1)
@@ -189,23 +215,31 @@ def _units_by_id(samples: Sequence[Sample]) -> dict[str, Unit]:
 
 def _stated_seeds(samples: Sequence[Sample]) -> list[int | None]:
     """The seeds of a known prompt's samples. ComfyUI's running number is not a seed."""
-    counted = all(name_of(sample.file).counted and not sample.by_pattern for sample in samples)
-    stated = [sample.why == MANIFEST or (sample.states_seed and not counted) for sample in samples]
-    return [sample.seed if is_stated else None for sample, is_stated in zip(samples, stated, strict=True)]
+    have_counters = all(name_of(sample.file).counted and not sample.by_pattern for sample in samples)
+    seeds = []
+    for sample in samples:
+        is_stated = sample.why == MANIFEST or (sample.states_seed and not have_counters)
+        seeds.append(sample.seed if is_stated else None)
+    return seeds
 
 
 def _keys(id: str, sample: Sample, label: Label, reading: NameLabels) -> dict[str, set[str]]:
     """A unit's keys for each of WAYS. A stated id or prompt also counts as its name."""
     prompt = compact(words(sample.prompt))
-    keys = {"id and prompt": {prompt and f"{id}\n{prompt}"}, "prompt": {prompt}}
-    spelling = f"{label.prompt}\n" if label.prompt else sample.file  # with an end, so that it only fits as a whole
-    keys["id"] = {spelling if sample.only_named else id}
-    keys["spelling"] = {spelling.replace("_", " ").replace("-", " ")} if sample.only_named else set()
-    stated = [] if sample.only_named else [text for text in (id, sample.prompt) if text]
-    for depth in range(len(DEPTHS)):
-        guesses = 0 if sample.by_pattern else depth + 1  # a pattern rules out what pdmd makes of the name
-        keys[NAMES[depth]] = {*label.keys[:guesses], *(compact(words(text)) for text in stated)}
-        keys[SHORT_NAMES[depth]] = {*label.short_keys[:guesses], *(reading.short_texts[text] for text in stated)}
+    keys = {"id and prompt": {f"{id}\n{prompt}" if prompt else ""}, "prompt": {prompt}}
+    if sample.only_named:
+        spelling = f"{label.prompt}\n" if label.prompt else sample.file  # with an end, so that it only fits as a whole
+        keys["id"] = {spelling}
+        keys["spelling"] = {spelling.replace("_", " ").replace("-", " ")}
+    else:
+        keys["id"] = {id}
+        keys["spelling"] = set()
+    stated = _stated_texts(id, sample)
+    for level in range(len(DEPTHS)):
+        # Each way also has the keys with more folders. A pattern rules out all that pdmd reads from the name.
+        key_count = 0 if sample.by_pattern else level + 1
+        keys[NAMES[level]] = {*label.keys[:key_count], *(compact(words(text)) for text in stated)}
+        keys[SHORT_NAMES[level]] = {*label.short_keys[:key_count], *(reading.short_texts[text] for text in stated)}
     return keys
 
 
@@ -216,29 +250,34 @@ def _pair_by_keys(base: Sequence[Unit], student: Sequence[Unit]) -> dict[Pair, s
     """Pair the units that match only each other. Each pair maps to the phrase that tells the user how it was paired;
     the phrase is empty if that needs no mention."""
     pairs: dict[Pair, str] = {}
+    paired: set[Unit] = set()
     for ways, cut, mention in (WHOLE_WAYS, False, ""), (SHORT_NAMES, False, WITHOUT_ADDED), (WAYS, True, CUT):
-        paired = {unit for pair in pairs for unit in pair}
         if cut:  # a short name may be the beginning of many that have their partners already
             base = [unit for unit in base if unit not in paired]
             student = [unit for unit in student if unit not in paired]
         for way in ways:
             if paired.issuperset(base) or paired.issuperset(student):
                 return pairs
-            fitting = _fitting(base, student, way, cut)
-            fitting += [(unit, other) for other, unit in _fitting(student, base, way, cut)]
-            fitting = list(dict.fromkeys(fitting))
-            partners = Counter(unit for pair in fitting for unit in pair)
-            for pair in fitting:
-                if paired.isdisjoint(pair) and partners[pair[0]] == partners[pair[1]] == 1:
+            for pair in _exclusive_pairs(base, student, way, cut):
+                if paired.isdisjoint(pair):
                     pairs[pair] = mention
                     paired.update(pair)
     return pairs
 
 
+def _exclusive_pairs(base: Sequence[Unit], student: Sequence[Unit], way: str, cut: bool) -> list[Pair]:
+    """Return the pairs of units that fit each other in this way, and fit no other unit."""
+    fitting = _fitting(base, student, way, cut)
+    fitting += [(base_unit, student_unit) for student_unit, base_unit in _fitting(student, base, way, cut)]
+    fitting = list(dict.fromkeys(fitting))
+    partner_counts = Counter(chain.from_iterable(fitting))
+    return [pair for pair in fitting if partner_counts[pair[0]] == partner_counts[pair[1]] == 1]
+
+
 def _pair_twins(base: Sequence[Unit], student: Sequence[Unit], pairs: dict[Pair, str]) -> dict[Pair, str]:
     """Pairs for the prompts that differ only in case or punctuation, and are not among the `pairs` because one folder
     adds words to their names."""
-    paired = {unit for pair in pairs for unit in pair}
+    paired = set(chain.from_iterable(pairs))
     twin_pairs: dict[Pair, str] = {}
     for way in SHORT_NAMES:
         base_twins, student_twins = _twins(base, paired, way), _twins(student, paired, way)
@@ -267,13 +306,16 @@ def _pair_without_folders(base: Sequence[Unit], student: Sequence[Unit]) -> dict
     """Pairs for names that were read by a pattern, if only one side sorts its files into folders. A prompt that is in
     several folders gets no partner."""
     by_pattern = all(unit.samples[0].by_pattern for unit in (*base, *student))
-    if not by_pattern or any("/" in unit.id for unit in base) == any("/" in unit.id for unit in student):
+    base_has_folders = any("/" in unit.id for unit in base)
+    student_has_folders = any("/" in unit.id for unit in student)
+    if not by_pattern or base_has_folders == student_has_folders:
         return {}
 
     def prompt_of(unit: Unit) -> str:
         return compact(words(unit.id.rpartition("/")[2]))
 
-    pairs, student_units = {}, grouped(student, prompt_of)
+    pairs = {}
+    student_units = grouped(student, prompt_of)
     for prompt, units in grouped(base, prompt_of).items():
         partners = student_units.get(prompt, [])
         if len(units) == len(partners) == 1:
@@ -284,7 +326,10 @@ def _pair_without_folders(base: Sequence[Unit], student: Sequence[Unit]) -> dict
 def _fitting(units: Sequence[Unit], others: Sequence[Unit], way: str, cut: bool = False) -> list[Pair]:
     """All pairs of a unit and one of the `others` that share a key for this way. With `cut`, the unit's key only has to
     be a prefix of the other's."""
-    index = TextIndex((key, other) for other in others for key in other.keys[way])
+    entries = []
+    for other in others:
+        entries += [(key, other) for key in other.keys[way]]
+    index = TextIndex(entries)
     look_up = index.starting_with if cut else index.equal_to
     pairs = []
     for unit in units:
@@ -298,18 +343,18 @@ def _in_order(units: Sequence[Unit]) -> list[Unit]:
     return sorted(units, key=lambda unit: min(map(counting_order, unit.keys["path"])))
 
 
-def _examples(pairs: dict[Pair, str]) -> list[str]:
-    """A line for each way of pairing that deserves a mention, with an example."""
+def _example_lines(pairs: dict[Pair, str]) -> list[str]:
+    """Return a line with a count and an example for each way of pairing that deserves a mention."""
     lines = []
-    for mention, same in grouped(pairs, pairs.__getitem__).items():
+    for mention, group in grouped(pairs, lambda pair: pairs[pair]).items():
         if mention:
-            base, student = same[0]
-            lines.append(f"{len(same)} by {mention}, such as {base.samples[0].file} and {student.samples[0].file}")
+            base, student = group[0]
+            lines.append(f"{len(group)} by {mention}, such as {base.samples[0].file} and {student.samples[0].file}")
     return lines
 
 
-def _fits_several(base: Sequence[Unit], student: Sequence[Unit]) -> str:
-    """Why the first unpaired file whose name is on both sides has no partner; empty if there is no such file."""
+def _why_no_partner(base: Sequence[Unit], student: Sequence[Unit]) -> str:
+    """Return a line about the first unpaired file whose name fits several of the other side's, or else ""."""
     for units, others in (base, student), (student, base):
         for unit, pairs in grouped(_fitting(units, others, "name"), lambda pair: pair[0]).items():
             if len(pairs) > 1:
@@ -333,11 +378,11 @@ def _joined(
     for base, student in pairs:
         base_table |= _relabelled(base, base.id, student.seeds)
         student_table |= _relabelled(student, base.id, base.seeds)
-    ids = {base.id for base, _ in pairs}
+    taken_ids = {base.id for base, _ in pairs}
     for table, units, side in (base_table, alone[0], "base"), (student_table, alone[1], "student"):
         for unit in units:
-            table |= _relabelled(unit, f"{unit.id} ({side})" if unit.id in ids else unit.id)
-        ids |= {unit.id for unit in units}
+            table |= _relabelled(unit, f"{unit.id} ({side})" if unit.id in taken_ids else unit.id)
+        taken_ids |= {unit.id for unit in units}
     joined = [base_table[sample] for sample in sides[0]], [student_table[sample] for sample in sides[1]]
     return JointTable(joined, pairs, (alone[0], alone[1]), readings)
 
@@ -345,13 +390,24 @@ def _joined(
 def _relabelled(unit: Unit, id: str, partner_seeds: Sequence[int | None] = ()) -> dict[Sample, Sample]:
     """A unit's samples under a new id. A unit without seeds takes its partner's seeds. If neither has seeds, both
     number their samples."""
-    seeds = list(unit.seeds)
-    if None in (*seeds, *partner_seeds):
-        known = seeds if None not in seeds else list(partner_seeds) if None not in partner_seeds else []
-        taken = set(known)
-        seeds = known + [seed for seed in range(len(seeds) + len(known)) if seed not in taken]
+    seeds = _comparable_seeds(unit.seeds, partner_seeds)
     table = {}
-    for sample, seed, stated in zip(unit.samples, seeds, unit.seeds, strict=False):
-        why = PAIRED + NO_SEED * (stated is None) if sample.only_named else sample.why
+    for sample, seed, stated_seed in zip(unit.samples, seeds, unit.seeds, strict=False):
+        why = sample.why
+        if sample.only_named:
+            why = PAIRED + NO_SEED if stated_seed is None else PAIRED
         table[sample] = replace(sample, id=id, seed=seed or 0, why=why)
     return table
+
+
+def _comparable_seeds(seeds: Sequence[int | None], partner_seeds: Sequence[int | None]) -> list[int | None]:
+    """Return a seed for each sample of a unit, followed by any spare seeds.
+
+    A unit that states all its seeds keeps them. Otherwise it takes its partner's seeds, and then the smallest unused
+    numbers. If the partner lacks a seed too, both units number their samples from 0.
+    """
+    if None not in seeds:
+        return list(seeds)
+    borrowed = [] if None in partner_seeds else list(partner_seeds)
+    taken = set(borrowed)
+    return borrowed + [seed for seed in range(len(seeds) + len(borrowed)) if seed not in taken]

@@ -21,14 +21,14 @@ from typing import Any
 
 from pdmd.errors import UserError, warn
 from pdmd.io.files import readable_name
-from pdmd.prompt_files.prompt_set import PromptSet, first_frames_record, prompts_record
+from pdmd.prompt_files.prompt_set import Prompt, PromptSet, first_frames_record, prompts_record
 
 from ...suites import NO_PROMPTS, Suite, load_prompts
 from ..manifest import NAME, NO_SEED, Sample, grouped, is_foreign, read_manifest, relative
 from ..not_samples import sample_files
 from ..sample_folder import SampleFolder, read_record
 from .file_names import listed, names_of
-from .name_pattern import NamePattern, other_reading, samples_by_pattern
+from .name_pattern import NamePattern, ambiguity_warning, samples_by_pattern
 from .named_prompts import named_after, prompts_by_line, prompts_named, states_ids
 from .pairing import own_table
 
@@ -70,13 +70,14 @@ def match(
         raise UserError(f"{folder}: there is no such folder")
     matched = _match_folder(folder, suite, file, limit, domain, alone, others, pattern)
     samples, refused = _once_each(matched.samples)
-    if not matched.prompts:  # else they belong to the first prompts already
-        first_ids = {*[*dict.fromkeys(sample.id for sample in samples)][:limit]}
+    if not matched.prompts:  # a match with a prompt set has applied the limit already
+        ids = list(dict.fromkeys(sample.id for sample in samples))
+        first_ids = set(ids[:limit])
         samples = [sample for sample in samples if sample.id in first_ids]
     present = {sample.id for sample in samples}
     expected_ids = _expected_ids(matched.prompts, present) if matched.prompts else []
-    prompts = len(expected_ids) or max(len(present), matched.record.get("prompts", {}).get("n", 0))
-    lacking = [key for key in expected_ids if key not in present]
+    prompt_count = len(expected_ids) or max(len(present), matched.record.get("prompts", {}).get("n", 0))
+    lacking = [prompt_id for prompt_id in expected_ids if prompt_id not in present]
     record = _record(folder, suite, matched)
     return SampleFolder(
         path=folder,
@@ -84,13 +85,13 @@ def match(
         name=record["model"]["name"],
         domain=matched.domain,
         samples=samples,
-        prompts=prompts,
+        prompts=prompt_count,
         seeds=len(matched.record.get("suite", {}).get("seeds", [])),
         clips=suite.frames is None,
         record=record,
         refused=refused,
         left_out=matched.left_out,
-        lacking=f"{len(lacking)} of {prompts} have no sample: {listed(lacking)}" if lacking else "",
+        lacking=f"{len(lacking)} of {prompt_count} have no sample: {listed(lacking)}" if lacking else "",
     )
 
 
@@ -106,7 +107,8 @@ def how_matched(media: SampleFolder) -> str:
     files = len(media.samples)
     if media.domain == NO_PROMPTS:
         together = f"grouped by name into {media.prompts}" if media.prompts < files else "each is measured by itself"
-        return f"{files} file{'s' * (files != 1)}, no prompt known: {together}"
+        noun = "file" if files == 1 else "files"
+        return f"{files} {noun}, no prompt known: {together}"
     lacking = f"; of the prompts, {media.lacking}" if media.lacking else ""
     return f"{files} of {files + len(media.left_out)} files matched {media.record['model']['matched']}{lacking}"
 
@@ -122,48 +124,71 @@ def _match_folder(
     pattern: NamePattern | None,
 ) -> Match:
     """The samples of a folder, by its record, its manifest, or the names of its files."""
-    domains = [domain] if domain else sorted(suite.prompt_files, key=lambda name: name != "open")
-    sets = [load_prompts(suite, name, file) for name in domains if name != NO_PROMPTS]
+    domains = [domain] if domain else sorted(suite.prompt_files, key=lambda name: name != "open")  # "open" first
+    prompt_sets = [load_prompts(suite, name, file) for name in domains if name != NO_PROMPTS]
+
+    # Ways 1 and 2: a manifest
     manifest = folder / "manifest.jsonl"
     if manifest.is_file() and not is_foreign(manifest):
-        rows, record = read_manifest(manifest), read_record(folder)
-        if record is None:
-            return _match_rows(relative(folder, rows), sets, limit, (domain or "open").replace(NO_PROMPTS, "open"))
-        _check_record(folder, record, suite, file, domain)
-        stated = record.get("prompts")
-        if limit and stated:
-            record["prompts"] = stated | {"n": min(stated.get("n", 0), limit)}
-        return Match(rows, _domain(record), "by its own record", record=record)
+        rows = read_manifest(manifest)
+        record = read_record(folder)
+        if record is not None:
+            _check_record(folder, record, suite, file, domain)
+            return _match_record(rows, record, limit)
+        fallback_domain = (domain or "open").replace(NO_PROMPTS, "open")
+        return _match_rows(relative(folder, rows), prompt_sets, limit, fallback_domain)
+
+    # Way 3: the user's pattern
     media = sample_files(folder, images=suite.frames == 1, others=others)
     if pattern:
-        by_pattern = _match_pattern(folder, media.files, pattern, sets, limit, file is not None)
+        by_pattern = _match_pattern(folder, media.files, pattern, prompt_sets, limit, is_users_list=file is not None)
         if file and not by_pattern.prompts:
             unknown = by_pattern.samples[0].id
             raise UserError(f"--prompts {file}: it has no prompt {unknown}, which --names finds in {folder}")
         return replace(by_pattern, left_out={**media.left_out, **by_pattern.left_out})
+
+    # Way 4: files that are named after prompts
     other_files = _files_beside(folder, others)
-    if matched := _largest([match_names(media.files, prompts, other_files) for prompts in sets], limit):
-        samples = [*_with_seeds(matched, suite)]
-        return replace(matched, samples=samples, left_out={**media.left_out, **matched.left_out})
+    by_names = _largest([match_names(media.files, prompts, other_files) for prompts in prompt_sets], limit)
+    if by_names:
+        samples = list(_with_seeds(by_names, suite))
+        return replace(by_names, samples=samples, left_out={**media.left_out, **by_names.left_out})
     if file:
-        problem = f"no file in {folder} is named after one of them, such as {sets[0].prompts[0].id}.mp4"
-        numbered = LAST_NUMBER.sub("{prompt}", PurePosixPath(media.files[0]).stem) if media.files else ""
-        quoted = shlex.quote(numbered if "{prompt}" in numbered else "{prompt}")
-        advice = f"if the files are numbered by line, add --names {quoted}, with {{prompt+1}} if they count from 0"
-        raise UserError(f"--prompts {file}: {problem}; {advice}")
-    samples = [Sample(str(file), "", 0, str(file), why=NAME) for file in media.files]
+        raise _unmatched_list_error(folder, media.files, file, prompt_sets[0])
+
+    # Way 5: no prompts
+    samples = [Sample(str(path), "", 0, str(path), why=NAME) for path in media.files]
     samples = own_table(samples, max_samples=len(suite.seeds) if alone else 1, others=other_files)
     return Match(samples, NO_PROMPTS, "no prompts: each file is an item of its own", left_out=media.left_out)
 
 
+def _match_record(rows: Sequence[Sample], record: dict[str, Any], limit: int | None) -> Match:
+    """Return the match of a folder that pdmd wrote. The record's number of prompts is lowered to `limit`, in place."""
+    stated_prompts = record.get("prompts")
+    if limit and stated_prompts:
+        record["prompts"] = stated_prompts | {"n": min(stated_prompts.get("n", 0), limit)}
+    return Match(rows, _domain(record), "by its own record", record=record)
+
+
+def _unmatched_list_error(
+    folder: Path, files: Sequence[PurePosixPath], prompt_file: Path, prompts: PromptSet
+) -> UserError:
+    """Return the error for a user's prompt file that no file is named after. It suggests a pattern for --names."""
+    problem = f"no file in {folder} is named after one of them, such as {prompts.prompts[0].id}.mp4"
+    numbered = LAST_NUMBER.sub("{prompt}", PurePosixPath(files[0]).stem) if files else ""
+    quoted = shlex.quote(numbered if "{prompt}" in numbered else "{prompt}")
+    advice = f"if the files are numbered by line, add --names {quoted}, with {{prompt+1}} if they count from 0"
+    return UserError(f"--prompts {prompt_file}: {problem}; {advice}")
+
+
 def _files_beside(folder: Path, others: Sequence[Path]) -> list[str]:
     """The names of the files in the other folders, but not in this one."""
-    own = folder.resolve()
+    this_folder = folder.resolve()
     other_folders = {other.resolve() for other in others}
-    other_folders.discard(own)
+    other_folders.discard(this_folder)
     names = []
     for other in other_folders:
-        names += [file.name for file in other.rglob("*") if own not in file.parents]
+        names += [file.name for file in other.rglob("*") if this_folder not in file.parents]
     return names
 
 
@@ -184,7 +209,8 @@ def _check_record(folder: Path, record: Mapping[str, Any], suite: Suite, file: P
 
 def _record(folder: Path, suite: Suite, matched: Match) -> dict[str, Any]:
     """What a result says of the samples: the folder's own record, or the suite and its prompts."""
-    name, path = (readable_name(text) for text in (folder.resolve().name, str(folder.resolve())))
+    name = readable_name(folder.resolve().name)
+    path = readable_name(str(folder.resolve()))
     model = {"name": name, "kind": "media", "path": path, "domain": matched.domain, "matched": matched.how}
     if matched.record:
         return {**matched.record, "model": model | {"made_by": matched.record["model"]}}
@@ -206,32 +232,37 @@ def _once_each(samples: Sequence[Sample]) -> tuple[list[Sample], dict[str, str]]
     return [same[0] for same in files.values()], refused
 
 
-def _match_rows(rows: Sequence[Sample], sets: Sequence[PromptSet], limit: int | None, domain: str) -> Match:
+def _match_rows(rows: Sequence[Sample], prompt_sets: Sequence[PromptSet], limit: int | None, domain: str) -> Match:
     """A manifest's rows as samples of the prompt set that most of them belong to. If none does, the rows have prompts
     of their own, which belong to `domain`."""
-    matches = []
-    for prompts in sets:
-        texts, samples, left_out = {p.id: p.text for p in prompts.prompts}, list[Sample](), dict[str, str]()
-        for row in rows:
-            if row.id not in texts:
-                left_out[row.file] = f"{prompts.file} has no prompt {row.id}"
-            elif row.prompt and row.prompt.split() != texts[row.id].split():
-                left_out[row.file] = f"its prompt differs from the text of {row.id} in {prompts.file}"
-            else:
-                samples.append(replace(row, prompt=texts[row.id]))
-        matches.append(Match(samples, prompts.domain, "by manifest", prompts, left_out))
-    if matched := _largest(matches, limit):
-        return matched
+    best = _largest([_rows_in_set(rows, prompts) for prompts in prompt_sets], limit)
+    if best:
+        return best
     if any(row.prompt for row in rows):
         return Match(rows, domain, "by manifest, with prompts of its own")
     return Match(rows, NO_PROMPTS, "by manifest, without prompts")
+
+
+def _rows_in_set(rows: Sequence[Sample], prompts: PromptSet) -> Match:
+    """Match a manifest's rows to one prompt set, by their ids. A row that states another text is left out."""
+    texts = {prompt.id: prompt.text for prompt in prompts.prompts}
+    samples = []
+    left_out = {}
+    for row in rows:
+        if row.id not in texts:
+            left_out[row.file] = f"{prompts.file} has no prompt {row.id}"
+        elif row.prompt and row.prompt.split() != texts[row.id].split():
+            left_out[row.file] = f"its prompt differs from the text of {row.id} in {prompts.file}"
+        else:
+            samples.append(replace(row, prompt=texts[row.id]))
+    return Match(samples, prompts.domain, "by manifest", prompts, left_out)
 
 
 def _match_pattern(
     folder: Path,
     files: Sequence[PurePosixPath],
     pattern: NamePattern,
-    sets: Sequence[PromptSet],
+    prompt_sets: Sequence[PromptSet],
     limit: int | None,
     is_users_list: bool,
 ) -> Match:
@@ -239,29 +270,42 @@ def _match_pattern(
     Only in the user's own list may a number be a prompt's line. Raises UserError unless most files fit."""
     readings = {str(file): pattern.read(str(file)) for file in files}
     fitting = {file: reading for file, reading in readings.items() if reading}
-    left_out = {file: "does not fit --names" for file in readings if file not in fitting}
-    if len(left_out) >= len(fitting):
-        counted = f"{len(left_out)} of the {len(files)} files in {folder}, such as {next(iter(left_out))}"
+    unfitting = [file for file in readings if file not in fitting]
+    if len(unfitting) >= len(fitting):
+        counted = f"{len(unfitting)} of the {len(files)} files in {folder}, such as {unfitting[0]}"
         advice = "; if these are another model's, give each model its own folder" if fitting else ""
         raise UserError(f"--names {pattern.written} does not fit {counted}{advice}")
+    left_out = dict.fromkeys(unfitting, "does not fit --names")
+
     samples = samples_by_pattern(fitting)
+    texts = {sample.id: fitting[sample.file].prompt for sample in samples}
     matches = []
-    for prompts in sets:
-        texts = {sample.id: fitting[sample.file].prompt for sample in samples}
-        known, how = prompts_named(texts, prompts.prompts), "by --names"
-        if is_users_list and (not known or not states_ids(prompts.prompts)):
-            first_line, by_line = prompts_by_line(texts, prompts.prompts)
-            if by_line and by_line != known:
-                known, how = by_line, f"by --names, with the prompts numbered from {first_line}"
+    for prompts in prompt_sets:
+        known, how = _look_up_texts(texts, prompts, is_users_list)
         rows = [replace(row, id=known[row.id].id, prompt=known[row.id].text) for row in samples if row.id in known]
         unknown = {row.file: f"{prompts.file} has no prompt {row.id}" for row in samples if row.id not in known}
         if len(rows) > len(unknown):
             matches.append(Match(rows, prompts.domain, how, prompts, left_out | unknown))
-    if matched := _largest(matches, limit):
-        return matched
-    if warning := other_reading(pattern, fitting):
+    best = _largest(matches, limit)
+    if best:
+        return best
+    if warning := ambiguity_warning(pattern, fitting):
         warn(warning)
     return Match(samples, NO_PROMPTS, "by --names, without prompts", left_out=left_out)
+
+
+def _look_up_texts(texts: Mapping[str, str], prompts: PromptSet, is_users_list: bool) -> tuple[dict[str, Prompt], str]:
+    """Return the prompt for each sample id, and how the prompts were found, in words.
+
+    `texts` has the text of {prompt} for each sample id. It is usually a prompt's id or text. Only in the user's own
+    list of prompts may it also be the number of a line.
+    """
+    by_name = prompts_named(texts, prompts.prompts)
+    if is_users_list and (not by_name or not states_ids(prompts.prompts)):
+        first_line, by_line = prompts_by_line(texts, prompts.prompts)
+        if by_line and by_line != by_name:
+            return by_line, f"by --names, with the prompts numbered from {first_line}"
+    return by_name, "by --names"
 
 
 def _largest(matches: Sequence[Match], limit: int | None) -> Match | None:
@@ -271,18 +315,21 @@ def _largest(matches: Sequence[Match], limit: int | None) -> Match | None:
     for match in matches:
         assert match.prompts
         prompts = replace(match.prompts, prompts=match.prompts.prompts[:limit])
-        first = {prompt.id for prompt in prompts.prompts}
-        samples = [sample for sample in match.samples if sample.id in first]
-        later = [sample.file for sample in match.samples if sample.id not in first]
-        left_out = {**match.left_out, **dict.fromkeys(later, f"its prompt is not one of the first {limit}")}
-        limited.append(replace(match, samples=samples, prompts=prompts, left_out=left_out))
-    return max((match for match in limited if match.samples), key=lambda match: len(match.samples), default=None)
+        first_ids = {prompt.id for prompt in prompts.prompts}
+        samples = [sample for sample in match.samples if sample.id in first_ids]
+        later_files = [sample.file for sample in match.samples if sample.id not in first_ids]
+        left_out = {**match.left_out, **dict.fromkeys(later_files, f"its prompt is not one of the first {limit}")}
+        if samples:
+            limited.append(replace(match, samples=samples, prompts=prompts, left_out=left_out))
+    return max(limited, key=lambda match: len(match.samples), default=None)
 
 
 def match_names(files: Sequence[PurePosixPath], prompts: PromptSet, others: Sequence[str] = ()) -> Match:
     """Files as samples of the prompts that they are named after; there may be none."""
     named = named_after([str(file) for file in files], prompts.prompts, others)
-    samples, left_out, all_have_ids = [], {}, True
+    samples = []
+    left_out = {}
+    all_have_ids = True
     for file in map(str, files):
         if file not in named:
             left_out[file] = f"not named after a prompt of {prompts.file}"
@@ -293,7 +340,9 @@ def match_names(files: Sequence[PurePosixPath], prompts: PromptSet, others: Sequ
             prompt, seed = named[file].prompts[0], named[file].seed
             has_id = prompt.id in file or PurePosixPath(file).stem in prompt.file
             all_have_ids = all_have_ids and has_id
-            why = f"prompt {'id' if has_id else 'text'}" + NO_SEED * (seed is None)
+            why = "prompt id" if has_id else "prompt text"
+            if seed is None:
+                why += NO_SEED
             samples.append(Sample(prompt.id, prompt.text, seed or 0, file, why=why))
     return Match(samples, prompts.domain, f"by prompt {'id' if all_have_ids else 'text'}", prompts, left_out)
 
@@ -302,11 +351,12 @@ def _with_seeds(matched: Match, suite: Suite) -> Iterator[Sample]:
     """The samples, with the suite's seeds where their names state none. Names with a time or an id get consecutive
     seeds."""
     assert matched.prompts
-    first = {prompt.id: suite.seeds_of(prompt)[0] for prompt in matched.prompts.prompts}
+    next_seed = {prompt.id: suite.seeds_of(prompt)[0] for prompt in matched.prompts.prompts}
     names = names_of([sample.file for sample in matched.samples])
     for sample, name in zip(matched.samples, names, strict=True):
         if sample.states_seed:
             yield sample
             continue
-        yield replace(sample, seed=first[sample.id])
-        first[sample.id] += any(word.kind in ("time", "id") for word in name.words)
+        yield replace(sample, seed=next_seed[sample.id])
+        if any(word.kind in ("time", "id") for word in name.words):
+            next_seed[sample.id] += 1

@@ -21,8 +21,11 @@ class TextIndex(Generic[T]):
     def __init__(self, entries: Iterable[tuple[str, T]]) -> None:
         self._items: dict[str, list[T]] = {}
         for text, item in entries:
-            if text and len(self._items.setdefault(text, [])) < MAX_MATCHES and item not in self._items[text]:
-                self._items[text].append(item)
+            if not text:
+                continue
+            items = self._items.setdefault(text, [])
+            if len(items) < MAX_MATCHES and item not in items:
+                items.append(item)
 
     @cached_property
     def _sorted_texts(self) -> list[str]:

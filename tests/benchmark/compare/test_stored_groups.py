@@ -47,7 +47,7 @@ def test_twin_prompts_that_were_stored_as_one_still_compare(suite: str, name: st
     write_samples("base", name)
     write_samples("student", name)
     with monkeypatch.context() as earlier_rule:
-        earlier_rule.setattr(name_labels, "_seeds", lambda *_: None)
+        earlier_rule.setattr(name_labels, "_seed_column", lambda *_: None)
         base = measured("base", suite, metrics=metrics)
     assert json.loads(base.read_text())["metrics"][0]["n"] == 5
 
