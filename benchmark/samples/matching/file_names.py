@@ -1,4 +1,8 @@
-"""A file's name as a sequence of words and numbers. Letter case, spaces and punctuation do not matter.
+"""Splits a file name into words and numbers, so that letter case, spaces and punctuation do not matter.
+
+The other modules of this folder use it to work out which prompt and seed a sample has. For example, `name_of` turns
+"cats/A_red_Fox-seed42.png" into the words "cats", "a", "red", "fox" and "seed42". `compact` joins such words into a
+key, which is the string by which two names are compared.
 
 A single name only reveals times, random ids, and numbers that the word "seed" marks. What its other numbers mean is
 decided from whole folders, in name_rule.py.
@@ -12,13 +16,14 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 
-#: TASK_SIZE_GPUS_PROMPT_TIME. Wan2.1 states two numbers of GPUs, Wan2.2 one.
+#: How Wan's own script names a clip: TASK_SIZE_GPUS_PROMPT_TIME. Wan2.1 states two numbers of GPUs, and Wan2.2 one.
 WAN = re.compile(
     r"(?:(?:\w+-A14B|ti2v-5B|s2v-14B|animate-14B)_\d+[x*]\d+_\d+|\w+-[\d.]+B_\d+[x*]\d+_\d+_\d+)"
     r"_(?P<prompt>.+)_\d{8}_\d{6}",
     re.DOTALL,
 )
-#: These count as one word although they contain punctuation: a date with a time, a random id, a decimal fraction.
+#: These count as one word although they contain punctuation: a date with a time, a random id, and a decimal fraction
+#: such as the setting 7.5. NEGATIVE is a placeholder, which SIGNED fills with a pattern for negative numbers.
 COMPOUND = (
     r"(?P<time>(?<!\d)20\d\d-?[01]\d-?[0-3]\d[-_ T]?[0-2]\d[-_:.h]?[0-5]\d(?:[-_:.m]?[0-5]\d)?(?!\d))"
     r"|(?P<id>[0-9a-fA-F]{8}-(?:[0-9a-fA-F]{4}-){3}[0-9a-fA-F]{12})"
@@ -28,18 +33,22 @@ UNSIGNED = re.compile(COMPOUND.replace("NEGATIVE", ""))
 SIGNED = re.compile(COMPOUND.replace("NEGATIVE", r"(?<=[\s_=])-\d+(?:\.\d+)?(?![^\W_])|"))
 #: The seconds since 1970 of the years 2017 to 2033, perhaps with milliseconds or a fraction.
 UNIX_TIME = re.compile(r"(?P<seconds>1[5-9]\d{8})(\d{3}|\.\d+)?")
-#: Seeds may look like Unix times. But random seeds lie further apart than a run takes, and counted seeds lie closer.
+#: These limits tell Unix times from seeds that look like them. Random seeds lie further apart than a run takes, and
+#: consecutive seeds lie closer together than files are written.
 MIN_TIMES, MIN_SECONDS_PER_FILE, MAX_SECONDS_PER_RUN = 3, 2, 90 * 24 * 3600
 #: A name that ends in a running number as ComfyUI writes it. That number is not a seed.
 COUNTED = re.compile(r"(?:.*[-_ ])?(?:\d{5,}_|0\d{4,})", re.DOTALL)
 #: A longer run of digits is not read as a number.
 MAX_DIGITS = 20
-#: How many names one line shows.
+#: How many texts `listed` shows.
 MAX_LISTED = 3
 
 
 class _Letters(dict[int, str]):
-    """For str.translate: letters, their marks and digits stay, and everything else becomes a space."""
+    """A table for str.translate that keeps letters, accents and digits, and turns everything else into a space.
+
+    The table fills itself as characters are looked up.
+    """
 
     def __missing__(self, code: int) -> str:
         letter = chr(code)
@@ -51,12 +60,18 @@ LETTERS = _Letters()
 
 
 def words(text: str) -> tuple[str, ...]:
-    """The words and numbers of a text, whatever its letter case, punctuation and kind of accents."""
+    """Return the words and numbers of a text, in lower case and without punctuation.
+
+    Accents are normalised, so it does not matter how they were encoded. "A red_Fox, 2" gives ("a", "red", "fox", "2").
+    """
     return tuple(unicodedata.normalize("NFC", text.casefold()).translate(LETTERS).split())
 
 
 def compact(parts: Iterable[str]) -> str:
-    """Join words into a key that does not depend on a tool's separators, or on leading zeros in numbers."""
+    """Join words into a key that does not depend on a tool's separators, or on leading zeros in numbers.
+
+    Only neighbouring numbers keep a separator: ["red", "fox", "01", "02"] gives "redfox1_2".
+    """
     joined = re.sub(r"(?<=\d) (?=\d)", "_", " ".join(parts)).replace(" ", "")
     return re.sub(r"(?<!\d)0+(?=\d)", "", joined)
 
@@ -67,8 +82,13 @@ def is_number(text: str) -> bool:
 
 @dataclass(frozen=True)
 class Word:
-    """A word or number of a name, and its `span` in the name as it is written. `depth` is 0 in the file's own name, 1
-    in its folder's name, and so on. `kind` is "time", "id" or "setting" if its form shows that, else empty."""
+    """One word or number of a file name.
+
+    text   the word in lower case, without punctuation
+    span   where the word starts and ends in `Name.written`
+    depth  0 in the file's own name, 1 in the name of its folder, and so on
+    kind   "time", "id" or "setting" if the word's form shows that (see COMPOUND); otherwise empty
+    """
 
     text: str
     span: tuple[int, int]
@@ -82,8 +102,13 @@ class Word:
 
 @dataclass(frozen=True)
 class Name:
-    """A file's path as it is `written`, without its extension, and its `words`. It is `counted` if it ends in a running
-    number. `has_prompt` is true if the tool that wrote the file is known to put the prompt into the name."""
+    """A file's path, split into words.
+
+    written     the path without its extension. Of a name that Wan wrote, the part before the prompt is dropped
+    words       the words of the folders' names and of the file's own name, from left to right
+    counted     whether the name ends in a running number as ComfyUI writes it, such as cat_00001_
+    has_prompt  whether the tool that wrote the file is known to put the prompt into the name, as Wan does
+    """
 
     written: str
     words: tuple[Word, ...]
@@ -91,7 +116,11 @@ class Name:
     has_prompt: bool = False
 
     def marked_seeds(self, apart: bool = True) -> dict[int, int]:
-        """The seed that each word belongs to, by the word's index: seed42, and with `apart` both words of seed_42."""
+        """Return the seeds that the word "seed" marks, by the index of each word that spells them.
+
+        "cat_seed42" gives {1: 42}. With `apart`, the number may also be a separate word, so "cat_seed_42" gives
+        {1: 42, 2: 42}.
+        """
         seeds = {}
         for i, word in enumerate(self.words):
             follows_seed = i > 0 and self.words[i - 1].text == "seed" and self.words[i - 1].depth == word.depth
@@ -102,7 +131,7 @@ class Name:
         return seeds
 
     def without(self, indices: Iterable[int]) -> str:
-        """The name as it is written, without these words and the separators before them."""
+        """Return the name as it is written, without the words at these indices and the separators before them."""
         written = self.written
         for i in sorted(indices, reverse=True):
             start, end = self.words[i].span
@@ -111,12 +140,16 @@ class Name:
         return "/".join(part for part in parts if part)
 
     def spelling(self, index: int) -> str:
+        """Return a word as it is written, with its letter case and punctuation."""
         start, end = self.words[index].span
         return self.written[start:end]
 
 
 def name_of(file: str, signed: bool = False) -> Name:
-    """The name of a file, given relative to its folder. With `signed`, a dash before a number is a minus sign."""
+    """Split a file's path, which is relative to its sample folder, into words.
+
+    With `signed`, a dash between a separator and a number is a minus sign, as in "pan_-30".
+    """
     path = PurePosixPath(unicodedata.normalize("NFC", file))
     stem = path.stem
     wan = WAN.fullmatch(stem)
@@ -135,8 +168,11 @@ def name_of(file: str, signed: bool = False) -> Name:
 
 
 def names_of(files: Sequence[str], signed: bool = False, others: Iterable[str] = ()) -> list[Name]:
-    """Parse a folder's file names together, since one name cannot show whether a long number is a Unix time. `others`
-    are the files of the folder to compare with; if they have the same long numbers, the numbers are seeds or ids."""
+    """Split the names of a folder's files into words, and give Unix times among them the kind "time".
+
+    One name cannot show whether a long number is a Unix time, so the names are read together. `others` are the files of
+    the folder to compare with. If that folder has the same long numbers, they are seeds or ids rather than times.
+    """
     names = [name_of(file, signed) for file in files]
     times = _possible_unix_times(names)
     matches = list(times.values())
@@ -161,7 +197,7 @@ def _possible_unix_times(names: Sequence[Name]) -> dict[tuple[int, int], re.Matc
 
 
 def _are_of_one_run(times: Sequence[re.Match[str]]) -> bool:
-    """Whether these matches of UNIX_TIME all differ, and follow each other as the files of one run do."""
+    """Return whether these matches of UNIX_TIME all differ, and span as much time as one run of a model could."""
     if len(times) < MIN_TIMES or len({time[0] for time in times}) < len(times):
         return False
     seconds = [int(time["seconds"]) for time in times]
@@ -169,14 +205,17 @@ def _are_of_one_run(times: Sequence[re.Match[str]]) -> bool:
 
 
 def _are_shared(times: Sequence[re.Match[str]], others: Iterable[str]) -> bool:
-    """Whether the folders share most time-like numbers of the folder that has fewer. A few may agree by chance."""
+    """Return whether the other folder's file names have the same time-like numbers.
+
+    A few numbers may agree by chance, so the folder with fewer such numbers has to share more than half of them.
+    """
     in_this_folder = {time[0] for time in times}
     in_other_folder = {time[0] for time in UNIX_TIME.finditer(" ".join(others))}
     return 2 * len(in_this_folder & in_other_folder) > min(len(in_this_folder), len(in_other_folder))
 
 
 def _split(part: str, compounds: re.Pattern[str]) -> Iterator[tuple[str, int, int, str]]:
-    """The text, start, end and kind of each word in one part of a path."""
+    """Yield the text, start, end and kind of each word in one part of a path. Each match of `compounds` is one word."""
     position = 0
     for compound in compounds.finditer(part):
         yield from _plain_words(part[position : compound.start()], position)
@@ -195,23 +234,26 @@ def _plain_words(text: str, offset: int) -> Iterator[tuple[str, int, int, str]]:
 
 
 def counting_order(file: str) -> tuple[list[str | int], str]:
-    """A key that sorts files as people count, with 9 before 10."""
+    """Return a key that sorts files as people count, with 9.png before 10.png."""
     parts = re.split(rf"(\d{{1,{MAX_DIGITS}}})", file)  # text, number, text, ...
     return [int(part) if place % 2 else part for place, part in enumerate(parts)], file
 
 
 def prompt_in(stem: str) -> str:
-    """The prompt in a name such as VBench's "a dog runs-0". It is empty unless spaces separate words, since
-    "wan_output_3" and "clip 3" are no prompts."""
+    """Return the prompt in a file name such as VBench's "a dog runs-0", which gives "a dog runs".
+
+    The result is empty unless spaces separate words, since "wan_output_3" and "clip 3" are not prompts.
+    """
     text = re.sub(r"[-_](seed[-_]?)?\d+$", "", stem)
     return text if re.search(r"[^\W\d_],? [^\W\d_]", text) else ""
 
 
 def in_file_name(text: str) -> str:
+    """Return a text as tools write it into a file name, with underscores for spaces and slashes."""
     return text.replace(" ", "_").replace("/", "_")
 
 
 def listed(texts: Sequence[str], between: str = ", ") -> str:
-    """The first of several texts, and how many more there are."""
+    """Join the first few texts for a message, and count the rest, as in "a, b, c and 2 more"."""
     others = f" and {len(texts) - MAX_LISTED} more" if len(texts) > MAX_LISTED else ""
     return between.join(texts[:MAX_LISTED]) + others

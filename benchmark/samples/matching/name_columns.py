@@ -1,9 +1,15 @@
-"""The names of one folder as a table. A column is a place where most of the names have a number.
+"""Arranges the file names of one folder as a table, with a row for each file.
+
+A column is a position at which most of the names have a number. These names have two columns, the first and the last:
 
     rank0_a_red_fox-0.png        rank0 | a red fox | 0
     rank1_two_dogs-1.png         rank1 | two dogs  | 1
 
-A name's key is what remains when some columns are left out. name_rule.py decides which columns those are.
+A name's key is what remains of it when some columns are left out. Without both columns, the first name has the key
+"aredfox". Files with the same key are taken to show the same prompt. This module finds the columns and computes the
+keys, and name_rule.py decides which columns to leave out.
+
+A marked seed is a number that the name itself calls a seed, as in cat_seed42.png. It is never part of a key.
 """
 
 from __future__ import annotations
@@ -17,8 +23,9 @@ from typing import Literal
 
 from .file_names import Name, compact, is_number
 
-#: What the form of a column's numbers, or the word before them, says about it. A "tag" has letters, as m003 or step500
-#: has. A "setting" has a fraction or a sign. A "counter" is ComfyUI's. A "plain" number may be anything.
+#: What a column holds, judged by the form of its numbers or by the word before them. A "process" is a number such as
+#: rank0. A "counter" is ComfyUI's running number. A "setting" has a fraction or a sign. A "tag" has letters, as m003 or
+#: step500 has. A "plain" number may be anything.
 Kind = Literal["seed", "time", "id", "process", "counter", "setting", "tag", "plain"]
 #: Kinds that a tool fills in while it writes files. They never identify the prompt.
 INCIDENTAL = ("process", "id", "time")
@@ -27,14 +34,20 @@ PROCESS = re.compile(r"(?:rank|gpu|proc|worker|node) ?\d+")
 SHORT_SEED = re.compile(r"s\d{1,20}")
 TAG = re.compile(r"[^\W\d]+\d+")
 RANDOM_ID = re.compile(r"[0-9a-f]{6,}|[0-9a-z]{8,}")
-#: A shorter name, such as "output" or "IMG", does not read like a prompt.
+#: A name needs this many words to read like a prompt. "output" and "IMG" do not.
 PROMPT_WORDS = 3
 
 
 @dataclass(frozen=True, eq=False)
 class NameColumn:
-    """`place` names the column. For each file name, `indices` has the indices of the column's words, and `values` their
-    text, which may be empty. `last` is true if no other number follows in the base name, except a time or an id."""
+    """A position at which most file names of a folder have a number.
+
+    place    names the position: "name 0" is the first word of the file's own name, "name -1" its last word, and
+             "folder -1" the last word of its folders' names. Seeds, times and ids have their kind as their place
+    indices  for each file, the indices of the column's words in `Name.words`; empty if the file has no number there
+    values   for each file, the text of these words; empty if the file has no number there
+    is_last  whether no other number follows in the file's own name, except a time or an id
+    """
 
     place: str
     kind: Kind
@@ -56,7 +69,10 @@ class NameColumn:
 
     @cached_property
     def counts_files(self) -> bool:
-        """Whether the column numbers the files consecutively. Two such columns agree whatever the files show."""
+        """Return whether the column numbers the files consecutively.
+
+        Such columns of two folders agree whatever the files show, so their agreement proves little.
+        """
         if not (self.unique and all(map(is_number, self.values))):
             return False
         numbers = [int(value) for value in self.values]
@@ -64,13 +80,19 @@ class NameColumn:
 
     @property
     def follows_order(self) -> bool:
-        """Whether the column may only reflect when, or by which process, a file was written."""
+        """Return whether the column may only reflect when, or by which process, a file was written."""
         return self.kind in ("time", "process") or self.counts_files
 
 
 class FolderNames:
-    """The `names` of a folder's files, their `columns` from left to right, and the column of marked `seeds`, if any.
-    Marked seeds are never part of a key, and neither are the `added` words."""
+    """The file names of one folder as a table. A `row` is the index of a file.
+
+    names        each file's name, split into words
+    seeds        the column of marked seeds; None if the names mark no seeds
+    columns      all other columns, from left to right
+    added_words  the words that one of two compared folders adds to all its names, such as "student". name_rule.py sets
+                 them, and keys leave them out by default
+    """
 
     def __init__(self, names: Sequence[Name]) -> None:
         self.names = names
@@ -81,12 +103,15 @@ class FolderNames:
 
     @cached_property
     def texts(self) -> list[list[str]]:
-        """The words of each name that are in no column."""
+        """Return, for each file, the words of its name that are in no column."""
         return [self._words(row, self.columns, depth=None) for row in range(len(self.names))]
 
     @cached_property
     def reads_like_prompts(self) -> bool:
-        """Whether most names are long enough to be prompts, apart from their folders' names."""
+        """Return whether most names are long enough to be prompts.
+
+        A folder's name only counts for a file whose own name has nothing but numbers, as in "a red fox/0.png".
+        """
         prompt_like = 0
         for row, name in enumerate(self.names):
             name_words = self._words(row, self.columns, depth=0) or self._words(row, self.columns, depth=1)
@@ -95,8 +120,11 @@ class FolderNames:
         return 2 * prompt_like > len(self.names)
 
     def keys(self, ignored: Iterable[NameColumn], depth: int | None = None, keep_added: bool = False) -> list[str]:
-        """The key of each name. With `depth`, the words of folders above it are left out, but not their numbers.
-        `added` keeps the added words."""
+        """Return the key of each file: its name without the `ignored` columns, the marked seed and the `added_words`.
+
+        `depth` is the number of enclosing folders whose words count, or None for all of them. Columns in the names of
+        higher folders count at any depth. With `keep_added`, the keys keep the `added_words`.
+        """
         ignored_columns = frozenset(ignored)
         cache_key = ignored_columns, depth, keep_added
         if cache_key not in self._cached_keys:
@@ -110,7 +138,7 @@ class FolderNames:
 
     @cached_property
     def only_numbers(self) -> bool:
-        """Whether the files' base names have no words."""
+        """Return whether the files' own names have nothing but numbers, as 0001.png has."""
         return not any(self._words(row, self.columns, depth=0) for row in range(len(self.names)))
 
     def word_indices(self, row: int, columns: Iterable[NameColumn]) -> set[int]:
@@ -121,6 +149,7 @@ class FolderNames:
         return indices
 
     def _words(self, row: int, ignored: Iterable[NameColumn], depth: int | None) -> list[str]:
+        """Return one name's words without the `ignored` columns and the marked seed. `depth` is as in `keys`."""
         skipped = self.word_indices(row, ignored)
         in_columns = self.word_indices(row, self.columns)
         texts = []
@@ -131,7 +160,11 @@ class FolderNames:
 
 
 def _seed_column(names: Sequence[Name]) -> NameColumn | None:
-    """The numbers that the word "seed" marks. In a few names only, "seed 3" is more likely a part of the prompt."""
+    """Return the column of marked seeds, or None if no name marks a seed. Of several seeds in a name, the last counts.
+
+    "seed42" always marks a seed. Two separate words, as in "seed 3", only do if most names mark a seed. In a few names
+    only, they are more likely a part of the prompt.
+    """
     marked = [name.marked_seeds() for name in names]
     if not _is_majority(marked):
         marked = [name.marked_seeds(apart=False) for name in names]
@@ -150,8 +183,11 @@ def _is_majority(entries: Sequence[Sized]) -> bool:
 
 
 def _short_seeds(names: Sequence[Name]) -> list[dict[int, int]]:
-    """The seeds in names like p3_s1, by word index. "s" may also mean scene or steps, so it marks a seed only if it is
-    every name's last number, if the numbers vary, and if each number occurs in several names."""
+    """Return the seed of each name such as p3_s1, as {word index: seed}. The list is empty if "s" marks no seeds.
+
+    "s" may also stand for scene or steps. So it only marks a seed if it comes with every name's last number, if these
+    numbers vary, and if each of them occurs in several names.
+    """
     marked = []
     names_per_seed = Counter[int]()
     for name in names:
@@ -167,8 +203,11 @@ def _short_seeds(names: Sequence[Name]) -> list[dict[int, int]]:
 
 
 def _other_columns(names: Sequence[Name], seeds: NameColumn | None) -> list[NameColumn]:
-    """Times and ids are found by their form. Other numbers are found by their distance from the end or the start of a
-    name, because prompts differ in length."""
+    """Return all columns but the marked seeds, from left to right.
+
+    Times and ids are found by their form. Other numbers are found by their position, first in the files' own names and
+    then in their folders' names.
+    """
     columns = []
     for kind in "time", "id":
         indices = [_indices_of_kind(name, kind) for name in names]
@@ -201,8 +240,12 @@ def _indices_of_kind(name: Name, kind: str) -> tuple[int, ...]:
 
 
 def _columns_by_position(names: Sequence[Name], free: Sequence[Sequence[int]], part: str) -> list[NameColumn]:
-    """The columns among the `free` words of each name. Positions count from both ends of a name. The position where
-    most names have a number is taken first: if most prompts are equally long, the wrong end fits most names too."""
+    """Return a column for each position at which most names have a number. `free` has each name's `_free_words`.
+
+    Prompts differ in length, so positions count from both ends of a name, and a word belongs to one column only. The
+    position at which the most names have a number gets its words first. That matters if most prompts are equally long,
+    because counting from the wrong end then fits most names too.
+    """
     numbers = _numbers_by_position(names, free)
     fullest_first = sorted(numbers, key=lambda position: numbers[position].count(()))
     columns: list[NameColumn] = []
@@ -232,7 +275,7 @@ def _numbers_by_position(names: Sequence[Name], free: Sequence[Sequence[int]]) -
 
 
 def _number_at(name: Name, free: Sequence[int], position: int) -> tuple[int, ...]:
-    """The index of the word at this position among the `free` words; empty unless that word has a digit."""
+    """Return `(index,)` for the word at this position among a name's `free` words, or `()` unless it has a digit."""
     exists = -len(free) <= position < len(free)
     return (free[position],) if exists and name.words[free[position]].has_digit else ()
 
@@ -247,7 +290,7 @@ def _ends_most_names(indices: Sequence[tuple[int, ...]], free: Sequence[Sequence
 
 
 def _only_shared_words_follow(names: Sequence[Name], indices: Sequence[tuple[int, ...]]) -> bool:
-    """Whether all names have the same ending after a column, as cat_0_base.png and dog_1_base.png do."""
+    """Return whether all names have the same words after a column, as cat_0_base.png and dog_1_base.png do."""
     endings = set()
     for name, index in zip(names, indices, strict=True):
         if index:
@@ -256,7 +299,7 @@ def _only_shared_words_follow(names: Sequence[Name], indices: Sequence[tuple[int
 
 
 def _kind(names: Sequence[Name], indices: Sequence[tuple[int, ...]], is_last: bool) -> Kind:
-    """The kind that most numbers of a column have. One sign or fraction makes all of them settings."""
+    """Return the kind that most numbers of a column have. A single sign or fraction makes the column a "setting"."""
     kinds = Counter(_kind_of_word(name, index[0], is_last) for name, index in zip(names, indices, strict=True) if index)
     return "setting" if "setting" in kinds else kinds.most_common(1)[0][0]
 
@@ -274,6 +317,7 @@ def _kind_of_word(name: Name, index: int, in_last_column: bool) -> Kind:
 
 
 def _values(names: Sequence[Name], indices: Sequence[tuple[int, ...]]) -> list[str]:
+    """Return the text of a column's words in each name, without leading zeros."""
     values = []
     for name, index in zip(names, indices, strict=True):
         values.append(compact(name.words[i].text for i in index))

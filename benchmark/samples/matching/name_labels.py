@@ -1,4 +1,13 @@
-"""What name_rule.py has decided, as a label for each file and as one line for the user."""
+"""Turns what name_rule.py has decided about a folder's file names into a label for each file, and a line for the log.
+
+A column is a position at which most names of a folder have a number. name_rule.py ignores the columns that do not
+identify the prompt, and what remains of a name is its key. If it has ignored the last column of a_red_fox-0.png and
+a_red_fox-1.png, both files get the prompt "a_red_fox", with the seeds 0 and 1. The log line says so, because the user
+may have to correct that guess with --names.
+
+In this module, a `side` is the state of one folder, and a `row` is the index of a file. `has_sample_groups` is true if
+some prompt has several samples, in this folder or in the folder that it is compared with.
+"""
 
 from __future__ import annotations
 
@@ -16,9 +25,14 @@ TELLS_PROMPT = "tells the prompt"
 
 @dataclass(frozen=True)
 class Label:
-    """What a file's name says. Files with the same `prompt` are samples of one prompt, and that text becomes the
-    prompt's id. `keys` has the name's key at each of DEPTHS, and `short_keys` has the keys without the words that only
-    one folder adds."""
+    """What a file's name says about its prompt and seed.
+
+    prompt      the name without its seed and ignored numbers. Files with the same text are samples of one prompt, and
+                the text becomes the prompt's id. It is empty if nothing was left out, or if nothing remains
+    seed        None if the name states no seed
+    keys        the name's key with all its folders, with the nearest folder, and with none (DEPTHS)
+    short_keys  the same keys without the words that only one folder adds to its names, such as "student"
+    """
 
     prompt: str
     seed: int | None
@@ -27,6 +41,7 @@ class Label:
 
 
 def labels_of(side: FolderState, has_sample_groups: bool) -> list[Label]:
+    """Return a label for each file of a folder, in the order of the files."""
     folder = side.folder
     seeds = _seed_column(side, has_sample_groups)
     keys_by_depth = [folder.keys(side.ignored, depth, keep_added=True) for depth in DEPTHS]
@@ -86,12 +101,15 @@ def _possible_seed_columns(side: FolderState) -> list[NameColumn]:
 
 
 def _spellings(side: FolderState) -> list[str]:
-    """Each name as it is written, without its seed and its ignored numbers."""
+    """Return each name as it is written, without its marked seed and its ignored numbers."""
     return [name.without(side.folder.word_indices(row, side.ignored)) for row, name in enumerate(side.folder.names)]
 
 
 def _keys_of_several_prompts(side: FolderState, seeds: NameColumn | None) -> set[str]:
-    """The keys that have a seed twice. Their prompts differ only in case or punctuation, as two of VBench's do."""
+    """Return the keys under which a seed occurs twice.
+
+    Such a key stands for prompts that differ only in case or punctuation, as two of VBench's prompts do.
+    """
     if seeds is None:
         return set()
     counts = Counter(zip(side.folder.keys(side.ignored, keep_added=True), seeds.values, strict=True))
@@ -131,7 +149,7 @@ def log_line(
 
 
 def _roles(side: FolderState, has_sample_groups: bool) -> dict[NameColumn, str]:
-    """How each varying column was interpreted."""
+    """Return how each column whose numbers vary was interpreted, as a phrase such as "is the seed"."""
     seeds = _seed_column(side, has_sample_groups)
     roles = {}
     for column in [*side.folder.columns, side.folder.seeds]:
@@ -179,7 +197,10 @@ def _advice(sides: Sequence[FolderState], has_sample_groups: bool) -> str:
 
 
 def _could_be_seeds(side: FolderState) -> bool:
-    """Whether files count as different prompts although they differ only in a plain last number after some words."""
+    """Return whether a last number that was taken to identify the prompt could be a seed instead.
+
+    That is so if some files differ only in that number and have words before it, as clip_1.png and clip_2.png do.
+    """
     last_columns = [column for column in side.prompt_columns if column.is_last and column.kind in ("plain", "counter")]
     groups = side.groups(without=set(last_columns))
     return side.folder.seeds is None and "" not in groups and len(groups) < len(side.groups())

@@ -1,10 +1,13 @@
-"""Patterns by which users say how their files are named, so that nothing has to be guessed.
+"""Reads file names by the pattern that the user gives with --names, so that nothing has to be guessed.
 
     {category}/{prompt}_{seed}      spatial/0012_3.mp4 is seed 3 of the prompt spatial/12
     rank*_{prompt}                  * stands for anything that does not count
     {prompt+1}                      0000.mp4 is the prompt 1, for a tool that counts from 0
 
 A pattern describes the end of a file's path. Letter case and the file's extension do not matter.
+
+`parse_pattern` turns the option's text into a NamePattern. prompts.py then calls `NamePattern.read` for each file, and
+`samples_by_pattern` for the files that fit. `ambiguity_warning` checks whether the user may have meant another pattern.
 """
 
 from __future__ import annotations
@@ -37,15 +40,23 @@ EXAMPLE = '"{category}/{prompt}_{seed}"'
 
 @dataclass(frozen=True)
 class Field:
-    """A placeholder: what it stands for (nothing for *), the number that is added to it, and whether it is a number."""
+    """A placeholder in a pattern, such as {prompt+1} or *.
+
+    role       "prompt", "category" or "seed"; empty for *
+    shift      what is added to the number in the file's name: 1 in {prompt+1}
+    is_number  whether the placeholder only matches digits
+    """
 
     role: str
     shift: int = 0
     is_number: bool = False
 
     def ends(self, name: str, start: int) -> Sequence[int]:
-        """Where the field may end if it begins at `start`, the most likely place first. A prompt takes as much as it
-        can, because its text may contain the separators."""
+        """Return the positions in a name at which the field may end if it begins at `start`, the most likely first.
+
+        A number takes as much as it can. So does a prompt, because its text may contain the separators. Other fields
+        take as little as they can, and only * may be empty.
+        """
         longest = re.compile(rf"\d{{0,{MAX_DIGITS}}}" if self.is_number else "[^/]*").match(name, start)
         assert longest  # both expressions also match an empty text
         min_length = 1 if self.role else 0
@@ -55,7 +66,13 @@ class Field:
 
 @dataclass(frozen=True)
 class PatternMatch:
-    """What a file's name says. `folders` are those above the pattern. `prompt` is empty if the pattern has none."""
+    """What a pattern reads from one file's path.
+
+    folders     the part of the path before the part that the pattern describes
+    categories  the text of each {category}
+    prompt      the text of {prompt}; empty if the pattern has none
+    seed        None if the pattern has no {seed}
+    """
 
     folders: str
     categories: tuple[str, ...]
@@ -65,13 +82,13 @@ class PatternMatch:
 
 @dataclass(frozen=True)
 class NamePattern:
-    """A pattern as it was `written`, and its `parts`: literal texts and fields."""
+    """A pattern as the user has `written` it, and its `parts`: the literal texts and the fields, from left to right."""
 
     written: str
     parts: tuple[str | Field, ...]
 
     def read(self, file: str) -> PatternMatch | None:
-        """What a path in its folder says; None if it does not fit."""
+        """Match a path, which is relative to its sample folder. Return None if the path does not fit the pattern."""
         path = PurePosixPath(file)
         depth = 1 + sum(part.count("/") for part in self.parts if isinstance(part, str))
         for base_name in path.stem, path.name:  # a folder of frames has no extension
@@ -82,8 +99,11 @@ class NamePattern:
         return None
 
     def _texts(self, name: str) -> list[str] | None:
-        """The text of each part in a name; None if it does not fit. "{prompt}_*" fits cat_00001_ in two ways: the last
-        * gets the counter, rather than nothing."""
+        """Return the text that each part of the pattern matches in a name, or None if the name does not fit.
+
+        ComfyUI's names need care. "{prompt}_*" fits cat_00001_ in two ways: * may be empty, or may be the counter.
+        The counter is what users mean, so the prompt is "cat".
+        """
         texts = _split(self.parts, name)
         counter = CLOSED_COUNTER.search(name)
         ends_with_star = self.parts[-1] == Field("") and isinstance(self.parts[-2], str)
@@ -94,6 +114,7 @@ class NamePattern:
         return texts
 
     def _as_match(self, folders: str, texts: Sequence[str]) -> PatternMatch:
+        """Collect the `texts` of the pattern's parts by role. Numbers are shifted, and lose their leading zeros."""
         values: dict[str, list[str]] = {role: [] for role in FIELDS}
         for part, text in zip(self.parts, texts, strict=True):
             if isinstance(part, Field) and part.role:
@@ -103,7 +124,10 @@ class NamePattern:
 
 
 def parse_pattern(written: str) -> NamePattern:
-    """Raises UserError for an unknown field, and for a pattern that cannot tell prompts apart."""
+    """Parse the text of --names.
+
+    Raises UserError for an unknown field, a stray brace, and a pattern that cannot tell prompts apart.
+    """
     text = EXTENSION.sub("", written.replace("\\", "/")).removeprefix("./")
     parts: list[str | Field] = []
     position = 0
@@ -122,6 +146,7 @@ def parse_pattern(written: str) -> NamePattern:
 
 
 def _field(placeholder: re.Match[str], written: str) -> Field:
+    """Return the field for a match of PLACEHOLDER. Raises UserError, which quotes `written`, for an unknown name."""
     name = (placeholder["name"] or "").strip().lower()
     role = SYNONYMS.get(name, name)
     if role and role not in FIELDS:
@@ -133,11 +158,15 @@ def _field(placeholder: re.Match[str], written: str) -> Field:
 
 
 def _split(parts: Sequence[str | Field], name: str) -> list[str] | None:
-    """The text of each part in a name; None if the name does not fit. Dead ends are remembered, so unlike a regular
-    expression this takes no exponential time."""
+    """Return the text that each part matches in a name, or None if the name does not fit.
+
+    This is a search with backtracking. It remembers its dead ends, so unlike a regular expression it never takes
+    exponential time.
+    """
     dead_ends: set[tuple[int, int]] = set()
 
     def from_part(index: int, start: int) -> list[str] | None:
+        """Match the parts from `index` on against the name from `start` on."""
         if index == len(parts):
             return [] if start == len(name) else None
         if (index, start) in dead_ends:
@@ -158,9 +187,11 @@ def _split(parts: Sequence[str | Field], name: str) -> list[str] | None:
 
 
 def samples_by_pattern(matches: dict[str, PatternMatch]) -> list[Sample]:
-    """The files as samples, whose ids are their categories and prompts. Folders above the pattern count as categories,
-    unless all files are in the same one. If the pattern has no seed, the files of a prompt are numbered in the
-    order of their names and numbers."""
+    """Return a sample for each file in `matches`. Its id joins its categories and its prompt, as in "spatial/12".
+
+    The folders before the pattern count as categories too, unless all files are in the same folder. If the pattern has
+    no seed, the files of a prompt get the seeds 0, 1, 2 and so on, in the order of their names and numbers.
+    """
     folders_differ = len({match.folders for match in matches.values()}) > 1
     samples = []
     files_so_far = Counter[str]()  # by id
@@ -201,7 +232,7 @@ def ambiguity_warning(pattern: NamePattern, matches: dict[str, PatternMatch]) ->
 
 
 def _with_more_stars(written: str) -> Iterator[NamePattern]:
-    """The patterns in which one * is repeated, with a separator that the pattern has."""
+    """Yield the patterns that repeat one * with a separator of the pattern: "*_{prompt}" gives "*_*_{prompt}" first."""
     room = MAX_PLACEHOLDERS - len(PLACEHOLDER.findall(written))
     separators = [separator for separator in "_- " if separator in written]
     for star, separator in product(re.finditer(r"\*+", EXTENSION.sub("", written)), separators):
@@ -210,8 +241,11 @@ def _with_more_stars(written: str) -> Iterator[NamePattern]:
 
 
 def _plausible_matches(pattern: NamePattern, matches: dict[str, PatternMatch]) -> dict[str, PatternMatch]:
-    """Match the files of `matches` against another pattern. Empty if a file does not fit, if two files become the same
-    sample, or if a prompt loses words where no seed marks its end."""
+    """Match the files of `matches` against another pattern, and return the new matches by file.
+
+    The result is empty if the other pattern is implausible. That is so if a file does not fit, if two files become the
+    same sample, or if a prompt loses letters where no seed marks its end.
+    """
     new_matches = {}
     for file, match in matches.items():
         new_match = pattern.read(file)

@@ -1,15 +1,25 @@
-"""The one rule for numbers in file names. It reads the names of both folders together.
+"""Decides what each number in a folder's file names means: it identifies the prompt, is a seed, or means nothing.
 
-A number identifies the prompt, unless one of these rules applies, in this order:
+pairing.py calls `read_names` with the files of one folder, or of the two folders of a comparison, the base's and the
+student's. It then pairs the files by what is left of their names. These terms are used throughout:
 
-1. The word "seed" marks it as a seed, or an "s" does and the prompts share these numbers.
-2. It is the same in all names of a folder, and the other folder does not have it. The same goes for words.
-3. The folders disagree on it: without it, clearly more names have a partner.
-4. The names differ without it, and it looks like a counter, a process, a time or an id.
-5. It is the last number, and without it the names fall into small groups: the samples of one prompt.
+    side    the state of one folder (name_sides.py)
+    column  a position at which most names of a folder have a number (name_columns.py)
+    key     what is left of a name without the ignored columns; files with the same key show the same prompt
+    group   the files of a folder that have the same key
 
-name_columns.py finds the numbers, and name_labels.py reports the result. pairing.py pairs the files by what is left of
-their names.
+A number identifies the prompt, unless one of these rules makes pdmd ignore it. They apply in this order:
+
+1. The word "seed" marks it as a seed, as in cat_seed42. So does an "s", if the prompts share these numbers.
+   name_columns.py has applied this rule already.
+2. It is the same in all names of a folder, and the other folder does not have it, such as step500 in all the student's
+   names. The same goes for words.
+3. The folders disagree on it: without it, clearly more names have a partner in the other folder.
+4. The names differ without it, and it looks like a counter, a process, a time or an id, as in rank0_a_red_fox.
+5. It is the last number, and without it the names fall into small groups, as cat_0, cat_1, dog_0 and dog_1 do. Each
+   group holds the samples of one prompt.
+
+name_labels.py turns the decisions into a label for each file, and a line for the log.
 """
 
 from __future__ import annotations
@@ -35,9 +45,14 @@ MAX_SAMPLES = 16
 
 @dataclass(frozen=True)
 class NameLabels:
-    """The `labels` of each folder's files, and a `line` that says how names were read. `by_order` is true if the names
-    only count the files, so that they are paired in the order of their keys. `short_texts` has each known text without
-    the words that one folder adds. `is_unclear` is true if the line has a doubt about the pairs."""
+    """The outcome of `read_names`.
+
+    labels       for each folder, the label of each file
+    line         tells the user what was assumed about the names; empty if nothing was
+    by_order     whether the names only count the files, so that the files have to be paired in the order of their keys
+    short_texts  the key of each known id or prompt, without the words that one folder adds to all its names
+    is_unclear   whether `line` includes a doubt about the pairs
+    """
 
     labels: Sequence[Sequence[Label]]
     line: str
@@ -52,9 +67,12 @@ def read_names(
     grouped: bool = False,
     others: Sequence[str] = (),
 ) -> NameLabels:
-    """Read the file names of one folder, or of two. `known` has the ids and texts of each folder's prompts, where a
-    manifest or a suite states them. With `grouped`, the last number is known to tell samples of one prompt apart.
-    `others` are the files with which a single folder will be compared."""
+    """Apply the rules to the file names of one folder or of two, and return a label for each file.
+
+    `known` has the ids and texts of each folder's prompts, where a manifest or a suite states them. With `grouped`, the
+    caller knows that the last number tells the samples of one prompt apart. `others` are the files with which a single
+    folder will be compared later; they help to tell Unix times from seeds.
+    """
     signed = any(_signs_matter(files) for files in folders)
     sides = []
     for index, (files, known_texts) in enumerate(zip(folders, known, strict=False)):
@@ -84,7 +102,7 @@ def read_names(
 
 
 def _signs_matter(files: Sequence[str]) -> bool:
-    """Whether some names differ only in a sign, as "pan -30" and "pan +30" do. Elsewhere a dash is only a dash."""
+    """Return whether some names differ only in a sign, as "pan -30" and "pan +30" do. Otherwise a dash is no sign."""
     if not any(" -" in file or "_-" in file or "=-" in file for file in files):
         return False
     with_signs = {_all_words(name_of(file, signed=True)) for file in files}
@@ -100,9 +118,14 @@ def _all_words(name: Name) -> tuple[str, ...]:
 
 
 def shared_words(texts: Sequence[Collection[str]], other_texts: Sequence[Collection[str]]) -> set[str]:
-    """The words that one folder adds to all its `texts`, such as "student": the words common to the `texts`, minus the
-    words common to the `other_texts`. If the `texts` differ only in numbers, all their words are common, so the words
-    of the most similar other text are subtracted instead."""
+    """Return the words that one folder adds to all its names. Each text is the list of words in one name.
+
+    These are the words that all `texts` have, minus the words that all `other_texts` have. For example, "student cat"
+    and "student dog" against "cat" and "dog" give {"student"}.
+
+    If the `texts` differ only in numbers, all their words are common to them, including the prompt's. The words of the
+    most similar other text are then subtracted instead.
+    """
     if not texts or not other_texts:
         return set()
     shared = _words_in_all(texts)
@@ -122,6 +145,7 @@ def _words_in_all(texts: Sequence[Collection[str]]) -> Counter[str]:
 
 
 def _ignore_constants(base: FolderState, student: FolderState) -> None:
+    """Apply rule 2: ignore the words and numbers that one folder has in all its names, and the other folder lacks."""
     base_texts, student_texts = _texts(base), _texts(student)
     added = shared_words(base_texts, student_texts) | shared_words(student_texts, base_texts)
     for side, other in (base, student), (student, base):
@@ -132,11 +156,12 @@ def _ignore_constants(base: FolderState, student: FolderState) -> None:
 
 
 def _texts(side: FolderState) -> Sequence[Collection[str]]:
+    """Return the words of each known id and prompt. If none is known, return each name's words outside the columns."""
     return [words(text) for text in side.known_texts] or side.folder.texts
 
 
 def _vocabulary(side: FolderState) -> set[str]:
-    """All words and numbers that a side has."""
+    """Return all words and numbers in a folder's names and known texts, apart from marked seeds."""
     vocabulary: set[str] = set()
     for text in (*_texts(side), *side.folder.texts):
         vocabulary.update(text)
@@ -150,8 +175,11 @@ def _vocabulary(side: FolderState) -> set[str]:
 
 
 def _only_counted(base: FolderState, student: FolderState) -> bool:
-    """Whether only a timestamp or ComfyUI's counter tells files apart, and the folders have different ranges of these
-    numbers. Equal numbers then mean nothing, so files can only be paired by their order."""
+    """Return whether only a time or ComfyUI's counter tells the files apart, with another range in each folder.
+
+    An example is ComfyUI_00001_ to ComfyUI_00008_ against ComfyUI_00009_ to ComfyUI_00016_. Equal numbers then mean
+    nothing, so the files can only be paired by their order.
+    """
     base_column = _counting_column(base)
     if base_column is None:
         return False
@@ -180,14 +208,19 @@ def _counting_column(side: FolderState) -> NameColumn | None:
 
 
 def _is_one_prompt(side: FolderState) -> bool:
-    """Whether the text in all of a folder's names is a prompt. Words that the other folder lacks name the model."""
+    """Return whether the text that all names of a folder share is a prompt, so that the files are its samples.
+
+    Words that the other folder lacks do not count, because they name the model.
+    """
     shared = [word for word in side.folder.texts[0] if word not in side.folder.added_words]
     return side.folder.reads_like_prompts and (side.folder.names[0].has_prompt or len(shared) >= PROMPT_WORDS)
 
 
 def _counted_from_0_and_1(base: FolderState, student: FolderState) -> bool:
-    """Whether both folders number the same count of files without a gap, one from 0 and the other from 1, and nothing
-    else tells the files apart."""
+    """Return whether the folders only number their files, one from 0 and the other from 1.
+
+    Both folders need the same number of files, and no gap in their numbers.
+    """
     starts = set()
     for side in base, student:
         varying = [column for column in side.folder.columns if not column.constant]
@@ -215,7 +248,11 @@ class _Choice:
 
 
 def _ignore_disagreeing(base: FolderState, student: FolderState) -> str:
-    """Ignore the columns without which most names have a partner. Returns what is unclear about that choice."""
+    """Apply rule 3: ignore the columns without which the most names have a partner in the other folder.
+
+    Of the choices that pair nearly the most names, the choice with the fewest suspect columns wins. Returns a warning
+    for the user if the choice is unclear, and otherwise an empty string.
+    """
     choices = _plausible_choices(base, student)
     most_common_keys = max(choice.common_keys for choice in choices)
     close_choices = [choice for choice in choices if _is_close(choice.common_keys, most_common_keys)]
@@ -249,6 +286,7 @@ def _doubt_about_ignored(side: FolderState, ignored: Set[NameColumn]) -> str:
 
 
 def _is_close(count: int, best_count: int) -> bool:
+    """Return whether a number of paired names is so near the best number that chance may explain the difference."""
     return CLEAR_FACTOR * count >= best_count or count + CHANCE_MATCHES >= best_count
 
 
@@ -295,13 +333,17 @@ def _try_ignoring(
 
 
 def _candidate_columns(side: FolderState, other: FolderState) -> list[NameColumn]:
-    """The columns on which the folders may disagree: not a constant that both folders have in all their names."""
+    """Return the columns on which the folders may disagree, the varying columns first.
+
+    A number that both folders have in all their names is not among them.
+    """
     constants = [column.distinct for column in other.folder.columns if column.constant]
     columns = [column for column in side.prompt_columns if column.distinct not in constants]
     return sorted(columns, key=lambda column: column.constant)[:MAX_TRIED_COLUMNS]
 
 
 def _subsets(columns: Sequence[NameColumn]) -> list[frozenset[NameColumn]]:
+    """Return all subsets of the columns, from the empty set to the whole set."""
     subsets: list[frozenset[NameColumn]] = []
     for size in range(len(columns) + 1):
         subsets += [frozenset(subset) for subset in combinations(columns, size)]
@@ -309,6 +351,7 @@ def _subsets(columns: Sequence[NameColumn]) -> list[frozenset[NameColumn]]:
 
 
 def _may_ignore(side: FolderState, columns: Set[NameColumn]) -> bool:
+    """Return whether ignoring these columns merges no files into a group, or only the samples of a prompt."""
     same_groups = len(side.groups(columns)) == len(side.groups())
     return same_groups or _is_not_needed(side, columns) or _look_like_samples(side, columns)
 
@@ -326,7 +369,7 @@ def _doubt_about_pairs(base: FolderState, student: FolderState, best: _Choice, r
 
 
 def _partners(base: FolderState, student: FolderState, choice: _Choice) -> dict[int, set[int]]:
-    """For each of the base's files that has any, the student's files with the same key."""
+    """Return, by the index of each base file that has a partner, the indices of the student's files with its key."""
     student_rows: dict[str, set[int]] = {}
     for row, key in enumerate(student.file_keys(choice.in_student, with_seeds=True)):
         student_rows.setdefault(key, set()).add(row)
@@ -338,6 +381,10 @@ def _partners(base: FolderState, student: FolderState, choice: _Choice) -> dict[
 
 
 def _ignore_incidental(sides: Sequence[FolderState]) -> None:
+    """Apply rule 4: ignore processes, times, ids and counters, if the names differ without them.
+
+    A counter that is the names' last number is left to rule 5.
+    """
     for side in sides:
         suspects = [column for column in side.prompt_columns if column.kind in INCIDENTAL]
         suspects += [column for column in side.prompt_columns if column.counts_files and not column.is_last]
@@ -348,11 +395,12 @@ def _ignore_incidental(sides: Sequence[FolderState]) -> None:
 
 
 def _needed_by_no_side(sides: Sequence[FolderState], columns: Sequence[Set[NameColumn]]) -> bool:
+    """Return whether each side can do without its columns. `columns` has a set for each side."""
     return all(_is_not_needed(side, side_columns) for side, side_columns in zip(sides, columns, strict=True))
 
 
 def _is_not_needed(side: FolderState, columns: Set[NameColumn]) -> bool:
-    """Whether the files still differ without these columns, in their keys or in their marked seeds."""
+    """Return whether the files still differ without these columns, in their keys or in their marked seeds."""
     groups = side.groups(without=columns)
     if "" in groups:  # nothing would be left of a name
         return False
@@ -364,10 +412,12 @@ def _is_not_needed(side: FolderState, columns: Set[NameColumn]) -> bool:
     keys = side.folder.keys(side.ignored | columns, keep_added=True)
     seeds_tell_apart = len(set(zip(keys, seeds.values, strict=True))) == len(keys)
     incidental = all(column.kind in INCIDENTAL for column in columns)
+    # If each file has a different seed, the seeds tell any files apart, so that alone proves nothing.
     return seeds_tell_apart and (incidental or side.folder.reads_like_prompts or not seeds.unique)
 
 
 def _find_samples(sides: Sequence[FolderState], grouped: bool) -> None:
+    """Apply rule 5: ignore the last varying column if it numbers the samples of each prompt, or if no side needs it."""
     for side in sides:
         varying = [column for column in side.prompt_columns if not column.constant]
         if not varying or not _may_number_samples(side, varying[-1]):
@@ -381,7 +431,7 @@ def _find_samples(sides: Sequence[FolderState], grouped: bool) -> None:
 
 
 def _may_number_samples(side: FolderState, column: NameColumn) -> bool:
-    """Whether a column is of a kind, and in a place, where tools number the samples of a prompt."""
+    """Return whether a column is of a kind, and in a place, where tools number the samples of a prompt."""
     if side.has_sample_groups:
         return False  # other numbers do that already
     if column.kind in ("time", "id"):
@@ -393,8 +443,12 @@ def _may_number_samples(side: FolderState, column: NameColumn) -> bool:
 
 
 def _look_like_samples(side: FolderState, columns: Set[NameColumn]) -> bool:
-    """Whether the files that differ only in these columns are samples of one prompt. They are not in clip_1, clip_2,
-    clip_3, nor in a few large categories, nor if the numbers run on from folder to folder."""
+    """Return whether the files that differ only in these columns look like samples of one prompt.
+
+    They do in cat_0, cat_1, dog_0 and dog_1. They do not if all files fall into one group, as clip_1, clip_2 and clip_3
+    do, or into a few large categories. Nor do they if bare numbers run on from folder to folder, as in cats/1, cats/2,
+    dogs/3 and dogs/4.
+    """
     processes = {column for column in side.prompt_columns if column.kind == "process"}
     groups = side.groups(without=columns | processes)
     if "" in groups:
@@ -409,7 +463,7 @@ def _look_like_samples(side: FolderState, columns: Set[NameColumn]) -> bool:
 
 
 def _with_counterpart(sides: Sequence[FolderState], side: FolderState, column: NameColumn) -> list[set[NameColumn]]:
-    """The columns to ignore on each side: `column`, and on the other side its best match by place and values."""
+    """Return a set of columns to ignore for each side: `column` for its own `side`, its counterpart for the other."""
     return [{column} if other is side else _counterpart(other, column) for other in sides]
 
 
@@ -425,6 +479,7 @@ def _counterpart(side: FolderState, column: NameColumn) -> set[NameColumn]:
 
 
 def _ignore_unless_pairs_are_lost(sides: Sequence[FolderState], columns: Sequence[Set[NameColumn]]) -> None:
+    """Make each side ignore its set of `columns`, unless fewer files would then have a partner."""
     if len(sides) == 1 or _files_with_partner(sides, columns) >= _files_with_partner(sides, [set(), set()]):
         for side, side_columns in zip(sides, columns, strict=True):
             side.ignored |= side_columns

@@ -1,4 +1,12 @@
-"""A folder while its file names are interpreted: which numbers are ignored so far, and the resulting keys."""
+"""The state of one folder, or side of a comparison, while name_rule.py interprets the numbers in its file names.
+
+A column is a position at which most names of the folder have a number (name_columns.py). name_rule.py marks the columns
+that do not identify the prompt as ignored. What remains of a name is its key, and files with the same key show the same
+prompt. For example, cat_0.png and cat_1.png both have the key "cat" once their last column is ignored.
+
+Most methods take further columns, `without`, so that name_rule.py can see what ignoring them would do before it
+decides.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +17,7 @@ from dataclasses import dataclass, field
 from .file_names import compact, words
 from .name_columns import FolderNames, NameColumn
 
-#: A name is compared with all its folders, with the nearest one, and alone.
+#: How many enclosing folders count as part of a file's name: all of them, the nearest one, or none.
 DEPTHS = (None, 1, 0)
 
 

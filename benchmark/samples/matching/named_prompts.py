@@ -1,9 +1,15 @@
-"""Files that are named after the id or the text of a known prompt.
+"""Finds the prompt that a file is named after, by the prompt's id or its text.
 
-Understood are ID, ID_seedN, seedN_ID, ID_N, ID-N, and seedN or N in a folder called ID. The text of the prompt may
-stand in place of the ID, and a long text may be cut. A number before the name, a time, and words that all names share
-do not matter. Each file is looked up by itself, so a folder may mix these forms. A list of captions may also state
-each file's name itself.
+prompts.py calls `named_after` for a folder that has no manifest. These forms of names are understood:
+
+    ID    ID_seedN    seedN_ID    ID_N    ID-N    ID/seedN    ID/N
+
+The text of the prompt may stand in place of the ID, and a long text may be cut. A number before the name and a time do
+not matter. Neither do added words, which are words that all names have but the prompts do not, such as "student". Each
+file is looked up separately, so a folder may mix these forms. A list of captions may also state each file's name.
+
+Names and prompts are compared by their keys, which ignore letter case and punctuation (see `compact` in file_names.py).
+If the user gives a pattern with --names, prompts.py calls `prompts_named` and `prompts_by_line` instead.
 """
 
 from __future__ import annotations
@@ -47,7 +53,10 @@ class _PromptAndSeed:
 
 
 def named_after(files: Sequence[str], prompts: Sequence[Prompt], others: Sequence[str] = ()) -> dict[str, NameMatch]:
-    """What each file is named after, without the files that fit no prompt. `others` is as in `names_of`."""
+    """Return the prompts and the seed that each file is named after. Files that fit no prompt are left out.
+
+    `others` are the files of the folder to compare with, which help to tell Unix times from seeds.
+    """
     matches = _by_words(files, prompts, others)
     prompt_by_id = {prompt.id: prompt for prompt in prompts}
     for file, prompt in _by_stated_file(files, prompts).items():
@@ -87,8 +96,11 @@ def _by_words(files: Sequence[str], prompts: Sequence[Prompt], others: Sequence[
 
 
 def _by_stated_file(files: Sequence[str], prompts: Sequence[Prompt]) -> dict[str, Prompt]:
-    """The files that a list of captions names, each with its first caption. A list may have been written elsewhere, so
-    paths are compared from their end, with as many folders as it takes to tell the files apart."""
+    """Return the files that a list of captions names in `Prompt.file`, each with its first caption.
+
+    The list may have been written on another machine. So paths are compared from their end, with as many folders as it
+    takes to tell the files apart.
+    """
     matched: dict[str, Prompt] = {}
     with_file = [prompt for prompt in prompts if prompt.file]
     for depth in range(1, MAX_STATED_DEPTH + 1):
@@ -103,16 +115,19 @@ def _by_stated_file(files: Sequence[str], prompts: Sequence[Prompt]) -> dict[str
 
 
 def _path_end(file: str, depth: int) -> tuple[str, ...]:
-    """The last parts of a path from any system, without the extension of a video or an image."""
+    """Return the last `depth` parts of a POSIX or Windows path, without the extension of a video or an image."""
     path = PurePosixPath(unicodedata.normalize("NFC", file).replace("\\", "/"))
     name = path.stem if path.suffix.lower() in MEDIA else path.name
     return (*path.parent.parts, name)[-depth:]
 
 
 def prompts_named(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> dict[str, Prompt]:
-    """Look up the prompt for each of the `texts`, and return the prompts under the same keys. A text may be a prompt's
-    id, its number, its text, or the beginning of a long text. A prompt that several keys match is left out, because
-    those keys belong to different categories."""
+    """Look up the prompts that --names has read from file names, and return them by sample id.
+
+    `texts` maps each sample id to the text of its {prompt}, such as "spatial/12" to "12". That text may be a prompt's
+    id, its number, its text, or the beginning of a long text. A prompt that several sample ids match is left out,
+    because those ids belong to different categories.
+    """
     id_words = {prompt: words(prompt.id) for prompt in prompts}
     text_words = {prompt: words(prompt.text) for prompt in prompts}
     index = _index([id_words, text_words], set())
@@ -128,9 +143,12 @@ def prompts_named(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> dict[s
 
 
 def prompts_by_line(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> tuple[int, dict[str, Prompt]]:
-    """Read the `texts` as line numbers in the prompt list. Returns the number of the first line (0 if a text is 0,
-    otherwise 1), and the prompts under the keys of `texts`. No prompt is returned unless all texts are numbers, or if
-    the numbers match the prompts' own texts at least as well, as in a list of class labels."""
+    """Read the `texts`, which are as in `prompts_named`, as line numbers in the list of prompts.
+
+    Returns the number of the first line, and the prompts by sample id. Lines count from 0 if some text is 0, and
+    otherwise from 1. No prompts are returned if a text is not a number. Nor are any returned if the numbers match the
+    prompts' own texts at least as well as their lines, as in a list of class labels.
+    """
     if not all(map(is_number, texts.values())):
         return 1, {}
     numbers = {sample_id: int(text) for sample_id, text in texts.items()}
@@ -145,21 +163,23 @@ def prompts_by_line(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> tupl
 
 
 def states_ids(prompts: Sequence[Prompt]) -> bool:
-    """Whether a list has ids of its own, and not p001, p002 and so on."""
+    """Return whether a list of prompts states its ids. A list without ids gets p001, p002 and so on."""
     return any(prompt.id != f"p{number:03d}" for number, prompt in enumerate(prompts, 1))
 
 
 def _named_once(named: Mapping[str, Prompt]) -> dict[str, Prompt]:
+    """Drop the prompts that several sample ids refer to."""
     times = Counter(named.values())
     return {key: prompt for key, prompt in named.items() if times[prompt] == 1}
 
 
 def stated_seed(file: str) -> int | None:
-    """The seed that a file's name states, if the rest of the name is a prompt's."""
+    """Return the seed that a file's name states, or None. The rest of the name is assumed to be a prompt's."""
     return _split_off_seed(name_of(file)).seed
 
 
 def _index(wordings: Sequence[Mapping[Prompt, Sequence[str]]], added: Set[str]) -> TextIndex[Prompt]:
+    """Index the prompts by each of their `wordings`, such as the words of their ids, without the `added` words."""
     entries = []
     for words_by_prompt in wordings:
         for prompt, prompt_words in words_by_prompt.items():
@@ -168,6 +188,7 @@ def _index(wordings: Sequence[Mapping[Prompt, Sequence[str]]], added: Set[str]) 
 
 
 def _look_up(name: Name, index: TextIndex[Prompt], added: Set[str], is_cut: bool) -> NameMatch | None:
+    """Return the prompts for the first key of a name that fits any. With `is_cut`, a key is a prompt's beginning."""
     for key, seed in _possible_keys(name, added):
         prompts = index.starting_with(key) if is_cut else index.equal_to(key)
         if prompts:
@@ -218,7 +239,7 @@ def _split_off_seed(name: Name, added: Set[str] = frozenset()) -> _PromptAndSeed
 
 
 def _by_punctuation(name: Name, match: NameMatch) -> NameMatch:
-    """If a name fits several prompts, narrow them to the prompt whose punctuation matches too, if exactly one does."""
+    """Narrow a match of several prompts to the prompt whose case and punctuation fit too, if exactly one does."""
     if len(match.prompts) == 1:
         return match
     incidental = {i for i, word in enumerate(name.words) if word.kind in ("time", "id")} | set(name.marked_seeds())

@@ -1,9 +1,16 @@
-"""The table of samples: which file belongs to which prompt and seed, for one folder (`own_table`) or for two together
-(`joint_table`). A result keeps it in items.csv.
+"""Builds the table of samples, which says which file belongs to which prompt and seed. A result keeps it in items.csv.
 
-The most reliable source is a manifest or the user's pattern, then the id or text of a prompt in a file's name
-(prompts.py), then the name alone (name_rule.py). A prompt with its samples is a unit. Two units are paired by the first
-of WAYS in which they fit only each other. Pairing takes linear time in the number of units.
+`own_table` builds the table for one folder whose prompts are unknown, from the file names alone. `joint_table` pairs
+the samples of the two sides of a comparison, the base and the student, and gives partners the same id. For example, it
+pairs the base's a_red_fox-0.png with the student's "A red fox_seed0.png".
+
+The most reliable source for a sample's prompt is a manifest or the user's pattern. Next comes the id or text of a
+prompt in the file's name (prompts.py), and last the name alone (name_rule.py). Pairing takes three steps:
+
+1. The samples of each side are grouped into units. A unit is one prompt with its samples.
+2. Units are paired. A unit has keys for each of WAYS, such as its prompt's text or its file's name. Two units are
+   paired by the first way in which they fit only each other. This takes linear time in the number of units.
+3. The samples of each pair of units get the same id, and seeds that can be compared.
 """
 
 from __future__ import annotations
@@ -20,8 +27,9 @@ from .name_rule import NameLabels, read_names
 from .name_sides import DEPTHS
 from .text_index import TextIndex
 
-#: What two units may have in common, the most reliable first. A name counts with all its folders, with one, and with
-#: none.
+#: WAYS lists what two units may have in common, the most reliable first. A file's name counts with all its folders,
+#: with the nearest folder, and with none. A short name lacks the words that one side adds to all its names, such as
+#: "student".
 NAMES = ("path", "name in its folder", "name")
 SHORT_NAMES = tuple(f"short {way}" for way in NAMES)
 WHOLE_WAYS = ("id and prompt", "prompt", "id", "spelling", *NAMES)
@@ -39,8 +47,12 @@ UNCOUNTABLE = "the numbers of the files only count them, so they do not say whic
 
 @dataclass(frozen=True, eq=False)
 class Unit:
-    """A prompt with its samples. `id` is a file's name if no prompt is known, without the seed if there are several
-    samples. `seeds` has None where nothing states a sample's seed. `keys` has its keys for each of WAYS."""
+    """One prompt with its samples, on one side of a comparison.
+
+    id     the prompt's id. If no prompt is known, it is the file's name, without the seed if there are several samples
+    seeds  the seed of each sample; None where nothing states the seed
+    keys   for each of WAYS, the texts by which the unit can be paired in that way
+    """
 
     id: str
     samples: Sequence[Sample]
@@ -53,10 +65,15 @@ Pair = tuple[Unit, Unit]
 
 @dataclass(frozen=True)
 class JointTable:
-    """The samples of two folders. Samples that belong together have the same id, and seeds that can be compared.
-    `pairs` are the units that belong together, in the base's order, and `alone` has each side's units without a
-    partner. `readings` says what was assumed about the names, a line each; `doubts` are the lines that question the
-    pairs. `is_uncountable` is true if there are no pairs for the reason UNCOUNTABLE."""
+    """The samples of two folders, relabelled so that partners have the same id, and seeds that can be compared.
+
+    sides           the base's samples and the student's samples
+    pairs           the units that belong together, each as (base, student), in the base's order
+    alone           the base's and the student's units that have no partner
+    readings        lines that tell the user what was assumed about the names
+    doubts          the lines among them that question the pairs
+    is_uncountable  whether there are no pairs because the names only count the files, and one side has fewer files
+    """
 
     sides: tuple[Sequence[Sample], Sequence[Sample]]
     pairs: Sequence[Pair]
@@ -67,7 +84,11 @@ class JointTable:
 
     @property
     def paired_files(self) -> int:
-        """The number of pairs of files. A file's partner has the same seed, unless the sides are of other noise."""
+        """Return the number of pairs of files.
+
+        A file's partner has the same prompt and seed. If the sides were sampled from different seeds, any two files of
+        a prompt make a pair.
+        """
         base = grouped(self.sides[0], lambda sample: sample.id)
         student = grouped(self.sides[1], lambda sample: sample.id)
         with_other_seeds = set(without_common_seed(*self.sides))
@@ -83,8 +104,12 @@ class JointTable:
 
 
 def own_table(samples: Sequence[Sample], max_samples: int = 1, others: Sequence[str] = ()) -> list[Sample]:
-    """The samples of one folder, with the prompts and seeds that their names give them. Up to `max_samples` files whose
-    names differ only in their last number count as samples of one prompt. `others` is as in `read_names`."""
+    """Return the samples of one folder, in the same order, with the ids and seeds that their file names give them.
+
+    Samples whose prompt is known stay as they are. A folder of up to `max_samples` files whose names differ only in
+    their last number counts as one prompt. `others` are the files of the folder to compare with, which help to tell
+    Unix times from seeds.
+    """
     files = [sample.file for sample in samples]
     reading = read_names([files], others=others)
     if len(samples) <= max_samples:
@@ -104,7 +129,7 @@ def own_table(samples: Sequence[Sample], max_samples: int = 1, others: Sequence[
 
 
 def joint_table(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable:
-    """Pair the samples of two folders, each of which has its own table."""
+    """Pair the samples of two folders. Each folder has been matched to its prompts separately before."""
     files = [sample.file for sample in base], [sample.file for sample in student]
     known = _known_texts(base), _known_texts(student)
     reading = read_names(files, known, grouped=_has_groups(base) or _has_groups(student))
@@ -132,8 +157,11 @@ def joint_table(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable
 
 
 def paired_before(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable | None:
-    """The joint table of two saved results, by their ids alone. None unless they were paired by name before, with each
-    other or with a third result that both know."""
+    """Return the joint table of two saved results by their ids alone, or None if their names have to be read again.
+
+    The ids suffice if the results were paired by name before, with each other or with a third result. If both were
+    paired before, most prompts of the smaller result need a partner. If only one was, all of them do.
+    """
     was_paired = [_was_paired(base), _was_paired(student)]
     if not any(was_paired) or not all(sample.only_named for sample in (*base, *student)):
         return None
@@ -153,7 +181,10 @@ def _was_paired(samples: Sequence[Sample]) -> bool:
 
 
 def without_common_seed(base: Sequence[Sample], student: Sequence[Sample]) -> list[str]:
-    """The prompts that the two sides made from different noise, if most prompts are like that; else none."""
+    """Return the ids of the prompts for which the two sides have no seed in common.
+
+    The list is empty unless that is so for most of the prompts that both sides have.
+    """
     common_ids = {sample.id for sample in base} & {sample.id for sample in student}
     common_samples = {(sample.id, sample.seed) for sample in base} & {(sample.id, sample.seed) for sample in student}
     disjoint = sorted(common_ids - {id for id, _ in common_samples})
@@ -164,7 +195,7 @@ def without_common_seed(base: Sequence[Sample], student: Sequence[Sample]) -> li
 
 
 def _known_texts(samples: Sequence[Sample]) -> set[str]:
-    """The ids and prompts that a manifest or a suite states."""
+    """Return the ids and prompts that a manifest, a suite or a pattern states for these samples."""
     texts = set()
     for sample in samples:
         texts.update(_stated_texts(sample.id, sample))
@@ -179,7 +210,7 @@ def _stated_texts(id: str, sample: Sample) -> list[str]:
 
 
 def _has_groups(samples: Sequence[Sample]) -> bool:
-    """Whether the folder's own table has several files for a prompt that is known only from the file names."""
+    """Return whether a folder has several files for a prompt that is known only from the file names."""
     files = {(sample.id, sample.file) for sample in samples if sample.only_named}
     return len({id for id, _ in files}) < len(files)
 
@@ -187,7 +218,10 @@ def _has_groups(samples: Sequence[Sample]) -> bool:
 def _units(
     samples: Sequence[Sample], labels: Sequence[Label], reading: NameLabels, keep_ids: bool = True
 ) -> list[Unit]:
-    """The samples by prompt. With `keep_ids`, a unit whose samples agree on an id keeps that id."""
+    """Group the samples into units: by their id if their prompt is known, and otherwise by the label of their name.
+
+    A unit that has exactly the samples of one id keeps that id. If `keep_ids` is false, only a unit of one sample does.
+    """
     label_of = dict(zip(samples, labels, strict=True))
 
     def prompt_of(sample: Sample) -> tuple[bool, str]:
@@ -207,6 +241,7 @@ def _units(
 
 
 def _units_by_id(samples: Sequence[Sample]) -> dict[str, Unit]:
+    """Group the samples into units by the ids that they have. These units have no keys."""
     units = {}
     for id, group in grouped(samples, lambda sample: sample.id).items():
         units[id] = Unit(id, group, [sample.seed if sample.states_seed else None for sample in group], {})
@@ -214,7 +249,10 @@ def _units_by_id(samples: Sequence[Sample]) -> dict[str, Unit]:
 
 
 def _stated_seeds(samples: Sequence[Sample]) -> list[int | None]:
-    """The seeds of a known prompt's samples. ComfyUI's running number is not a seed."""
+    """Return the seeds of a known prompt's samples, with None where nothing states a seed.
+
+    ComfyUI's running number, as in cat_00001_, does not count as a seed.
+    """
     have_counters = all(name_of(sample.file).counted and not sample.by_pattern for sample in samples)
     seeds = []
     for sample in samples:
@@ -224,7 +262,11 @@ def _stated_seeds(samples: Sequence[Sample]) -> list[int | None]:
 
 
 def _keys(id: str, sample: Sample, label: Label, reading: NameLabels) -> dict[str, set[str]]:
-    """A unit's keys for each of WAYS. A stated id or prompt also counts as its name."""
+    """Return a unit's keys for each of WAYS, from its first `sample` and that sample's `label`.
+
+    An empty key fits nothing. A stated id or prompt also counts as a name, so that a folder with a manifest can be
+    paired with a folder without one.
+    """
     prompt = compact(words(sample.prompt))
     keys = {"id and prompt": {f"{id}\n{prompt}" if prompt else ""}, "prompt": {prompt}}
     if sample.only_named:
@@ -247,8 +289,10 @@ def _keys(id: str, sample: Sample, label: Label, reading: NameLabels) -> dict[st
 
 
 def _pair_by_keys(base: Sequence[Unit], student: Sequence[Unit]) -> dict[Pair, str]:
-    """Pair the units that match only each other. Each pair maps to the phrase that tells the user how it was paired;
-    the phrase is empty if that needs no mention."""
+    """Pair the units that fit only each other: first by whole keys, then by short names, and last by cut keys.
+
+    Each pair maps to the phrase that tells the user how it was paired. The phrase is empty if that needs no mention.
+    """
     pairs: dict[Pair, str] = {}
     paired: set[Unit] = set()
     for ways, cut, mention in (WHOLE_WAYS, False, ""), (SHORT_NAMES, False, WITHOUT_ADDED), (WAYS, True, CUT):
@@ -275,8 +319,11 @@ def _exclusive_pairs(base: Sequence[Unit], student: Sequence[Unit], way: str, cu
 
 
 def _pair_twins(base: Sequence[Unit], student: Sequence[Unit], pairs: dict[Pair, str]) -> dict[Pair, str]:
-    """Pairs for the prompts that differ only in case or punctuation, and are not among the `pairs` because one folder
-    adds words to their names."""
+    """Pair twins, which are prompts that differ only in case or punctuation, such as "a cat" and "A cat!".
+
+    Twins are missing from the earlier `pairs` if one folder adds words to their names, because their spellings then
+    differ between the folders. If both sides have equally many twins of a name, these are paired in order.
+    """
     paired = set(chain.from_iterable(pairs))
     twin_pairs: dict[Pair, str] = {}
     for way in SHORT_NAMES:
@@ -290,8 +337,11 @@ def _pair_twins(base: Sequence[Unit], student: Sequence[Unit], pairs: dict[Pair,
 
 
 def _twins(units: Sequence[Unit], paired: Set[Unit], way: str) -> dict[frozenset[str], list[Unit]]:
-    """The unpaired units, grouped by their keys for this `way`. A group counts only if its units are different
-    spellings of one name. The order within a group does not change if the same words are added to all names."""
+    """Return the unpaired units, grouped by their keys for this `way`.
+
+    A group only counts if its units are different spellings of one name. Each group is sorted so that its order does
+    not change if the same words are added to all names.
+    """
     twins = {}
     named = [unit for unit in units if unit.keys["spelling"] and not unit.samples[0].by_pattern]
     for key, group in grouped(named, lambda unit: frozenset(unit.keys[way])).items():
@@ -303,8 +353,10 @@ def _twins(units: Sequence[Unit], paired: Set[Unit], way: str) -> dict[frozenset
 
 
 def _pair_without_folders(base: Sequence[Unit], student: Sequence[Unit]) -> dict[Pair, str]:
-    """Pairs for names that were read by a pattern, if only one side sorts its files into folders. A prompt that is in
-    several folders gets no partner."""
+    """Pair units that were read by a pattern, if only one side sorts its files into folders: "spatial/12" with "12".
+
+    A prompt that is in several folders gets no partner.
+    """
     by_pattern = all(unit.samples[0].by_pattern for unit in (*base, *student))
     base_has_folders = any("/" in unit.id for unit in base)
     student_has_folders = any("/" in unit.id for unit in student)
@@ -324,8 +376,10 @@ def _pair_without_folders(base: Sequence[Unit], student: Sequence[Unit]) -> dict
 
 
 def _fitting(units: Sequence[Unit], others: Sequence[Unit], way: str, cut: bool = False) -> list[Pair]:
-    """All pairs of a unit and one of the `others` that share a key for this way. With `cut`, the unit's key only has to
-    be a prefix of the other's."""
+    """Return all pairs of a unit and one of the `others` that share a key for this way.
+
+    With `cut`, the unit's key has to be the beginning of the other unit's key instead.
+    """
     entries = []
     for other in others:
         entries += [(key, other) for key in other.keys[way]]
@@ -339,7 +393,7 @@ def _fitting(units: Sequence[Unit], others: Sequence[Unit], way: str, cut: bool 
 
 
 def _in_order(units: Sequence[Unit]) -> list[Unit]:
-    """Units whose names differ only in a running number or a time, in the order of that number."""
+    """Sort units whose names differ only in a running number or a time by that number."""
     return sorted(units, key=lambda unit: min(map(counting_order, unit.keys["path"])))
 
 
@@ -372,7 +426,11 @@ def _joined(
     alone: Sequence[Sequence[Unit]],
     readings: Sequence[str] = (),
 ) -> JointTable:
-    """The table of these pairs. Samples that belong together get the same id, and seeds that can be compared."""
+    """Return the joint table for these pairs of units, and for each side's units that are `alone`.
+
+    Both units of a pair get the base's id. If an unpaired unit's id is taken, it gets its side's name, as in "cat
+    (student)".
+    """
     base_table: dict[Sample, Sample] = {}
     student_table: dict[Sample, Sample] = {}
     for base, student in pairs:
@@ -388,8 +446,7 @@ def _joined(
 
 
 def _relabelled(unit: Unit, id: str, partner_seeds: Sequence[int | None] = ()) -> dict[Sample, Sample]:
-    """A unit's samples under a new id. A unit without seeds takes its partner's seeds. If neither has seeds, both
-    number their samples."""
+    """Map each sample of a unit to a copy that has the new `id`, and a seed that can be compared with the partner's."""
     seeds = _comparable_seeds(unit.seeds, partner_seeds)
     table = {}
     for sample, seed, stated_seed in zip(unit.samples, seeds, unit.seeds, strict=False):

@@ -1,13 +1,20 @@
-"""Which file belongs to which prompt, in a folder of media made by another tool. The folder is only read.
+"""Matches a folder's images or videos to the prompts of a suite, whichever tool made them. The folder is only read.
 
-Five ways are tried, in this order:
+running/request.py calls `match` for each folder that the user wants measured, and gets a SampleFolder that is ready for
+scoring. Five ways of matching are tried, in this order:
 
-1. generation.json beside a manifest.jsonl, as `pdmd bench` writes them. They say everything.
-2. manifest.jsonl with id, seed and file of each sample, and optionally the prompt. A row belongs to the suite if its id
-   does and the text, if stated, is the same. If no row does, the manifest has prompts of its own.
-3. The user's pattern, as name_pattern.py reads it. Its {prompt} may be the id or the text of one of the suite's.
-4. File names, as named_prompts.py reads them. A name without a seed gets the suite's.
-5. No prompts: each file is an item of its own, or one of several seeds, by its name (pairing.py).
+1. The folder has a manifest.jsonl and a generation.json, as `pdmd bench` writes them. These files say everything.
+   generation.json is called the folder's record.
+2. The folder has a manifest.jsonl with the id, seed and file of each sample, and optionally its prompt. A row belongs
+   to the suite if the suite has a prompt with that id, and with the same text if the row states one. If no row belongs
+   to the suite, the manifest has its own prompts.
+3. The user gives a pattern with --names (name_pattern.py). Its {prompt} may be the id or the text of a suite's prompt.
+4. The files are named after prompts (named_prompts.py). A name without a seed gets the suite's seed.
+5. No prompt is known. Each file then counts as a separate prompt, unless the names show that several files are seeds of
+   one prompt (pairing.py).
+
+A suite has a set of prompts for each domain: "open" for real models, and others for pdmd's small test worlds. Unless
+the user names the domain, all these sets are tried.
 """
 
 from __future__ import annotations
@@ -37,8 +44,14 @@ LAST_NUMBER = re.compile(r"\d+(?=\D*$)")
 
 @dataclass(frozen=True)
 class Match:
-    """Samples, what they were matched by, and the prompt set that they belong to, if there is one. `left_out` says, by
-    file name, why a file is not a sample. `record` is the folder's generation.json, if it has one."""
+    """The outcome of one way of matching a folder's files to prompts.
+
+    domain    the domain of the prompts; NO_PROMPTS if no prompt is known
+    how       the way in words, such as "by manifest"
+    prompts   the prompt set that the samples belong to; None if they were not matched to a prompt set
+    left_out  why a file is not a sample, by file name
+    record    the content of the folder's generation.json; empty if there is none
+    """
 
     samples: Sequence[Sample]
     domain: str
@@ -58,13 +71,17 @@ def match(
     others: Sequence[Path] = (),
     pattern: NamePattern | None = None,
 ) -> SampleFolder:
-    """Match a folder to the first `limit` prompts of a suite for a domain, or of the user's own prompt `file`. `alone`
-    is true if the folder is not compared with another one. Files inside the `others`, which are folders that are
-    measured too, are skipped. `pattern` says how the files are named.
+    """Match a folder's files to the prompts of a suite, and return the folder ready for scoring.
 
-    `domain` defaults to the domain that most files belong to, by manifest or name, and to "open" in a tie. Raises
-    UserError for a folder without media, a damaged manifest, an unknown domain, and a folder that according to its
-    record shows other prompts.
+    file     the user's prompt file, which replaces the suite's prompts
+    limit    only this many prompts count, from the first on
+    domain   whose prompts to use. The default is the domain that most files belong to, and "open" in a tie
+    alone    whether the folder is measured without being compared with another folder
+    others   the folders that are measured too. If one lies inside this folder, its files are skipped
+    pattern  how the files are named, from --names
+
+    Raises UserError for a folder without media, a damaged manifest, an unknown domain, and a folder whose record names
+    other prompts.
     """
     if not folder.is_dir():
         raise UserError(f"{folder}: there is no such folder")
@@ -96,14 +113,16 @@ def match(
 
 
 def _expected_ids(prompts: PromptSet, present: Set[str]) -> list[str]:
-    """The prompts that should have a sample. A list may repeat a prompt, or have several captions for one file; then a
-    sample for one of them is enough."""
+    """Return the ids of the prompts that should have a sample. `present` are the ids that have one.
+
+    A list may repeat a prompt, or have several captions for one file. A sample for one of these prompts is then enough.
+    """
     covered = {prompt.file or prompt.text for prompt in prompts.prompts if prompt.id in present}
     return [p.id for p in prompts.prompts if p.id in present or (p.file or p.text) not in covered]
 
 
 def how_matched(media: SampleFolder) -> str:
-    """One line for the log: how many files belong to how many prompts, and how they were matched."""
+    """Return a line for the log that says how many files belong to how many prompts, and how they were matched."""
     files = len(media.samples)
     if media.domain == NO_PROMPTS:
         together = f"grouped by name into {media.prompts}" if media.prompts < files else "each is measured by itself"
@@ -123,7 +142,7 @@ def _match_folder(
     others: Sequence[Path],
     pattern: NamePattern | None,
 ) -> Match:
-    """The samples of a folder, by its record, its manifest, or the names of its files."""
+    """Try the five ways of the module's docstring in order. The arguments are those of `match`."""
     domains = [domain] if domain else sorted(suite.prompt_files, key=lambda name: name != "open")  # "open" first
     prompt_sets = [load_prompts(suite, name, file) for name in domains if name != NO_PROMPTS]
 
@@ -182,7 +201,7 @@ def _unmatched_list_error(
 
 
 def _files_beside(folder: Path, others: Sequence[Path]) -> list[str]:
-    """The names of the files in the other folders, but not in this one."""
+    """Return the names of the files in the other folders. Files that are inside this folder too are left out."""
     this_folder = folder.resolve()
     other_folders = {other.resolve() for other in others}
     other_folders.discard(this_folder)
@@ -197,7 +216,7 @@ def _domain(record: Mapping[str, Any]) -> str:
 
 
 def _check_record(folder: Path, record: Mapping[str, Any], suite: Suite, file: Path | None, domain: str | None) -> None:
-    """Raises UserError if a folder's own record names another suite, domain or prompt file than was asked for."""
+    """Raise UserError if a folder's record names another suite, domain or prompt file than the user has asked for."""
     name = record.get("suite", {}).get("name", suite.name)
     if name != suite.name:
         raise UserError(f"--media {folder}: its generation.json names suite {name!r}, not {suite.name!r}")
@@ -208,7 +227,11 @@ def _check_record(folder: Path, record: Mapping[str, Any], suite: Suite, file: P
 
 
 def _record(folder: Path, suite: Suite, matched: Match) -> dict[str, Any]:
-    """What a result says of the samples: the folder's own record, or the suite and its prompts."""
+    """Return what a result stores about the origin of the samples.
+
+    That is the folder's generation.json if it has one, and otherwise the suite and its prompts. In both cases the entry
+    "model" describes the folder.
+    """
     name = readable_name(folder.resolve().name)
     path = readable_name(str(folder.resolve()))
     model = {"name": name, "kind": "media", "path": path, "domain": matched.domain, "matched": matched.how}
@@ -221,8 +244,10 @@ def _record(folder: Path, suite: Suite, matched: Match) -> dict[str, Any]:
 
 
 def _once_each(samples: Sequence[Sample]) -> tuple[list[Sample], dict[str, str]]:
-    """One sample for each id and seed, and the refused files with the reason. If a seed occurs twice, there is no way
-    to know which file counts."""
+    """Return the first sample for each id and seed, and the reason for each of these files that is refused.
+
+    A file is refused if other files have the same id and seed, since there is no way to know which of them counts.
+    """
     files = grouped(samples, lambda sample: (sample.id, sample.seed))
     refused = {}
     for (_, seed), same in files.items():
@@ -233,8 +258,10 @@ def _once_each(samples: Sequence[Sample]) -> tuple[list[Sample], dict[str, str]]
 
 
 def _match_rows(rows: Sequence[Sample], prompt_sets: Sequence[PromptSet], limit: int | None, domain: str) -> Match:
-    """A manifest's rows as samples of the prompt set that most of them belong to. If none does, the rows have prompts
-    of their own, which belong to `domain`."""
+    """Match a manifest's rows to the prompt set that most of them belong to.
+
+    If no row belongs to any set, the rows keep the prompts that they state, and these count as prompts of `domain`.
+    """
     best = _largest([_rows_in_set(rows, prompts) for prompts in prompt_sets], limit)
     if best:
         return best
@@ -266,8 +293,10 @@ def _match_pattern(
     limit: int | None,
     is_users_list: bool,
 ) -> Match:
-    """The files that fit a pattern, as samples of the prompt set that most of them name, or else of unknown prompts.
-    Only in the user's own list may a number be a prompt's line. Raises UserError unless most files fit."""
+    """Read the files by the user's pattern, and match them to the prompt set that most of them name.
+
+    If there is no such set, the samples have no known prompts. Raises UserError unless most files fit the pattern.
+    """
     readings = {str(file): pattern.read(str(file)) for file in files}
     fitting = {file: reading for file, reading in readings.items() if reading}
     unfitting = [file for file in readings if file not in fitting]
@@ -309,8 +338,10 @@ def _look_up_texts(texts: Mapping[str, str], prompts: PromptSet, is_users_list: 
 
 
 def _largest(matches: Sequence[Match], limit: int | None) -> Match | None:
-    """Cut each match to the first `limit` prompts, and return the match with the most samples left; None if no match
-    has any."""
+    """Cut each match to the first `limit` prompts, and return the match with the most samples left.
+
+    The earlier match wins a tie. The result is None if no match has any samples left.
+    """
     limited = []
     for match in matches:
         assert match.prompts
@@ -325,7 +356,10 @@ def _largest(matches: Sequence[Match], limit: int | None) -> Match | None:
 
 
 def match_names(files: Sequence[PurePosixPath], prompts: PromptSet, others: Sequence[str] = ()) -> Match:
-    """Files as samples of the prompts that they are named after; there may be none."""
+    """Match files to the prompts that they are named after. The match may have no samples.
+
+    `others` are the files of the folder to compare with. A name that states no seed gets the seed 0 for now.
+    """
     named = named_after([str(file) for file in files], prompts.prompts, others)
     samples = []
     left_out = {}
@@ -348,8 +382,10 @@ def match_names(files: Sequence[PurePosixPath], prompts: PromptSet, others: Sequ
 
 
 def _with_seeds(matched: Match, suite: Suite) -> Iterator[Sample]:
-    """The samples, with the suite's seeds where their names state none. Names with a time or an id get consecutive
-    seeds."""
+    """Yield the samples of a match. A sample whose name states no seed gets the suite's first seed for its prompt.
+
+    Names with a time or a random id may be several samples of one prompt, so they get consecutive seeds.
+    """
     assert matched.prompts
     next_seed = {prompt.id: suite.seeds_of(prompt)[0] for prompt in matched.prompts.prompts}
     names = names_of([sample.file for sample in matched.samples])

@@ -1,4 +1,8 @@
-"""Look things up by a text, or by its beginning, since tools cut long prompts to fit a file's name."""
+"""An index that looks items up by a text, or by the beginning of a text.
+
+named_prompts.py uses it to find the prompt that a file is named after, and pairing.py to find a file with the same name
+in another folder. Both need the lookup by a beginning, because tools cut long prompts to fit them into a file name.
+"""
 
 from __future__ import annotations
 
@@ -9,14 +13,15 @@ from typing import Generic, TypeVar
 
 T = TypeVar("T", bound=Hashable)
 
-#: A key with fewer letters and digits is not the beginning of a prompt that was cut.
+#: A key needs this many letters and digits to count as the beginning of a prompt that was cut.
 CUT_LENGTH = 20
-#: At most this many items are returned. Callers only need to know that there are several.
+#: A text keeps at most this many items, and a lookup tries at most this many texts. Callers only need to know that
+#: there are several matches.
 MAX_MATCHES = 8
 
 
 class TextIndex(Generic[T]):
-    """Items by their text. Several items may have the same text."""
+    """An index of (text, item) entries. Several items may have the same text. Empty texts are skipped."""
 
     def __init__(self, entries: Iterable[tuple[str, T]]) -> None:
         self._items: dict[str, list[T]] = {}
@@ -35,7 +40,7 @@ class TextIndex(Generic[T]):
         return self._items.get(key, [])
 
     def starting_with(self, key: str) -> list[T]:
-        """The items whose text is longer than the key and starts with it."""
+        """Return the items whose text starts with the key and is longer than the key. A short key finds nothing."""
         if len(key) < CUT_LENGTH:
             return []
         first = bisect_right(self._sorted_texts, key)
