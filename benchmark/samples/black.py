@@ -15,7 +15,8 @@ BLACK_LEVELS = "0", "1", "2"
 def is_black(statistics: Mapping[str, Any]) -> bool:
     """Whether a sample is black, by its statistics or its row of items.csv."""
     is_blank = set(statistics.get("look", "")) == {"0"}
-    return is_blank and str(statistics.get("light")).partition(".")[0] in BLACK_LEVELS
+    whole_grey_level = str(statistics.get("light")).partition(".")[0]  # `light` may be a number, a text or missing
+    return is_blank and whole_grey_level in BLACK_LEVELS
 
 
 def is_black_image(row: Mapping[str, str]) -> bool:

@@ -26,7 +26,7 @@ from pdmd.teachers.sources.run_layout import names_checkpoint
 from .frame_format import FrameFormat, frame_format
 
 WITH_SOUND = "-audio"  # ComfyUI's VideoHelperSuite adds it to a clip's name for a second copy that has sound
-OF_A_MODEL = ("model_index.json", "student.json", "metrics.jsonl")  # files that show a pipeline, a student or a run
+MODEL_FILES = ("model_index.json", "student.json", "metrics.jsonl")  # files that show a pipeline, a student or a run
 
 
 @dataclass(frozen=True)
@@ -47,11 +47,12 @@ def media_files(folder: Path, images: bool, others: Collection[Path] = ()) -> Fo
     if not images and _is_one_clip(folder):
         return FolderFiles([PurePosixPath(".")], {})
     kinds, unusable = _classify(folder, images, others)
-    files, left_out = [], {_name(path, folder): reason for path, reason in unusable.items()}
+    files = []
+    left_out = {_relative_name(path, folder): reason for path, reason in unusable.items()}
     for path in _candidates(kinds, images):
-        file = _name(path, folder)
-        if copy := _copy_of(path, kinds.keys()):
-            left_out[file] = copy
+        file = _relative_name(path, folder)
+        if reason := _why_a_duplicate(path, kinds.keys()):
+            left_out[file] = reason
         elif not images and kinds[path] == "image" and path.suffix.lower() != STILL_CLIPS:
             left_out[file] = "is a single image"
         else:
@@ -66,15 +67,19 @@ def _classify(folder: Path, images: bool, others: Collection[Path]) -> tuple[dic
     kinds: dict[Path, Kind] = {}
     unusable: dict[Path, str] = {}
     skipped = {_identity(other) for other in others if other.is_dir()} - {_identity(folder)}
-    for path in sorted(_walk(folder, unusable, not images, skipped)):
+    for path in sorted(_walk(folder, unusable, clips=not images, seen=skipped)):
         if reason := _why_unusable(path):
             unusable[path] = reason
-        elif (kind := kind_of(path)) == "unknown":
+            continue
+        kind = kind_of(path)
+        if kind == "unknown":
             unusable[path] = "is neither an image nor a video that can be read"
         else:
             kinds[path] = kind
-    if any(kind == "video" and not path.is_dir() for path, kind in kinds.items()):
-        for path in [path for path in kinds if path.is_dir()]:
+    has_video_files = any(kind == "video" and not path.is_dir() for path, kind in kinds.items())
+    if has_video_files:
+        frame_folders = [path for path in kinds if path.is_dir()]
+        for path in frame_folders:
             unusable[path] = "holds frames, beside videos"
             del kinds[path]
     return kinds, unusable
@@ -83,15 +88,17 @@ def _classify(folder: Path, images: bool, others: Collection[Path]) -> tuple[dic
 def _candidates(kinds: dict[Path, Kind], images: bool) -> list[Path]:
     """The images, or else the videos. A still image counts with the videos if its format is that of an animated one."""
     stills = [path for path, kind in kinds.items() if kind == "image"]
-    animated = {path.suffix.lower() for path, kind in kinds.items() if kind == "video"} - VIDEOS
+    if images:
+        return stills
     videos = [path for path, kind in kinds.items() if kind == "video"]
-    return stills if images else sorted([*videos, *(path for path in stills if path.suffix.lower() in animated)])
+    animated_formats = {path.suffix.lower() for path in videos} - VIDEOS
+    return sorted(videos + [path for path in stills if path.suffix.lower() in animated_formats])
 
 
 def _why_no_files(folder: Path, images: bool, kinds: Collection[Kind], left_out: dict[str, str]) -> str:
     """The error for a folder that has no usable file of the wanted kind."""
     wanted, other_kind = ("image", "video") if images else ("video", "image")
-    if any((folder / file).is_file() for file in OF_A_MODEL) or names_checkpoint(str(folder)):
+    if any((folder / file).is_file() for file in MODEL_FILES) or names_checkpoint(str(folder)):
         return f"{folder} is a model, and has no {wanted}; measure it with pdmd bench --model"
     if results := sorted(file.parent.name for file in folder.glob("*/result.json")):
         return f"{folder} has no {wanted}, only results such as {results[0]}; name the folder of the samples"
@@ -109,8 +116,12 @@ def _why_no_files(folder: Path, images: bool, kinds: Collection[Kind], left_out:
 
 def has_videos(folder: Path) -> bool:
     """Whether there is a video in a folder or its subfolders."""
-    clips = (path for path in _walk(folder, {}, clips=True) if kind_of(path) == "video")
-    return _is_one_clip(folder) or any(path.is_file() or is_named_as_frame(frame_files(path)[0]) for path in clips)
+    if _is_one_clip(folder):
+        return True
+    for path in _walk(folder, {}, clips=True):
+        if kind_of(path) == "video" and (path.is_file() or is_named_as_frame(frame_files(path)[0])):
+            return True
+    return False
 
 
 def has_images(folder: Path) -> bool:
@@ -139,7 +150,7 @@ def has_numbered_folders(folder: Path) -> bool:
     return any(path.is_dir() for path in _walk(folder, {}, clips=True))
 
 
-def _name(path: Path, folder: Path) -> str:
+def _relative_name(path: Path, folder: Path) -> str:
     return readable_name(path.relative_to(folder).as_posix())
 
 
@@ -186,26 +197,32 @@ def _why_unusable(path: Path) -> str | None:
     return LFS_PROBLEM if is_pointer(path) else None
 
 
-def _copy_of(path: Path, others: Collection[Path]) -> str | None:
-    """Which other clip this file duplicates, in words; None if there is none. Many tools also write a GIF, or a second
-    file with sound."""
+def _why_a_duplicate(path: Path, others: Collection[Path]) -> str | None:
+    """Return which of the `others` a file duplicates, such as "is cat.mp4 as a GIF"; None if it is no duplicate.
+
+    Many tools write a clip twice, the second time as a GIF or with sound.
+    """
     silent = path.with_name(path.stem.removesuffix(WITH_SOUND) + path.suffix)
     if silent != path and silent in others:
         return f"is {silent.name} with sound"
-    same = [path.with_suffix(ending) for ending in sorted(VIDEOS - {".gif"})] if path.suffix.lower() == ".gif" else []
-    return next((f"is {clip.name} as a GIF" for clip in same if clip in others), None)
+    if path.suffix.lower() == ".gif":
+        for ending in sorted(VIDEOS - {".gif"}):
+            clip = path.with_suffix(ending)
+            if clip in others:
+                return f"is {clip.name} as a GIF"
+    return None
 
 
 def format_in(folder: Path, moving: bool, file: str) -> FrameFormat | None:
     """The format of a file that is not measured yet; None if it cannot be read. `moving` is true if a suite of clips
     will read it."""
 
-    def look(clip: Clip) -> FrameFormat:
+    def read_format(clip: Clip) -> FrameFormat:
         height, width, _ = next(iter(clip)).shape
         rate = "" if clip.still else str(clip.fps or "")
         return frame_format(width, height, rate, file, len(clip))
 
     try:
-        return read_through(path_inside(folder, file), look, moving)
+        return read_through(path_inside(folder, file), read_format, moving)
     except UserError:
         return None

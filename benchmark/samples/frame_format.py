@@ -12,7 +12,7 @@ import shlex
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
-from itertools import chain, count
+from itertools import chain
 from pathlib import Path
 
 from pdmd.media import Size
@@ -59,13 +59,15 @@ class FrameFormat:
 
     def matches(self, other: FrameFormat) -> bool:
         """Whether two samples have the same size, and the same frame rate if both state one."""
-        if self.size != other.size or self.fps is None or other.fps is None:
-            return self.size == other.size
-        if self.gif != other.gif:
-            gif, exact = (self.fps, other.fps) if self.gif else (other.fps, self.fps)
-            duration = 100 / exact if 1 <= exact <= 100 else 1  # in 1/100 s, which programs round or truncate
-            return any(nearly(gif, rate) for rate in (exact, 100 / int(duration), 100 / round(duration)))
-        return nearly(self.fps, other.fps)
+        if self.size != other.size:
+            return False
+        if self.fps is None or other.fps is None:
+            return True
+        if self.gif == other.gif:
+            return nearly(self.fps, other.fps)
+        gif_fps, exact_fps = (self.fps, other.fps) if self.gif else (other.fps, self.fps)
+        duration = 100 / exact_fps if 1 <= exact_fps <= 100 else 1  # in 1/100 s, which programs round or truncate
+        return any(nearly(gif_fps, rate) for rate in (exact_fps, 100 / int(duration), 100 / round(duration)))
 
 
 #: The format of a sample, by its file's name; None if it cannot be read.
@@ -90,38 +92,73 @@ def how_to_match(pairs: FormatPairs, folders: Sequence[Path]) -> str:
         return "convert all samples to one size and frame rate"
     if all(base.downscales_to(student) or student.downscales_to(base) for base, student in differing):
         return "add --downscale to measure both at the smaller size"
-    size, fps, goal, options = _common_format([*chain(*pairs)], differing)
-    unused = next(name for name in map("converted-{}".format, count(1)) if not os.path.lexists(name))
-    compared, commands = [os.path.realpath(folder).removeprefix(os.getcwd() + os.sep) for folder in folders], {}
-    for side, samples in enumerate(zip(*pairs, strict=True)):
-        if not all(sample.fits(FrameFormat(size or sample.size, fps)) for sample in samples):
-            source, compared[side] = compared[side], f"{unused}/{('base', 'student')[side]}"
-            commands[source] = _ffmpeg_loop(source, compared[side], samples, options)
-    advice = f"convert {' and '.join(commands)} to {goal}, then compare {' with '.join(compared)}"
+
+    conversion = _conversion(list(chain.from_iterable(pairs)), differing)
+    new_parent = _unused_folder_name()
+    to_compare = [os.path.realpath(folder).removeprefix(os.getcwd() + os.sep) for folder in folders]
+    samples_by_side = {"base": [base for base, _ in pairs], "student": [student for _, student in pairs]}
+    commands = {}  # by the folder that they convert
+    for index, (side, samples) in enumerate(samples_by_side.items()):
+        if all(sample.fits(FrameFormat(conversion.size or sample.size, conversion.fps)) for sample in samples):
+            continue
+        source = to_compare[index]
+        to_compare[index] = f"{new_parent}/{side}"
+        commands[source] = _ffmpeg_loop(source, to_compare[index], samples, conversion.ffmpeg_options)
+    advice = f"convert {' and '.join(commands)} to {conversion.in_words}, then compare {' with '.join(to_compare)}"
     return f"{advice}. To convert, run: {'; '.join(commands.values())}" if all(commands.values()) else advice
 
 
-def _common_format(samples: Sequence[FrameFormat], differing: FormatPairs) -> tuple[str, float | None, str, str]:
-    """The size and the frame rate that all samples can reach, each only if pairs differ in it; then the same in words,
-    and as ffmpeg's options. No frame is enlarged or repeated, since that would fail a sound model."""
-    size, fps, goals, stated_rate, filters = "", None, [], "", []
+def _unused_folder_name() -> str:
+    """Return the first of converted-1, converted-2 and so on that does not exist in the working directory."""
+    number = 1
+    while os.path.lexists(f"converted-{number}"):
+        number += 1
+    return f"converted-{number}"
+
+
+@dataclass(frozen=True)
+class _Conversion:
+    """A format that all samples can reach. `size` is empty, and `fps` is None, if the samples agree in it already."""
+
+    size: str
+    fps: float | None
+    in_words: str
+    ffmpeg_options: str
+
+
+def _conversion(samples: Sequence[FrameFormat], differing: FormatPairs) -> _Conversion:
+    """Choose the size and the frame rate to convert all `samples` to, given the pairs that differ.
+
+    No frame is enlarged or repeated, since that would make a sound model fail the comparison.
+    """
+    size = ""
+    fps = None
+    goals = []
+    rate_option = ""
+    filters = []
     if any(base.size != student.size for base, student in differing):
-        width, height = (min(sample.pixels[axis] for sample in samples) // 2 * 2 for axis in (0, 1))  # even, for H.264
+        width = min(sample.pixels[0] for sample in samples) // 2 * 2  # even, for H.264
+        height = min(sample.pixels[1] for sample in samples) // 2 * 2
         size = size_in_words((width, height))
         goals.append(f"{size} (scale down and crop)")
         filters += [f"scale={size}:flags=lanczos:force_original_aspect_ratio=increase", f"crop={width}:{height}"]
-    if other_rates := [(base, new) for base, new in differing if not replace(base, size=new.size).fits(new)]:
+
+    other_rates = [(base, student) for base, student in differing if not replace(base, size=student.size).fits(student)]
+    if other_rates:
         rates = {sample.fps for sample in samples if sample.fps}
-        fps = min(rates)
-        if all(nearly(base.frames, student.frames, apart=1) for base, student in other_rates):
+        have_same_lengths = all(nearly(base.frames, student.frames, apart=1) for base, student in other_rates)
+        if have_same_lengths:  # so the files probably just state different rates
+            fps = min(rates)
             otherwise = f"if the models really make other frame rates, replace -r with the filter fps={fps:.5g}"
             goals.append(f"{fps:.5g} fps (keep every frame, and change only the stated frame rate; {otherwise})")
-            stated_rate = f"-r {fps:.5g} "
+            rate_option = f"-r {fps:.5g} "
         else:
             fps, how = _lower_rate(rates)
             goals.append(f"{fps:.5g} fps ({how})")
             filters.append(f"fps={fps:.5g}:eof_action=pass")  # or rounding drops one side's last frame
-    return size, fps, " and ".join(goals), f'{stated_rate}-i "$f"' + (f" -vf {','.join(filters)}" if filters else "")
+
+    filter_option = f" -vf {','.join(filters)}" if filters else ""
+    return _Conversion(size, fps, " and ".join(goals), f'{rate_option}-i "$f"{filter_option}')
 
 
 def _lower_rate(rates: Set[float]) -> tuple[float, str]:
@@ -138,17 +175,26 @@ def _lower_rate(rates: Set[float]) -> tuple[float, str]:
 def _ffmpeg_loop(folder: str, new_folder: str, samples: Sequence[FrameFormat], options: str) -> str:
     """A shell command that writes lossless copies of the samples, and overwrites nothing. Empty if the files are gone,
     or if ffmpeg cannot read them, as with folders of frames and animated WebP."""
-    files, are_images = [Path(sample.file) for sample in samples], all(sample.frames == 1 for sample in samples)
-    if not all(f.suffix.lower() in (IMAGES if are_images else VIDEOS) and (folder / f).is_file() for f in files):
+    files = [Path(sample.file) for sample in samples]
+    are_images = all(sample.frames == 1 for sample in samples)
+    readable_endings = IMAGES if are_images else VIDEOS
+    if not all(file.suffix.lower() in readable_endings and (folder / file).is_file() for file in files):
         return ""
-    patterns = " ".join(sorted({f"./{'*/' * (len(file.parts) - 1)}*{file.suffix}" for file in files}))
+    patterns = " ".join(sorted({_glob_for(file) for file in files}))
     suffix, encoding = (".png", "-update 1") if are_images else (".mp4", "-an -crf 0 -preset ultrafast")
     output = f'{encoding} "$to/${{f%.*}}{suffix}"'
     loop = f'for f in {patterns}; do mkdir -p "$to/${{f%/*}}"; ffmpeg -n -v error {options} {output}; done'
-    if Path(folder, "manifest.jsonl").is_file():  # it pairs the files, but the copies have other checksums and endings
+    if Path(folder, "manifest.jsonl").is_file():
+        # The manifest pairs the files, so it is copied too. But the copies have other checksums and endings.
         edits = rf's/"sha256"/"source_sha256"/; s/("file": *"[^"]*)[.][^."]*"/\1{suffix}"/'
         loop = f'mkdir -p "$to" && sed -E {shlex.quote(edits)} manifest.jsonl >"$to/manifest.jsonl" && {loop}'
     return f"(to=$PWD/{new_folder}; cd {shlex.quote(os.path.join('.', folder))} && {loop})"
+
+
+def _glob_for(file: Path) -> str:
+    """Return a shell pattern for all files at the same depth with the same ending: cats/1.mp4 gives ./*/*.mp4."""
+    folders = "*/" * (len(file.parts) - 1)
+    return f"./{folders}*{file.suffix}"
 
 
 def same_formats(clips: Set[FrameFormat], others: Set[FrameFormat]) -> bool:
@@ -186,7 +232,9 @@ def size_of(row: Mapping[str, str]) -> Size:
 def nearly(value: object, other: object, apart: float = 0) -> bool:
     """Whether two numbers, or fractions as text, are the same within 1 %, or differ by at most `apart`."""
     a, b = _number(str(value)), _number(str(other))
-    return value == other if a is None or b is None else abs(a - b) <= max(apart, RATE_TOLERANCE * abs(b))
+    if a is None or b is None:
+        return value == other
+    return abs(a - b) <= max(apart, RATE_TOLERANCE * abs(b))
 
 
 def _number(text: str) -> float | None:
@@ -201,8 +249,9 @@ def usual_format(formats: Iterable[FrameFormat]) -> FrameFormat:
     """The format that most of the samples fit; the earlier one if two are equally common."""
     counts = Counter(formats)
 
-    def fitting(usual: FrameFormat) -> int:
-        rated = usual.fps is not None
-        return sum(n for other, n in counts.items() if other.fits(usual) and (rated or other.fps is None))
+    def samples_that_fit(candidate: FrameFormat) -> int:
+        # A format without a frame rate fits every rate, so only the samples without a rate count for it.
+        has_rate = candidate.fps is not None
+        return sum(n for other, n in counts.items() if other.fits(candidate) and (has_rate or other.fps is None))
 
-    return max(counts, key=fitting)
+    return max(counts, key=samples_that_fit)

@@ -20,13 +20,18 @@ T = TypeVar("T")
 K = TypeVar("K", bound=Hashable)
 
 SHA256 = re.compile("[0-9a-f]{64}")
-MANIFEST, NAME = "manifest", "file name"  # why a sample belongs to its prompt; other reasons are prompts in its name
-PATTERN = "pattern"  # of --names
-PAIRED = "file name, paired with another folder's"  # its id is then the same in both
-NO_SEED = ", without a seed"  # ends the reason if nothing states the seed
 
-MAX_DAMAGED_SHARE = 0.05  # of another tool's samples; if more are damaged, a comparison fails
-ROWS_TRIED = 20  # to find the folder that a manifest's paths are relative to
+#: The values of `Sample.why`, which says how a file was matched to its prompt. A file that is named after a known
+#: prompt has "prompt id" or "prompt text" instead.
+MANIFEST, NAME = "manifest", "file name"
+PATTERN = "pattern"  # the pattern of --names
+PAIRED = "file name, paired with another folder's"  # the sample's id is then the same in both folders
+NO_SEED = ", without a seed"  # is appended if nothing states the seed
+
+#: A comparison fails if more than this share of another tool's samples are damaged.
+MAX_DAMAGED_SHARE = 0.05
+#: This many rows are tried in the search for the folder that a manifest's paths are relative to.
+ROWS_TRIED = 20
 
 
 class NotASample(str):
@@ -81,45 +86,65 @@ def read_manifest(path: Path, torn_tail: bool = False) -> list[Sample]:
         lines = list(io.StringIO(decode(path.read_bytes())))
     except (OSError, ValueError) as error:
         raise UserError(f"cannot read the manifest {path}: {error}") from None
+    if torn_tail and lines and not lines[-1].endswith("\n"):
+        lines.pop()
+
     samples: list[Sample] = []
-    foreign: list[int] = []  # lines without a check, as other tools write them
-    for i, text in enumerate(lines, start=1):
-        if torn_tail and i == len(lines) and not text.endswith("\n"):
-            break
+    unchecked_lines: list[int] = []  # the numbers of the lines without a checksum, as other tools write them
+    for number, text in enumerate(lines, start=1):
         if not text.strip():
             continue
-        try:
-            row = parse_json(text)
-        except ValueError as error:
-            row = error
-        if not isinstance(row, dict):
-            cause = f" ({row.msg}, column {row.colno})" if isinstance(row, json.JSONDecodeError) else ""
-            advice = "write one JSON object on each line, without commas between them or brackets around them"
-            raise UserError(f"{path}, line {i}: not a manifest line{cause}; {advice}")
-        try:
-            checked = {*FIELDS, "check"} == row.keys()  # else another tool wrote it
-            row = {name: row.get(name) for name in FIELDS}
-            if not checked:
-                row |= {
-                    "id": str(row["id"]) if type(row["id"]) is int else row["id"],
-                    "seed": _as_integer(row["seed"]),
-                    "identity": None,
-                }
-                row["sha256"] = row["sha256"] if SHA256.fullmatch(str(row["sha256"])) else None
-            sample = Sample(**row | {"prompt": row["prompt"] or ""})
-            types = ((sample.id, str), (sample.prompt, str), (sample.seed, int), (sample.file, str))
-            valid = all(isinstance(value, kind) for value, kind in types)
-        except (ValueError, AttributeError, TypeError):
-            valid = False
-        if not valid:
-            raise UserError(f"{path}, line {i}: not a manifest line; it needs id, prompt, seed and file")
-        if checked and text.strip() != line(sample).strip():
-            raise _damaged(path, i)
-        foreign += [] if checked else [i]
+        row = _parse_line(text, path, number)
+        is_by_pdmd = row.keys() == {*FIELDS, "check"}
+        sample = _sample_from(row, is_by_pdmd)
+        if sample is None:
+            raise UserError(f"{path}, line {number}: not a manifest line; it needs id, prompt, seed and file")
+        if not is_by_pdmd:
+            unchecked_lines.append(number)
+        elif text.strip() != line(sample).strip():
+            raise _damaged(path, number)
         samples.append(sample)
-    if foreign and len(foreign) < len(samples):  # the other lines are ours
-        raise _damaged(path, foreign[0])
+    if 0 < len(unchecked_lines) < len(samples):  # pdmd wrote the other lines, so these lines are damaged
+        raise _damaged(path, unchecked_lines[0])
     return samples
+
+
+def _parse_line(text: str, path: Path, number: int) -> dict[str, Any]:
+    """Return the JSON object in a line. Raises UserError, naming the file and the line's `number`, if it has none."""
+    cause = ""
+    try:
+        row = parse_json(text)
+        if isinstance(row, dict):
+            return row
+    except ValueError as error:
+        if isinstance(error, json.JSONDecodeError):
+            cause = f" ({error.msg}, column {error.colno})"
+    advice = "write one JSON object on each line, without commas between them or brackets around them"
+    raise UserError(f"{path}, line {number}: not a manifest line{cause}; {advice}")
+
+
+def _sample_from(row: dict[str, Any], is_by_pdmd: bool) -> Sample | None:
+    """Return the sample that a line's object describes, or None if a field is missing or has the wrong type."""
+    values: dict[str, Any] = {name: row.get(name) for name in FIELDS}
+    values["prompt"] = values["prompt"] or ""
+    if not is_by_pdmd:
+        try:
+            values = _in_our_types(values)
+        except (ValueError, AttributeError, TypeError):
+            return None
+    types = {"id": str, "prompt": str, "seed": int, "file": str}
+    is_valid = all(isinstance(values[name], kind) for name, kind in types.items())
+    return Sample(**values) if is_valid else None
+
+
+def _in_our_types(values: dict[str, Any]) -> dict[str, Any]:
+    """Return another tool's fields with the id as text, an integer seed, no identity, and only a valid sha256."""
+    return values | {
+        "id": str(values["id"]) if type(values["id"]) is int else values["id"],
+        "seed": _as_integer(values["seed"]),
+        "identity": None,
+        "sha256": values["sha256"] if SHA256.fullmatch(str(values["sha256"])) else None,
+    }
 
 
 def is_foreign(path: Path) -> bool:
@@ -139,7 +164,9 @@ def _as_integer(value: Any) -> Any:
     """A seed as an integer, if it is one. Spreadsheet programs write 3.0 or "3"."""
     if isinstance(value, str) and value.isdecimal():
         return int(value)
-    return int(float(value)) if isinstance(value, (str, float)) and float(value).is_integer() else value
+    if isinstance(value, (str, float)) and float(value).is_integer():
+        return int(float(value))
+    return value
 
 
 def relative(folder: Path, rows: Sequence[Sample]) -> list[Sample]:
@@ -148,24 +175,38 @@ def relative(folder: Path, rows: Sequence[Sample]) -> list[Sample]:
     The tool may write absolute paths, paths relative to its working directory, or Windows paths. If none of the files
     is found, the folder was moved or the paths start elsewhere, so their leading folders are stripped.
     """
-
-    def below(above: Path | PurePosixPath, file: str) -> str:
-        path = PurePosixPath(file)
-        return str(path.relative_to(above)) if path.is_relative_to(above) else file
-
-    files = [row.file for row in rows]  # a backslash may also be part of a name
-    files = [file if "\\" not in file or is_file(folder, file) else file.replace("\\", "/") for file in files]
-    files = [below(folder.resolve(), file) for file in files]
+    files = []
+    for row in rows:
+        file = row.file
+        if "\\" in file and not is_file(folder, file):  # a backslash may also be part of a name
+            file = file.replace("\\", "/")
+        files.append(_without_prefix(file, folder.resolve()))
     if not any(is_file(folder, file) for file in files):
-        for file in files[:ROWS_TRIED]:
-            if PurePosixPath(file).is_absolute() and os.path.exists(file):
-                break  # it is another folder's
-            parts = PurePosixPath(file).parts
-            tails = (parts[i:] for i in range(1, len(parts)))
-            if tail := next((tail for tail in tails if is_file(folder, str(PurePosixPath(*tail)))), None):
-                files = [below(PurePosixPath(*parts[: -len(tail)]), file) for file in files]
-                break
+        prefix = _stale_prefix(folder, files)
+        if prefix is not None:
+            files = [_without_prefix(file, prefix) for file in files]
     return [replace(row, file=file) for row, file in zip(rows, files, strict=True)]
+
+
+def _without_prefix(file: str, prefix: Path | PurePosixPath) -> str:
+    """Return a path relative to the folder `prefix`. A path outside that folder is returned as it is."""
+    path = PurePosixPath(file)
+    return str(path.relative_to(prefix)) if path.is_relative_to(prefix) else file
+
+
+def _stale_prefix(folder: Path, files: Sequence[str]) -> PurePosixPath | None:
+    """Return the leading folders without which one of the first paths leads to a file in `folder`, or None.
+
+    For example, "runs/7/clips/fox.mp4" gives "runs/7" if the folder has clips/fox.mp4.
+    """
+    for file in files[:ROWS_TRIED]:
+        if PurePosixPath(file).is_absolute() and os.path.exists(file):
+            return None  # the file belongs to another folder
+        parts = PurePosixPath(file).parts
+        for start in range(1, len(parts)):
+            if is_file(folder, str(PurePosixPath(*parts[start:]))):
+                return PurePosixPath(*parts[:start])
+    return None
 
 
 def is_file(folder: Path, file: str) -> bool:

@@ -63,8 +63,8 @@ def sample_files(folder: Path, images: bool, others: Collection[Path] = ()) -> F
         with suppress(UserError):  # an unreadable file stays a sample, so that it is reported
             sizes[file] = image_size(path_inside(folder, str(file)))
     pictures = _Pictures(folder, sizes)
-    extras = _named_copies(pictures)
-    extras |= _of_unusual_size(pictures, [file for file in sizes if file not in extras])
+    extras = _named_copies(pictures)  # what each file is instead of a sample, such as "a grid"
+    extras |= _grids_and_unnamed_copies(pictures, [file for file in sizes if file not in extras])
     reasons: dict[str, str] = {str(file): NotASample(f"is not a sample but {what}") for file, what in extras.items()}
     return FolderFiles([file for file in listing.files if file not in extras], listing.left_out | reasons)
 
@@ -75,7 +75,7 @@ class _Pictures:
     def __init__(self, folder: Path, sizes: Mapping[File, Size]) -> None:
         self.sizes = sizes
         self._pixels = lru_cache(maxsize=2)(lambda file: read_video(path_inside(folder, str(file))).frames[0])
-        self._small = lru_cache(maxsize=8 * NEIGHBOURS)(self._shrunk)
+        self._cached_shrunk = lru_cache(maxsize=8 * NEIGHBOURS)(self._shrunk)
 
     def area(self, file: File) -> int:
         return math.prod(self.sizes[file])
@@ -87,20 +87,23 @@ class _Pictures:
     def is_grid(self, file: File, samples: Sequence[File]) -> bool:
         """Whether an image shows at least two of the `samples`, at their own size."""
         fitting = [sample for sample in samples if 2 <= self.area(file) / self.area(sample) <= MAX_TILES]
-        return sum(self._shows(file, self.sizes[file], sample) for sample in fitting) >= 2
+        shown = [sample for sample in fitting if self._shows(file, self.sizes[file], sample)]
+        return len(shown) >= 2
 
     def is_resized_grid(self, file: File, samples: Sequence[File], named: bool) -> bool:
         """Whether an image shows at least two of the `samples`, all at another size. Unless it is `named` like a grid,
         it has to show them in two places, since a wider view of a collapsed student's scene shows all its samples."""
-        for tiles in RESIZED_TILES:
-            shown = []
+        for tile_count in RESIZED_TILES:
+            places_by_sample = []
             for sample in samples:
-                factor = math.sqrt(tiles * self.area(sample) / self.area(file))
+                factor = math.sqrt(tile_count * self.area(sample) / self.area(file))
                 width, height = (round(factor * side) for side in self.sizes[file])
                 places = self._places(file, (width, height), sample, side=TILE_SIDE // 2)
                 if len(places):
-                    shown.append(places)
-            if len(shown) >= 2 and (named or np.ptp(np.concatenate(shown), axis=0).max() >= 1):
+                    places_by_sample.append(places)
+            if len(places_by_sample) < 2:
+                continue
+            if named or np.ptp(np.concatenate(places_by_sample), axis=0).max() >= 1:
                 return True
         return False
 
@@ -110,8 +113,10 @@ class _Pictures:
     def _places(self, file: File, size: Size, sample: File, named: bool = False, side: int = TILE_SIDE) -> np.ndarray:
         """Where an image equals a sample, if the image is resized to `size`: rows and columns (n, 2), in tiles."""
         scale = min(1, side / math.sqrt(self.area(sample)))
-        image = self._small(file, size, scale)
-        tile = self._small(sample, self.sizes[sample], scale)[TILE_BORDER:-TILE_BORDER, TILE_BORDER:-TILE_BORDER]
+        image = self._cached_shrunk(file, size, scale)
+        tile = self._cached_shrunk(sample, self.sizes[sample], scale)[
+            TILE_BORDER:-TILE_BORDER, TILE_BORDER:-TILE_BORDER
+        ]
         if not tile.size or image.shape[0] < tile.shape[0] or image.shape[1] < tile.shape[1]:
             return np.empty((0, 2))
         contrast = math.sqrt(tile.var(axis=(0, 1)).mean())
@@ -135,9 +140,7 @@ def _named_copies(pictures: _Pictures) -> dict[File, str]:
     """The copies that are found by name: a copy shows the same image as a file with the same stem, or as a file of
     another size with a shorter name. Among equal stems, the original is the largest file, and lossless in a tie."""
     sizes = pictures.sizes
-    by_stem: dict[tuple[File, str], File] = {}
-    for file in sorted(sizes, key=lambda file: (-pictures.area(file), file.suffix.lower() not in LOSSLESS)):
-        by_stem.setdefault((file.parent, file.stem), file)
+    by_stem = _originals_by_stem(pictures)
     by_words = {(folder, _words(COUNTER.sub("", stem))): file for (folder, stem), file in by_stem.items()}
     by_words |= {(folder, _words(stem)): file for (folder, stem), file in by_stem.items()}
     has_other_sizes = len(set(sizes.values())) > 1
@@ -145,19 +148,30 @@ def _named_copies(pictures: _Pictures) -> dict[File, str]:
     copies = {}
     for file in sizes:
         if EARLIER_STAGE.search(file.stem):
-            finished = by_words.get((file.parent, _words(EARLIER_STAGE.sub("", COUNTER.sub("", file.stem)))))
+            finished_stem = EARLIER_STAGE.sub("", COUNTER.sub("", file.stem))
+            finished = by_words.get((file.parent, _words(finished_stem)))
             if finished:
                 copies[file] = f"a copy of {finished.name}"
                 continue
         originals = [by_stem[file.parent, file.stem]]
-        for name in _shorter_names(file) if has_other_sizes else ():
-            if name in by_words and sizes[by_words[name]] != sizes[file]:
-                originals.append(by_words[name])
+        if has_other_sizes:
+            for name in _shorter_names(file):
+                if name in by_words and sizes[by_words[name]] != sizes[file]:
+                    originals.append(by_words[name])
         for original in originals:
             if original != file and pictures.is_copy(file, original, named=True):
                 copies[file] = f"a copy of {original.name}"
                 break
     return copies
+
+
+def _originals_by_stem(pictures: _Pictures) -> dict[tuple[File, str], File]:
+    """Return the original among the files with each (folder, stem): the largest image, and a lossless file in a tie."""
+    best_first = sorted(pictures.sizes, key=lambda file: (-pictures.area(file), file.suffix.lower() not in LOSSLESS))
+    originals: dict[tuple[File, str], File] = {}
+    for file in best_first:
+        originals.setdefault((file.parent, file.stem), file)
+    return originals
 
 
 def _words(stem: str) -> str:
@@ -181,35 +195,46 @@ def _shorter_names(file: File) -> Iterator[tuple[File, str]]:
                 yield folder, name
 
 
-def _of_unusual_size(pictures: _Pictures, files: Sequence[File]) -> dict[File, str]:
-    """The grids, and the copies whose names give no hint. If no size is usual, only files named like grids count."""
-    sizes = pictures.sizes
-    by_length = sorted(files, key=lambda file: len(file.stem))  # in a tie, the samples have the shortest name
-    counts = Counter(sizes[file] for file in by_length if not _is_called_grid(file))
-    if not counts:
-        return {}
-    usual_size, usual_count = counts.most_common(1)[0]
-    has_usual_size = usual_count >= MIN_USUAL_SHARE * counts.total()
-    largest_area = max(map(math.prod, counts))
-    in_order, usual = sorted(files), sorted(file for file in files if sizes[file] == usual_size)
-    plain = [file for file in in_order if sizes[file] == usual_size or not GRID_WORD.search(str(file))]
+def _grids_and_unnamed_copies(pictures: _Pictures, files: Sequence[File]) -> dict[File, str]:
+    """Return the grids, and the copies whose names give no hint, each with a phrase that says what it is.
 
-    extras, fruitless_searches = {}, 0
-    for file in in_order:
+    An image is a suspect if it has a word such as "grid" in its path, or if its size differs from the usual size. If no
+    size is usual, only the word makes a suspect.
+    """
+    sizes = pictures.sizes
+    by_name_length = sorted(files, key=lambda file: len(file.stem))  # in a tie, the samples have the shortest name
+    size_counts = Counter(sizes[file] for file in by_name_length if not _is_called_grid(file))
+    if not size_counts:
+        return {}
+    usual_size, usual_count = size_counts.most_common(1)[0]
+    has_usual_size = usual_count >= MIN_USUAL_SHARE * size_counts.total()
+    largest_area = max(map(math.prod, size_counts))
+    all_files = sorted(files)
+    of_usual_size = [file for file in all_files if sizes[file] == usual_size]
+    likely_samples = [file for file in all_files if sizes[file] == usual_size or not GRID_WORD.search(str(file))]
+
+    extras = {}
+    fruitless_searches = 0
+    for file in all_files:
         is_unusual = has_usual_size and sizes[file] != usual_size
         has_grid_word = bool(GRID_WORD.search(str(file)))
         if not (is_unusual or has_grid_word):
             continue
-        nearby = _nearby(file, in_order if has_grid_word else usual)
-        is_rare = is_unusual and 2 * counts[sizes[file]] < usual_count  # else it may be the original of a thumbnail
-        originals = [sample for sample in nearby if is_rare and sizes[sample] == usual_size]
+        nearby = _nearby(file, all_files if has_grid_word else of_usual_size)
+
+        # Is it a copy? Only if its size is rare, since otherwise it may be the original of a thumbnail.
+        if is_unusual and 2 * size_counts[sizes[file]] < usual_count:
+            original = _original_of(pictures, file, [sample for sample in nearby if sizes[sample] == usual_size])
+            if original:
+                extras[file] = f"a copy of {original}"
+                continue
+
+        # Is it a grid? The slow search for resized samples comes last.
         may_be_shrunk_grid = _is_called_grid(file) and (is_unusual or pictures.area(file) >= 2 * largest_area)
-        if original := next((sample for sample in originals if pictures.is_copy(file, sample)), None):
-            extras[file] = f"a copy of {original}"
-        elif may_be_shrunk_grid or pictures.is_grid(file, nearby):
+        if may_be_shrunk_grid or pictures.is_grid(file, nearby):
             extras[file] = "a grid"
         elif has_grid_word:
-            if sizes[file] != usual_size and pictures.is_resized_grid(file, _nearby(file, plain), named=True):
+            if sizes[file] != usual_size and pictures.is_resized_grid(file, _nearby(file, likely_samples), named=True):
                 extras[file] = "a grid"
         elif pictures.area(file) >= 2 * math.prod(usual_size) and fruitless_searches < MAX_FRUITLESS_SEARCHES:
             if pictures.is_resized_grid(file, nearby, named=False):
@@ -217,6 +242,14 @@ def _of_unusual_size(pictures: _Pictures, files: Sequence[File]) -> dict[File, s
             else:
                 fruitless_searches += 1
     return extras
+
+
+def _original_of(pictures: _Pictures, file: File, samples: Sequence[File]) -> File | None:
+    """Return the first of the `samples` that an image is a copy of, or None."""
+    for sample in samples:
+        if pictures.is_copy(file, sample):
+            return sample
+    return None
 
 
 def _is_called_grid(file: File) -> bool:

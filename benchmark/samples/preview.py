@@ -49,8 +49,10 @@ class PreviewFrames:
     """Collects the preview of a clip of this `length` from its frames at `indices`."""
 
     def __init__(self, length: int) -> None:
-        self.length, self.size = length, (0, 0)  # the clip's height and width
-        self.strip = evenly(range(length), STRIP)
+        self.length = length
+        self.size = (0, 0)  # the clip's height and width
+        self.strip = evenly(range(length), STRIP)  # the indices of the strip's frames
+        # The index of the earlier frame in each of the preview's `steps`.
         self.starts = [min(index, length - 2) for index in self.strip] if length > 1 else []
         self.indices = sorted({*self.strip, *self.starts, *(start + 1 for start in self.starts)})
         self.first = np.empty(0, np.uint8)
@@ -59,7 +61,8 @@ class PreviewFrames:
     def add(self, index: int, frame: np.ndarray) -> None:
         """Take a frame, uint8 (H, W, 3), if the preview has it."""
         if index == 0:
-            self.size, self.first = (frame.shape[0], frame.shape[1]), shrunk(frame, THUMB_SIDE)
+            self.size = (frame.shape[0], frame.shape[1])
+            self.first = shrunk(frame, THUMB_SIDE)
         if index in self.indices:
             self.frames[index] = shrunk(frame, STRIP_SIDE)
 
@@ -82,7 +85,8 @@ class PreviewFrames:
         shape, first, frames = arrays
         length, height, width = shape.tolist()
         collected = PreviewFrames(length)
-        collected.size, collected.first = (height, width), first
+        collected.size = (height, width)
+        collected.first = first
         collected.frames = dict(zip(collected.indices, frames, strict=True))
         return collected
 

@@ -39,7 +39,10 @@ class Round:
     @property
     def error_share(self) -> float:
         """The share of the error rates that this round's verdict may use."""
-        return EARLY_SHARE if self.is_early else 1 - EARLY_SHARE * (len(rounds_of(self.planned)) - 1)
+        if self.is_early:
+            return EARLY_SHARE
+        early_rounds = len(rounds_of(self.planned)) - 1
+        return 1 - EARLY_SHARE * early_rounds
 
     @property
     def may_pass(self) -> bool:
@@ -58,12 +61,13 @@ def ids_in(round: Round, prompts: PromptSet, suite: Suite, batch_size: int) -> f
     A suite's own prompts are shuffled, so its rounds go through them in order. A user's file may be sorted by topic, so
     its rounds take slices from all over the file. A slice fills whole batches, since a batch is sampled as a whole.
     """
-    ordered = list(prompts.prompts)
-    if not prompts.is_shipped:
-        slice_size = batch_size // math.gcd(batch_size, suite.seed_stride or len(suite.seeds))
-        starts = _spread(range(0, len(ordered), slice_size), random.Random(0))
+    if prompts.is_shipped:
+        ordered = list(prompts.prompts)
+    else:
+        seeds_per_prompt = suite.seed_stride or len(suite.seeds)
+        slice_size = batch_size // math.gcd(batch_size, seeds_per_prompt)
         ordered = []
-        for start in starts:
+        for start in _spread(range(0, len(prompts.prompts), slice_size), random.Random(0)):
             ordered += prompts.prompts[start : start + slice_size]
     return frozenset(prompt.id for prompt in ordered[: round.prompts])
 
@@ -77,4 +81,5 @@ def _spread(places: Sequence[int], rng: random.Random) -> list[int]:
     halves = [_spread(places[:middle], rng), _spread(places[middle:], rng)]
     if rng.random() < 0.5:
         halves.reverse()
-    return [place for place in chain(*zip_longest(*halves)) if place is not None]
+    interleaved = chain.from_iterable(zip_longest(*halves))  # None pads the shorter half
+    return [place for place in interleaved if place is not None]

@@ -32,16 +32,22 @@ def read_record(folder: Path) -> dict[str, Any] | None:
         return None
     try:
         content = parse_json(path.read_bytes())
-        if content and "suite" not in content and not isinstance(content.get("model"), dict):
+        is_another_tools = content and "suite" not in content and not isinstance(content.get("model"), dict)
+        if is_another_tools:
             return None
-        parts = [content.get(name, {}) for name in ("suite", "prompts", "media")]
-        assert all(isinstance(part, dict) for part in (content["model"], *parts))
-        assert isinstance(parts[0].get("seeds", []), list)
-        assert isinstance(parts[1].get("n", 0), int)
-        assert all(isinstance(row["image"], str) for row in content.get("first_frames", {}).get("of", {}).values())
+        _assert_layout(content)
     except (OSError, ValueError, KeyError, TypeError, AttributeError, AssertionError):
         raise UserError(f"{path} is damaged; delete it, or generate the samples again") from None
     return dict(content)
+
+
+def _assert_layout(record: Any) -> None:
+    """Check the types of the record's parts that pdmd reads. Any error here means that the record is damaged."""
+    suite, prompts, media = (record.get(name, {}) for name in ("suite", "prompts", "media"))
+    assert all(isinstance(part, dict) for part in (record["model"], suite, prompts, media))
+    assert isinstance(suite.get("seeds", []), list)
+    assert isinstance(prompts.get("n", 0), int)
+    assert all(isinstance(row["image"], str) for row in record.get("first_frames", {}).get("of", {}).values())
 
 
 @dataclass(frozen=True)

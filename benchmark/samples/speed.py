@@ -170,9 +170,10 @@ def speedup(base: Speed | None, student: Speed | None) -> Speedup | None:
     if base.conditions != student.conditions:
         return Speedup(calls, None, None, f"times are not compared: {student.conditions} against {base.conditions}")
     end_to_end = base.seconds / student.seconds
-    denoising = (
-        base.denoising_seconds / student.denoising_seconds if base.has_parts and student.has_parts else end_to_end
-    )
+    if base.has_parts and student.has_parts:
+        denoising = base.denoising_seconds / student.denoising_seconds
+    else:
+        denoising = end_to_end
     return Speedup(calls, denoising, end_to_end, doubt=student.doubt or base.doubt)
 
 
