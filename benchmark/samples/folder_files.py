@@ -1,4 +1,11 @@
-"""The images or videos in any tool's folder, and why other files are left out."""
+"""Lists the images or videos in a folder that any tool has written, and says why each other file is left out.
+
+`media_files` is the first step in measuring a folder without a manifest. not_samples.py then removes grids and copies,
+and matching/ assigns the remaining files to prompts. The `has_...` functions let commands guess what a folder holds.
+
+A subfolder of numbered images, such as frame_0001.png and frame_0002.png, is called a folder of frames. Where videos
+are wanted, it counts as one clip.
+"""
 
 from __future__ import annotations
 
@@ -31,18 +38,20 @@ MODEL_FILES = ("model_index.json", "student.json", "metrics.jsonl")  # files tha
 
 @dataclass(frozen=True)
 class FolderFiles:
-    """`files` are relative to the folder. `left_out` says, by file name, why a file is not among them."""
+    """The usable `files` of a folder, relative to that folder. `left_out` says why each other file is unusable."""
 
     files: list[PurePosixPath]
     left_out: dict[str, str]
 
 
 def media_files(folder: Path, images: bool, others: Collection[Path] = ()) -> FolderFiles:
-    """The images of a folder and its subfolders, or its videos if `images` is false.
+    """Return the images in a folder and its subfolders, or the videos if `images` is false.
 
-    Links are followed. Hidden files, text, audio and what pdmd has moved aside are skipped. So are the `others`:
-    folders that are measured separately and may be inside this one. A folder that holds only frames is one clip, named
-    ".". Raises UserError if there are no such files.
+    Links are followed. Hidden files, text, audio and files that pdmd has moved aside are skipped. So are the `others`,
+    which are folders that are measured separately and may lie inside this folder. A folder that holds only the frames
+    of one clip is listed as the single file ".".
+
+    Raises UserError if there are no such files.
     """
     if not images and _is_one_clip(folder):
         return FolderFiles([PurePosixPath(".")], {})
@@ -63,7 +72,10 @@ def media_files(folder: Path, images: bool, others: Collection[Path] = ()) -> Fo
 
 
 def _classify(folder: Path, images: bool, others: Collection[Path]) -> tuple[dict[Path, Kind], dict[Path, str]]:
-    """The kind of each readable file or folder of frames, and why each of the other paths is unusable."""
+    """Return the kind of each readable path, such as "image" or "video", and the reason for each unusable path.
+
+    Folders of frames only count as clips if there are no video files.
+    """
     kinds: dict[Path, Kind] = {}
     unusable: dict[Path, str] = {}
     skipped = {_identity(other) for other in others if other.is_dir()} - {_identity(folder)}
@@ -86,7 +98,11 @@ def _classify(folder: Path, images: bool, others: Collection[Path]) -> tuple[dic
 
 
 def _candidates(kinds: dict[Path, Kind], images: bool) -> list[Path]:
-    """The images, or else the videos. A still image counts with the videos if its format is that of an animated one."""
+    """Return the images, or the videos if `images` is false.
+
+    If the videos include animated images, such as WebP files, the still images of the same format count as videos too.
+    An encoder may save a clip that does not move as a single image.
+    """
     stills = [path for path, kind in kinds.items() if kind == "image"]
     if images:
         return stills
@@ -96,7 +112,7 @@ def _candidates(kinds: dict[Path, Kind], images: bool) -> list[Path]:
 
 
 def _why_no_files(folder: Path, images: bool, kinds: Collection[Kind], left_out: dict[str, str]) -> str:
-    """The error for a folder that has no usable file of the wanted kind."""
+    """Return the error message for a folder without a usable file. It says what the folder holds instead."""
     wanted, other_kind = ("image", "video") if images else ("video", "image")
     if any((folder / file).is_file() for file in MODEL_FILES) or names_checkpoint(str(folder)):
         return f"{folder} is a model, and has no {wanted}; measure it with pdmd bench --model"
@@ -115,7 +131,10 @@ def _why_no_files(folder: Path, images: bool, kinds: Collection[Kind], left_out:
 
 
 def has_videos(folder: Path) -> bool:
-    """Whether there is a video in a folder or its subfolders."""
+    """Return whether there is a video in a folder or its subfolders.
+
+    Numbered images may also be separate samples, so a folder of frames only counts if they have "frame" in their names.
+    """
     if _is_one_clip(folder):
         return True
     for path in _walk(folder, {}, clips=True):
@@ -125,12 +144,12 @@ def has_videos(folder: Path) -> bool:
 
 
 def has_images(folder: Path) -> bool:
-    """Whether there is an image in a folder or its subfolders."""
+    """Return whether there is an image in a folder or its subfolders."""
     return any(kind_of(path) == "image" for path in _walk(folder, {}, clips=False))
 
 
 def _is_one_clip(folder: Path) -> bool:
-    """Whether the folder holds the frames of one clip and no other clip, as `ffmpeg ... frame_%04d.png` leaves it."""
+    """Return whether a folder holds the frames of one clip and no other clip, as after `ffmpeg ... frame_%04d.png`."""
     try:
         frames = frame_files(folder)
     except OSError:
@@ -141,12 +160,13 @@ def _is_one_clip(folder: Path) -> bool:
 
 
 def _identity(folder: Path) -> tuple[int, int]:
+    """Return a folder's device and inode, which are the same whichever link leads to the folder."""
     status = folder.stat()
     return status.st_dev, status.st_ino
 
 
 def has_numbered_folders(folder: Path) -> bool:
-    """Whether images in a subfolder may be the frames of a clip."""
+    """Return whether some subfolder holds numbered images, which may be the frames of a clip."""
     return any(path.is_dir() for path in _walk(folder, {}, clips=True))
 
 
@@ -157,8 +177,11 @@ def _relative_name(path: Path, folder: Path) -> str:
 def _walk(
     folder: Path, unusable: dict[Path, str], clips: bool, seen: set[tuple[int, int]] | None = None
 ) -> Iterator[Path]:
-    """The files in a folder and its subfolders. With `clips`, a folder of frames is yielded like a file. Each folder is
-    visited once. Folders that cannot be read are added to `unusable`, with the reason."""
+    """Yield the files in a folder and its subfolders. With `clips`, a folder of frames is yielded like a file.
+
+    `seen` has the `_identity` of the folders to skip. Each visited folder is added to it, so that no folder is visited
+    twice. A folder that cannot be read is added to `unusable`, with the reason.
+    """
     seen = set() if seen is None else seen
     try:
         identity = _identity(folder)
@@ -185,7 +208,7 @@ def _walk(
 
 
 def _why_unusable(path: Path) -> str | None:
-    """Why a path cannot be read as a clip or an image; None if nothing rules that out. Only small files are opened."""
+    """Return why a path cannot be read as a clip or an image, or None if it may be. Only small files are opened."""
     if not path.exists():
         return "is a link that leads nowhere; copy the file that it should lead to"
     if path.is_dir():
@@ -214,8 +237,11 @@ def _why_a_duplicate(path: Path, others: Collection[Path]) -> str | None:
 
 
 def format_in(folder: Path, moving: bool, file: str) -> FrameFormat | None:
-    """The format of a file that is not measured yet; None if it cannot be read. `moving` is true if a suite of clips
-    will read it."""
+    """Return the size and frame rate of a file that is not measured yet, or None if it cannot be read.
+
+    `moving` is true if a suite of clips will read the file. A WebP of one frame then counts as a clip that stands
+    still.
+    """
 
     def read_format(clip: Clip) -> FrameFormat:
         height, width, _ = next(iter(clip)).shape

@@ -1,8 +1,11 @@
-"""The size and frame rate of samples.
+"""Decides whether two samples can be compared, by their size and frame rate, and says how to convert them if not.
 
-Flow in pixels per frame depends on both, so only samples that agree in them are averaged (scoring/prompts.py) or
-compared. judging/align/ checks them before scoring (pair_checks.py), for whole results (comparable.py), and pair by
-pair (aligned_results.py).
+Optical flow is measured in pixels per frame, so it depends on both the size and the frame rate. Only samples that agree
+in both are averaged (scoring/prompts.py) or compared. The modules in judging/align/ check this before scoring
+(pair_checks.py), for whole results (comparable.py), and pair by pair (aligned_results.py).
+
+The two models of a comparison are the base and the student. If their formats differ, `how_to_match` writes the advice
+for the error message, usually with an ffmpeg command.
 """
 
 from __future__ import annotations
@@ -18,10 +21,11 @@ from pathlib import Path
 from pdmd.media import Size
 from pdmd.media.kinds import IMAGES, VIDEOS
 
-RATE_TOLERANCE = 0.01  # relative: containers round
+RATE_TOLERANCE = 0.01  # relative; video containers round the frame rate
 MIN_COMMON_RATE = 4  # fps, roughly; below it, too few frames are left to measure motion
 #: A clip that was once a GIF shows each frame for whole hundredths of a second, so 7 fps become 7.14. Such a rate is
-#: comparable with the original up to this relative difference, and below this rate: 25 fps are no rounded 24.
+#: comparable with the original up to this relative difference. That only holds below MAX_ROUNDED_FPS, because 25 fps
+#: are a rate in their own right and not a rounded 24.
 ROUNDED_TOLERANCE, MAX_ROUNDED_FPS = 0.05, 20
 #: Downscaling may change an aspect ratio by this share: models round their sizes, as 1280x720 to 832x480.
 ASPECT_TOLERANCE = 0.05
@@ -29,8 +33,14 @@ ASPECT_TOLERANCE = 0.05
 
 @dataclass(frozen=True)
 class FrameFormat:
-    """`size` is WIDTHxHEIGHT in pixels; `fps` is None if the file states no frame rate. A `gif` states it only roughly:
-    a frame stays for whole hundredths of a second. Clips fit whatever their numbers of `frames` are."""
+    """The size and frame rate of one sample.
+
+    size    WIDTHxHEIGHT, in pixels
+    fps     None if the file states no frame rate
+    gif     whether the file is a GIF. Its frame rate is rough, because a frame stays for whole hundredths of a second
+    frames  the number of frames, if it is known. Clips of different lengths still have the same format
+    file    the sample's file name, which is only used for advice
+    """
 
     size: str
     fps: float | None
@@ -47,18 +57,18 @@ class FrameFormat:
         return int(width), int(height)
 
     def downscales_to(self, other: FrameFormat) -> bool:
-        """Whether this sample is larger than the other, and would fit it at the other's size without being cropped."""
+        """Return whether this sample is larger than the other, and would fit it if scaled down without cropping."""
         (width, height), (other_width, other_height) = self.pixels, other.pixels
         is_larger = self.size != other.size and width >= other_width and height >= other_height
         same_shape = abs(width * other_height - other_width * height) <= ASPECT_TOLERANCE * other_width * height
         return is_larger and same_shape and replace(self, size=other.size).fits(other)
 
     def fits(self, other: FrameFormat) -> bool:
-        """Whether two samples can be compared: they match, or differ only by a rounded frame rate."""
+        """Return whether two samples can be compared: they match, or one frame rate is the other as a GIF rounds it."""
         return self.matches(other) or (self.size == other.size and is_rounded_rate(self.fps, other.fps))
 
     def matches(self, other: FrameFormat) -> bool:
-        """Whether two samples have the same size, and the same frame rate if both state one."""
+        """Return whether two samples have the same size, and the same frame rate if both state one."""
         if self.size != other.size:
             return False
         if self.fps is None or other.fps is None:
@@ -70,13 +80,13 @@ class FrameFormat:
         return any(nearly(gif_fps, rate) for rate in (exact_fps, 100 / int(duration), 100 / round(duration)))
 
 
-#: The format of a sample, by its file's name; None if it cannot be read.
+#: A function that returns the format of a sample by its file's name, or None if the file cannot be read.
 Formats = Callable[[str], FrameFormat | None]
-FormatPairs = Sequence[tuple[FrameFormat, FrameFormat]]  # the base's and the student's
+FormatPairs = Sequence[tuple[FrameFormat, FrameFormat]]  # for each pair of samples, the base's format and the student's
 
 
 def is_rounded_rate(first: float | None, second: float | None) -> bool:
-    """Whether one frame rate is the other after a GIF has rounded the frame duration to hundredths of a second."""
+    """Return whether one frame rate is the other after a GIF has rounded each frame's duration, as 7.14 is for 7."""
     if not (first and second) or max(first, second) >= MAX_ROUNDED_FPS:
         return False
     durations = 100 / first, 100 / second  # in 1/100 s
@@ -86,7 +96,11 @@ def is_rounded_rate(first: float | None, second: float | None) -> bool:
 
 
 def how_to_match(pairs: FormatPairs, folders: Sequence[Path]) -> str:
-    """What to do so that all `pairs` can be compared. `folders` hold the base's files and the student's."""
+    """Return advice on how to make all `pairs` comparable. `folders` are the base's folder and the student's.
+
+    If --downscale is not enough, the advice says which folders to convert to which format. It includes the shell
+    commands if ffmpeg can read the files.
+    """
     differing = [(base, student) for base, student in pairs if not base.fits(student)]
     if not differing:
         return "convert all samples to one size and frame rate"
@@ -162,8 +176,11 @@ def _conversion(samples: Sequence[FrameFormat], differing: FormatPairs) -> _Conv
 
 
 def _lower_rate(rates: Set[float]) -> tuple[float, str]:
-    """The highest frame rate that divides all `rates`, since uneven steps count as unsteady motion; else the lowest of
-    them. Also returns how to reach it, in words."""
+    """Return a frame rate that all `rates` can be lowered to, and how to reach it, in words.
+
+    Uneven steps between frames count as unsteady motion, so this is the highest rate that divides all `rates`: 16 and
+    24 give 8. If that would leave too few frames, it is the lowest of the `rates`.
+    """
     lowest = min(rates)
     for divisor in range(1, max(1, round(lowest / MIN_COMMON_RATE)) + 1):
         strides = [rate * divisor / lowest for rate in rates]
@@ -173,8 +190,11 @@ def _lower_rate(rates: Set[float]) -> tuple[float, str]:
 
 
 def _ffmpeg_loop(folder: str, new_folder: str, samples: Sequence[FrameFormat], options: str) -> str:
-    """A shell command that writes lossless copies of the samples, and overwrites nothing. Empty if the files are gone,
-    or if ffmpeg cannot read them, as with folders of frames and animated WebP."""
+    """Return a shell command that writes converted, lossless copies of the samples, and overwrites nothing.
+
+    `options` are ffmpeg's options for the input file $f. The result is empty if the files are gone, or if ffmpeg cannot
+    read them, as with folders of frames and animated WebP.
+    """
     files = [Path(sample.file) for sample in samples]
     are_images = all(sample.frames == 1 for sample in samples)
     readable_endings = IMAGES if are_images else VIDEOS
@@ -198,7 +218,7 @@ def _glob_for(file: Path) -> str:
 
 
 def same_formats(clips: Set[FrameFormat], others: Set[FrameFormat]) -> bool:
-    """Whether each clip fits one of the others, and the reverse."""
+    """Return whether each format in either set fits some format in the other set."""
     return _all_fit(clips, others) and _all_fit(others, clips)
 
 
@@ -207,14 +227,16 @@ def _all_fit(formats: Set[FrameFormat], others: Set[FrameFormat]) -> bool:
 
 
 def frame_format(width: object, height: object, fps: str, file: str = "", frames: int | str = "") -> FrameFormat:
-    """From the columns of items.csv, where `fps` is a number, a fraction or empty. A single frame has no frame rate,
-    whatever its file states."""
+    """Return the format for these values from items.csv, where `fps` is a number, a fraction or empty.
+
+    A single frame has no frame rate, whatever its file states.
+    """
     rate = None if str(frames) == "1" else _number(fps)
     return FrameFormat(f"{width}x{height}", rate, file.lower().endswith(".gif"), _number(str(frames)), file)
 
 
 def format_of(row: Mapping[str, str]) -> FrameFormat | None:
-    """The format of a sample, from its row in items.csv; None if it was not readable."""
+    """Return the format of a sample from its row in items.csv, or None if the sample was not readable."""
     if row["frames"] == "0":
         return None
     return frame_format(row["width"], row["height"], row["fps"], row["file"], row["frames"])
@@ -225,12 +247,15 @@ def size_in_words(size: Size) -> str:
 
 
 def size_of(row: Mapping[str, str]) -> Size:
-    """The size at which a readable sample was measured. With --downscale, its file may be larger."""
+    """Return the (width, height) at which a readable sample was measured. With --downscale, its file may be larger."""
     return int(row["width"]), int(row["height"])
 
 
 def nearly(value: object, other: object, apart: float = 0) -> bool:
-    """Whether two numbers, or fractions as text, are the same within 1 %, or differ by at most `apart`."""
+    """Return whether two numbers are the same within 1 %, or differ by at most `apart`.
+
+    A number may be given as text, such as "30000/1001". Values that are not numbers have to be equal.
+    """
     a, b = _number(str(value)), _number(str(other))
     if a is None or b is None:
         return value == other
@@ -238,6 +263,7 @@ def nearly(value: object, other: object, apart: float = 0) -> bool:
 
 
 def _number(text: str) -> float | None:
+    """Parse a number or a fraction. Return None for any other text."""
     numerator, _, denominator = text.partition("/")
     try:
         return float(numerator) / float(denominator or 1)
@@ -246,7 +272,7 @@ def _number(text: str) -> float | None:
 
 
 def usual_format(formats: Iterable[FrameFormat]) -> FrameFormat:
-    """The format that most of the samples fit; the earlier one if two are equally common."""
+    """Return the format that the most samples fit. The earlier format wins a tie."""
     counts = Counter(formats)
 
     def samples_that_fit(candidate: FrameFormat) -> int:

@@ -1,4 +1,12 @@
-"""manifest.jsonl, which lists the samples of a folder."""
+"""Reads and writes manifest.jsonl, which lists the samples of a folder, one Sample on each line.
+
+pdmd writes a line for each sample that it generates. Such a line has all of FIELDS, and a checksum of them that reveals
+damage. Users may also write a manifest for the samples of another tool, with lines such as this:
+
+    {"id": "fox", "prompt": "a red fox", "seed": 0, "file": "clips/fox.mp4"}
+
+These lines have no checksum, and are read more leniently.
+"""
 
 from __future__ import annotations
 
@@ -35,14 +43,20 @@ ROWS_TRIED = 20
 
 
 class NotASample(str):
-    """The reason why a grid or a copy is left out."""
+    """The reason why a grid or a copy is left out. Its type tells it from the reasons for leaving out other files."""
 
 
 @dataclass(frozen=True)
 class Sample:
-    """One file with its prompt and seed; `why` says how the file was matched to them. `file` is relative to the sample
-    folder, `sha256` is the file's checksum, and `identity` is the hash of everything that determines the sample. Other
-    tools' samples have no identity, and may have no checksum."""
+    """One image or clip, with its prompt and seed.
+
+    id        the id of its prompt, which all samples of that prompt share
+    prompt    the text of the prompt; empty if it is unknown
+    file      its path, relative to the sample folder
+    sha256    the file's checksum; another tool's sample may have none
+    identity  the hash of everything that determines the sample; None for another tool's sample
+    why       how the file was matched to its prompt, such as MANIFEST
+    """
 
     id: str
     prompt: str
@@ -54,7 +68,7 @@ class Sample:
 
     @property
     def only_named(self) -> bool:
-        """Whether nothing but the file's name says what it shows."""
+        """Return whether no prompt is known, so that only the file's name says what the sample shows."""
         return self.why.removesuffix(NO_SEED) in (NAME, PAIRED)
 
     @property
@@ -71,16 +85,16 @@ FIELDS = ("id", "prompt", "seed", "file", "sha256", "identity")
 
 
 def line(sample: Sample) -> str:
-    """A sample's line in the manifest. Its `check` is the checksum of the rest."""
+    """Return a sample's line for the manifest. Its last field, `check`, is a checksum of the other fields."""
     row = {name: getattr(sample, name) for name in FIELDS}
     check = json_sha256(row)[:16]
     return json.dumps(row | {"check": check}) + "\n"
 
 
 def read_manifest(path: Path, torn_tail: bool = False) -> list[Sample]:
-    """The samples of a manifest. With `torn_tail`, a last line that a killed run left unfinished is skipped.
+    """Return the samples of a manifest. With `torn_tail`, a last line that a killed run left unfinished is skipped.
 
-    Raises UserError, naming the line, for anything else that is not a sample.
+    Raises UserError, naming the line, for any other line that is damaged or is not a sample.
     """
     try:
         lines = list(io.StringIO(decode(path.read_bytes())))
@@ -148,11 +162,11 @@ def _in_our_types(values: dict[str, Any]) -> dict[str, Any]:
 
 
 def is_foreign(path: Path) -> bool:
-    """Whether a manifest.jsonl is another tool's own log: its first line is an object without an id and a file."""
+    """Return whether a manifest.jsonl is just another tool's log: its first object has no id, file or check."""
     try:
         row = parse_json(decode(path.read_bytes()).lstrip().partition("\n")[0])
     except (OSError, ValueError):
-        return False  # reading it says what is wrong
+        return False  # read_manifest will say what is wrong
     return isinstance(row, dict) and not row.keys() & {"id", "file", "check"}
 
 
@@ -161,7 +175,10 @@ def _damaged(path: Path, number: int) -> UserError:
 
 
 def _as_integer(value: Any) -> Any:
-    """A seed as an integer, if it is one. Spreadsheet programs write 3.0 or "3"."""
+    """Convert a seed such as 3.0 or "3", as spreadsheet programs write it, to an integer.
+
+    Other numbers are returned as they are. Raises ValueError for a text that is not a number.
+    """
     if isinstance(value, str) and value.isdecimal():
         return int(value)
     if isinstance(value, (str, float)) and float(value).is_integer():
@@ -170,7 +187,7 @@ def _as_integer(value: Any) -> Any:
 
 
 def relative(folder: Path, rows: Sequence[Sample]) -> list[Sample]:
-    """The rows of another tool's manifest, with files relative to its folder.
+    """Return the rows of another tool's manifest, with their paths made relative to the manifest's folder.
 
     The tool may write absolute paths, paths relative to its working directory, or Windows paths. If none of the files
     is found, the folder was moved or the paths start elsewhere, so their leading folders are stripped.
@@ -210,7 +227,7 @@ def _stale_prefix(folder: Path, files: Sequence[str]) -> PurePosixPath | None:
 
 
 def is_file(folder: Path, file: str) -> bool:
-    """Whether the folder has this file or clip. An absolute path, or one through "..", is never inside the folder."""
+    """Return whether the folder has this file or clip. An absolute path, or a path through "..", is never inside."""
     try:
         return path_inside(folder, file).exists()
     except UserError:
@@ -218,7 +235,7 @@ def is_file(folder: Path, file: str) -> bool:
 
 
 def grouped(items: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
-    """Items by their key, in order."""
+    """Group items by their key. The groups, and the items in each group, keep the order of `items`."""
     groups: dict[K, list[T]] = {}
     for item in items:
         groups.setdefault(key(item), []).append(item)

@@ -1,7 +1,11 @@
-"""Images that tools save beside their samples: grids of several samples, and copies in another size or format.
+"""Finds images that tools save beside their samples: grids of several samples, and copies in another size or format.
 
-A file's name or its unusual size makes it a suspect. Its pixels decide, because a prompt may have the same words, and
-samples may differ in size. Pixels alone never decide, because the samples of a collapsed student are all alike.
+Such images would distort the metrics, so `sample_files` leaves them out when it lists another tool's folder.
+
+A file's name or its unusual size makes it a suspect. Its pixels then decide, because a prompt may contain a word such
+as "grid", and samples may differ in size. Pixels alone never decide, because the samples of a collapsed student are all
+alike. To compare pixels, the suspect and a sample are shrunk and blurred, and the sample is searched for in the
+suspect. The shrunk sample is called a tile.
 """
 
 from __future__ import annotations
@@ -37,7 +41,8 @@ LOSSLESS = (".png", ".tif", ".tiff", ".bmp")
 NEIGHBOURS = 16  # an image of an unusual size is compared with this many samples before it, after it, and at the start
 MIN_USUAL_SHARE = 1 / 3  # if fewer images share a size, as in a data set of photographs, no size is unusual
 MAX_TILES = 512  # a larger image is not searched for samples, which would take seconds
-#: If the tiles were resized, the image is tried at the areas of this many samples, in steps of 6 % in length.
+#: A grid may have resized its samples. So a suspect is scaled to the area of 2 samples, then of more and more, up to
+#: 100, in steps of 6 % in length.
 RESIZED_TILES = np.geomspace(2, 100, 35)
 #: A search takes about a second, so after this many failed searches only images named like grids are searched.
 MAX_FRUITLESS_SEARCHES = 4
@@ -46,7 +51,7 @@ TILE_BLUR = 1.5  # pixels; it hides compression, and that a tile may lie between
 TILE_BORDER = 3  # pixels, into which the blur mixes a tile's surroundings
 #: Two images show the same if their difference is below this share of their contrast (both as standard deviations).
 MAX_DIFFERENCE = 0.15
-#: The same for an image that is named like a copy, since an upscaler may repaint details.
+#: That share is larger for an image that is named like a copy, since an upscaler may repaint details.
 MAX_NAMED_DIFFERENCE = 0.3
 MIN_CONTRAST = 1  # grey levels; an image with less is blank
 
@@ -54,7 +59,7 @@ File = PurePosixPath
 
 
 def sample_files(folder: Path, images: bool, others: Collection[Path] = ()) -> FolderFiles:
-    """As `media_files`, but grids and copies of images are left out."""
+    """List a folder's images or videos as `media_files` does, but leave out the images that are grids or copies."""
     listing = media_files(folder, images, others)
     if not images:
         return listing
@@ -70,7 +75,7 @@ def sample_files(folder: Path, images: bool, others: Collection[Path] = ()) -> F
 
 
 class _Pictures:
-    """The readable images of a folder with their `sizes`, and what their pixels say."""
+    """Compares the pixels of a folder's readable images. `sizes` has the (width, height) of each image."""
 
     def __init__(self, folder: Path, sizes: Mapping[File, Size]) -> None:
         self.sizes = sizes
@@ -81,18 +86,21 @@ class _Pictures:
         return math.prod(self.sizes[file])
 
     def is_copy(self, file: File, original: File, named: bool = False) -> bool:
-        """Whether an image shows the whole `original`. Two blank images count only if one is `named` like a copy."""
+        """Return whether an image shows the whole `original`. Blank images only count if one is `named` like a copy."""
         return self._shows(file, self.sizes[original], original, named)
 
     def is_grid(self, file: File, samples: Sequence[File]) -> bool:
-        """Whether an image shows at least two of the `samples`, at their own size."""
+        """Return whether an image shows at least two of the `samples`, without having resized them."""
         fitting = [sample for sample in samples if 2 <= self.area(file) / self.area(sample) <= MAX_TILES]
         shown = [sample for sample in fitting if self._shows(file, self.sizes[file], sample)]
         return len(shown) >= 2
 
     def is_resized_grid(self, file: File, samples: Sequence[File], named: bool) -> bool:
-        """Whether an image shows at least two of the `samples`, all at another size. Unless it is `named` like a grid,
-        it has to show them in two places, since a wider view of a collapsed student's scene shows all its samples."""
+        """Return whether an image shows at least two of the `samples`, all resized alike.
+
+        Unless the image is `named` like a grid, it has to show them at least a tile apart. That is because a wider view
+        of a collapsed student's one scene shows all its samples, in the same place.
+        """
         for tile_count in RESIZED_TILES:
             places_by_sample = []
             for sample in samples:
@@ -111,7 +119,11 @@ class _Pictures:
         return len(self._places(file, size, sample, named)) > 0
 
     def _places(self, file: File, size: Size, sample: File, named: bool = False, side: int = TILE_SIDE) -> np.ndarray:
-        """Where an image equals a sample, if the image is resized to `size`: rows and columns (n, 2), in tiles."""
+        """Return where an image, if resized to `size`, shows a sample: (n, 2) rows and columns, in units of a tile.
+
+        The sample is shrunk to about `side` pixels a side. `named` is true if the image is named like a copy of the
+        sample, which allows a larger difference.
+        """
         scale = min(1, side / math.sqrt(self.area(sample)))
         image = self._cached_shrunk(file, size, scale)
         tile = self._cached_shrunk(sample, self.sizes[sample], scale)[
@@ -127,7 +139,7 @@ class _Pictures:
         return np.argwhere(squared_errors < limit**2) / tile.shape[:2]
 
     def _shrunk(self, file: File, size: Size, scale: float) -> np.ndarray:
-        """An image at `scale` times this size, and blurred: float32 (h, w, 3). It is empty for a damaged file."""
+        """Return an image at `scale` times this `size`, blurred: float32 (h, w, 3). It is empty for a damaged file."""
         try:
             pixels = self._pixels(file)
         except UserError:
@@ -137,8 +149,11 @@ class _Pictures:
 
 
 def _named_copies(pictures: _Pictures) -> dict[File, str]:
-    """The copies that are found by name: a copy shows the same image as a file with the same stem, or as a file of
-    another size with a shorter name. Among equal stems, the original is the largest file, and lossless in a tie."""
+    """Return the copies that their names give away, each with a phrase such as "a copy of cat.png".
+
+    A copy shows the same image as its original. The original either has the same stem, as cat.png has for cat.jpg, or
+    it has another size and a shorter name, as cat.png has for cat_upscaled.png.
+    """
     sizes = pictures.sizes
     by_stem = _originals_by_stem(pictures)
     by_words = {(folder, _words(COUNTER.sub("", stem))): file for (folder, stem), file in by_stem.items()}
@@ -179,8 +194,11 @@ def _words(stem: str) -> str:
 
 
 def _shorter_names(file: File) -> Iterator[tuple[File, str]]:
-    """The names that a copy's original may have, each as a folder and words. The original may be one level above a
-    folder such as thumbnails/, and its name may lack some consecutive words of the copy's name."""
+    """Yield the names that a copy's original may have, each as its folder and its `_words`.
+
+    The original's name may lack a few consecutive words of the copy's name, or its whole ending. If the copy is in a
+    folder such as thumbnails/, the original may also lie one level higher.
+    """
     folders = [file.parent, file.parent.parent] if COPY_FOLDER.fullmatch(file.parent.name) else [file.parent]
     for stem in dict.fromkeys([file.stem, COUNTER.sub("", file.stem)]):
         words = WORD.findall(stem)
@@ -253,12 +271,15 @@ def _original_of(pictures: _Pictures, file: File, samples: Sequence[File]) -> Fi
 
 
 def _is_called_grid(file: File) -> bool:
-    """Whether a file's whole name says that it is a grid, as grid-0001.png and grids/cat.png do."""
+    """Return whether a file's whole name, or its folder's, says that it is a grid: grid-0001.png or grids/cat.png."""
     return bool(GRID_WORD.fullmatch(file.stem.strip("0123456789-_ ")) or GRID_FOLDER.fullmatch(file.parent.name))
 
 
 def _nearby(file: File, samples: Sequence[File]) -> list[File]:
-    """The first of the sorted `samples`, and those around a file's name. grid_cat.png is near cat_0.png."""
+    """Return the samples to compare a suspect with: the first of the sorted `samples`, and those around its name.
+
+    The name counts both with and without a word such as "grid", so grid_cat.png is near cat_0.png.
+    """
     parts = [GRID_WORD.sub("", part).lstrip("-_ ") for part in file.parts]
     nearby = list(samples[:NEIGHBOURS])
     for name in file, File(*parts):

@@ -1,4 +1,9 @@
-"""A few frames of a clip, at the size of pages and pictures."""
+"""Previews of clips: the few small frames that reports show. An image is a clip of one frame.
+
+A preview has the clip's first frame, and a strip of evenly spaced frames. The reports ask for it with `preview_of`.
+Scoring decodes each clip anyway, so it collects these frames in a PreviewFrames, and stores them in a temporary file,
+the spool (spool.py). `preview_of` only decodes a clip if the spool does not have it.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +22,7 @@ from pdmd.media.kinds import check_file
 
 from .spool import spool
 
-STRIP = 6  # frames of a clip
+STRIP = 6  # the number of frames in a strip
 STRIP_SIDE = 128  # pixels: largest short side of a frame in a strip
 THUMB_SIDE = 256  # pixels: largest short side of the first frame
 SMALL = 128  # pixels of height: up to here, frames are enlarged without smoothing
@@ -27,9 +32,14 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class ClipPreview:
-    """A few frames of a clip, uint8 (h, w, 3). `length`, `height` and `width` are the clip's. `first` is its first
-    frame, and `strip` has up to STRIP evenly spaced frames. `steps` pairs each strip frame with the clip's next frame;
-    the clip's last frame is paired with its predecessor."""
+    """A few shrunk frames of a clip, each uint8 (h, w, 3).
+
+    length, height, width  the number of frames and the size of the clip itself
+    first                  the first frame, which may be larger than the frames of the strip
+    strip                  up to STRIP evenly spaced frames
+    steps                  each frame of the strip together with the clip's next frame, to show the motion. The clip's
+                           last frame comes with the frame before it
+    """
 
     length: int
     height: int
@@ -40,13 +50,16 @@ class ClipPreview:
 
 
 def evenly(items: Sequence[T], n: int) -> list[T]:
-    """At most n of the items, evenly spaced, with the first and the last."""
+    """Return at most n of the items, evenly spaced from the first to the last."""
     indices = np.linspace(0, len(items) - 1, min(n, len(items))).round().astype(int).tolist()
     return [items[index] for index in sorted({*indices})]
 
 
 class PreviewFrames:
-    """Collects the preview of a clip of this `length` from its frames at `indices`."""
+    """Collects the frames for a ClipPreview while a clip of `length` frames is decoded.
+
+    Call `add` with at least the frames at `indices`, and then `preview` or `keep`.
+    """
 
     def __init__(self, length: int) -> None:
         self.length = length
@@ -59,7 +72,7 @@ class PreviewFrames:
         self.frames: dict[int, np.ndarray] = {}
 
     def add(self, index: int, frame: np.ndarray) -> None:
-        """Take a frame, uint8 (H, W, 3), if the preview has it."""
+        """Shrink and store a frame, uint8 (H, W, 3), if the preview needs the frame at this index."""
         if index == 0:
             self.size = (frame.shape[0], frame.shape[1])
             self.first = shrunk(frame, THUMB_SIDE)
@@ -78,7 +91,10 @@ class PreviewFrames:
 
     @staticmethod
     def kept(path: Path) -> PreviewFrames | None:
-        """The inverse of `keep`; None if the spool does not have this clip. Raises OSError if its file is gone."""
+        """Return what `keep` has stored for a clip, or None if the spool does not have it.
+
+        Raises OSError if the clip's file is gone.
+        """
         arrays = spool().get(("preview", digest(path)))
         if arrays is None:
             return None
@@ -92,8 +108,10 @@ class PreviewFrames:
 
 
 def preview_of(path: Path) -> ClipPreview:
-    """What pages show of a video, or of an image as one frame. A large clip that this process has scored is not
-    decoded again. Raises UserError if it cannot be read."""
+    """Return the preview of a video or an image. A large clip that this process has scored is not decoded again.
+
+    Raises UserError if the file cannot be read.
+    """
 
     def decode(clip: Clip) -> PreviewFrames:
         collected = PreviewFrames(len(clip))
@@ -102,14 +120,14 @@ def preview_of(path: Path) -> ClipPreview:
         return collected
 
     check_file(path)
-    with suppress(OSError):  # decoding says what is wrong
+    with suppress(OSError):  # decoding, below, will say what is wrong
         if collected := PreviewFrames.kept(path):
             return collected.preview()
     return read_through(path, decode).preview()
 
 
 def shrunk(image: np.ndarray, side: int) -> np.ndarray:
-    """An image, scaled down if its short side is over `side` pixels or its long side over 4 times that."""
+    """Scale an image down so that its short side has at most `side` pixels, and its long side at most 4 times that."""
     height, width = image.shape[:2]
     scale = min(side / min(height, width), 4 * side / max(height, width))
     size = max(1, round(scale * width)), max(1, round(scale * height))

@@ -1,4 +1,11 @@
-"""The rounds of `pdmd bench --until-decided`: their sizes, their prompts, and their shares of the error rates."""
+"""Plans the rounds of `pdmd bench --until-decided`: their sizes, their prompts, and their shares of the error rates.
+
+With that option, pdmd samples a few prompts, compares the model with its base, and only samples more prompts if the
+verdict is still undecided. A suite of 220 prompts has rounds that end after 16, 32, 64, 128 and 220 prompts. Each
+verdict is another chance to be wrong, so the rounds share the error rates that a single verdict would have.
+
+running/until_decided.py runs the rounds.
+"""
 
 from __future__ import annotations
 
@@ -16,15 +23,16 @@ from ..suites import Suite
 EARLY_ROUNDS = 16, 32, 64, 128
 #: Each early round gets this share of the error rates, and the last round gets the rest (Bonferroni).
 EARLY_SHARE = 0.1
-#: Fewer prompts too often miss a fault that only some prompts show.
+#: An early round needs this many prompts to pass. Fewer prompts too often miss a fault that only some prompts show.
 MIN_PROMPTS_TO_PASS = 32
-#: In the record of a result's prompts: how many prompts its rounds lead up to. Other results lack this key.
+#: A key in the record of a result's prompts. It says how many prompts the last round would have. Results that were not
+#: measured in rounds lack this key.
 PLANNED = "planned"
 
 
 @dataclass(frozen=True)
 class Round:
-    """A round ends when `prompts` of the `planned` prompts are sampled, including those of earlier rounds."""
+    """One round. It ends when `prompts` of all `planned` prompts are sampled, including those of earlier rounds."""
 
     prompts: int
     planned: int
@@ -38,7 +46,7 @@ class Round:
 
     @property
     def error_share(self) -> float:
-        """The share of the error rates that this round's verdict may use."""
+        """Return the share of the error rates that this round's verdict may use. All rounds' shares add up to 1."""
         if self.is_early:
             return EARLY_SHARE
         early_rounds = len(rounds_of(self.planned)) - 1
@@ -50,16 +58,17 @@ class Round:
 
 
 def rounds_of(planned: int) -> list[Round]:
-    """The rounds of a benchmark with this many prompts."""
+    """Return the rounds of a benchmark with this many prompts. The last round has all of them."""
     sizes = [size for size in EARLY_ROUNDS if size < planned]
     return [Round(size, planned) for size in (*sizes, planned)]
 
 
 def ids_in(round: Round, prompts: PromptSet, suite: Suite, batch_size: int) -> frozenset[str]:
-    """The ids of the prompts that are sampled by the end of a round.
+    """Return the ids of the prompts that are sampled by the end of a round.
 
-    A suite's own prompts are shuffled, so its rounds go through them in order. A user's file may be sorted by topic, so
-    its rounds take slices from all over the file. A slice fills whole batches, since a batch is sampled as a whole.
+    The prompts that ship with pdmd are shuffled already, so the rounds go through them in order. A user's file may be
+    sorted by topic, so the rounds take slices from all over that file. A slice is the fewest prompts whose samples fill
+    whole batches, since a batch is sampled as a whole.
     """
     if prompts.is_shipped:
         ordered = list(prompts.prompts)
@@ -73,8 +82,10 @@ def ids_in(round: Round, prompts: PromptSet, suite: Suite, batch_size: int) -> f
 
 
 def _spread(places: Sequence[int], rng: random.Random) -> list[int]:
-    """Reorder `places` so that the first two come from both halves, the first four from all quarters, and so on. The
-    leading half is random, so that the order cannot fall into step with topics that alternate."""
+    """Reorder `places` so that the first two come from both halves, the first four from all quarters, and so on.
+
+    Which half leads is random, so that the order cannot fall into step with topics that alternate.
+    """
     if len(places) < 2:
         return list(places)
     middle = len(places) // 2

@@ -1,4 +1,9 @@
-"""A folder of samples, ready to be measured. Its generation.json says what made them."""
+"""Defines SampleFolder, the input of scoring: a folder of images or clips that are matched to their prompts.
+
+A folder that pdmd has generated has two files besides the samples. manifest.jsonl lists the samples (manifest.py), and
+generation.json, which is called the folder's record, says which model, suite and prompts made them. `read_media` opens
+such a folder. For another tool's folder, matching/prompts.py builds the SampleFolder and its record.
+"""
 
 from __future__ import annotations
 
@@ -25,8 +30,10 @@ T = TypeVar("T")
 
 
 def read_record(folder: Path) -> dict[str, Any] | None:
-    """The folder's generation.json, None if there is none, or if it is another tool's. Raises UserError if it is
-    damaged."""
+    """Return the content of a folder's generation.json, or None if that file is missing or another tool wrote it.
+
+    Raises UserError if the file is damaged.
+    """
     path = folder / "generation.json"
     if not path.is_file():
         return None
@@ -54,13 +61,18 @@ def _assert_layout(record: Any) -> None:
 class SampleFolder:
     """A folder of samples, ready to be measured by a suite.
 
-    `name` is what reports call it, and `domain` says whose prompts it shows. `prompts` is the expected number of
-    prompts, and `seeds` the number of samples that each prompt needs (0 if any number will do). With `clips`, the
-    diversity suite gets clips instead of images. `record` says how the samples were made and becomes the result's
-    `generation`. By file name, `refused` says why a sample counts as missing, and `left_out` why a file is not a
-    sample. `lacking` says which prompts have no sample. `speed` is the model's speed, if it was timed during
-    generation. `sizes` has the size at which to measure a file, if that is not the file's own. `inputs` has the
-    image that the model was given, by prompt id.
+    name      what reports call the folder
+    domain    whose prompts the samples show: "open" for real models, a test world such as "sprites", or NO_PROMPTS
+    prompts   the expected number of prompts
+    seeds     the number of samples that each prompt needs; 0 if any number will do
+    clips     whether the diversity suite gets clips instead of images
+    record    how the samples were made. It becomes the result's `generation`
+    refused   why a sample counts as missing, by file name
+    left_out  why a file is not a sample, by file name
+    lacking   says in words which prompts have no sample; empty if all have one
+    speed     the model's speed, if it was timed while it generated the samples
+    sizes     the size at which to measure a file, by file name, if that differs from the file's size
+    inputs    the image that the model was given, by prompt id
     """
 
     path: Path
@@ -81,39 +93,42 @@ class SampleFolder:
 
     @property
     def reader(self) -> Reader | None:
-        """The reader of the test world that the samples show; None for other samples."""
+        """Return the reader, which recognises what a test world's samples show. Other samples have none."""
         return domain_of(self.domain).reader
 
     @property
     def has_seeds(self) -> bool:
-        """Whether a prompt has several samples."""
+        """Return whether some prompt has, or should have, several samples."""
         return self.seeds > 1 or len({sample.id for sample in self.samples}) < len(self.samples)
 
     def with_samples(self, samples: Sequence[Sample], readings: Sequence[str]) -> SampleFolder:
-        """A copy with another table of samples. `readings` are the assumptions about file names behind that table."""
+        """Return a copy whose samples have the ids and seeds that pairing with another folder has given them.
+
+        `readings` are the lines that say what the pairing assumed about file names. They go into the record.
+        """
         prompts = len({sample.id for sample in samples}) if self.domain == NO_PROMPTS else self.prompts
         return replace(self, samples=samples, prompts=prompts, record=self._record_with(paired=[*readings]))
 
     def downscaled(self, sizes: Mapping[str, Size]) -> SampleFolder:
-        """A copy whose files are measured at these sizes, which the result records too."""
+        """Return a copy whose files are measured at these sizes. The sizes go into the record too."""
         names = sorted(set(map(size_in_words, sizes.values())))
         return replace(self, sizes=sizes, record=self._record_with(downscaled_to=names))
 
     def named(self, name: str) -> SampleFolder:
-        """A copy under another name, which the result records too."""
+        """Return a copy under another name. The name goes into the record too."""
         return replace(self, name=name, record=self._record_with(name=name))
 
     def _record_with(self, **facts: Any) -> dict[str, Any]:
-        """The record with further facts about the model."""
+        """Return a copy of the record with further facts about the model."""
         return {**self.record, "model": {**self.record["model"], **facts}}
 
     def first_frame(self, sample: Sample) -> str:
-        """The description of the first frame that a clip starts from; empty if it has none."""
+        """Return the text that describes the first frame from which a clip was generated; empty if there is none."""
         row = self.record.get("first_frames", {}).get("of", {}).get(sample.id, {})
         return str(row.get("image", ""))
 
     def file_of(self, sample: Sample) -> Path:
-        """A sample's file. Raises UserError if it is refused, lies outside the folder, or was changed."""
+        """Return a sample's path. Raises UserError if the file is refused, lies outside the folder, or was changed."""
         if reason := self.refused.get(sample.file):
             raise UserError(reason)
         path = path_inside(self.path, sample.file)
@@ -122,27 +137,33 @@ class SampleFolder:
         return path
 
     def without_folder(self, error: UserError) -> str:
-        """An error's message without the folder's path, since people commit their results."""
+        """Return an error's message without the folder's path, since people commit their results."""
         return str(error).replace(f"{self.path}{os.sep}", "")
 
     def checksum(self, file: str) -> str:
-        """The sha256 of a sample's file; empty if it cannot be read."""
+        """Return the sha256 of a sample's file; empty if the file cannot be read."""
         try:
             return digest(path_inside(self.path, file))
         except (OSError, UserError):
             return ""
 
     def read_through(self, sample: Sample, measure: Callable[[Clip], T], moving: bool = False) -> T:
-        """As `pdmd.media.read_through`, for a sample."""
+        """Call `measure` with a sample's clip, which is decoded lazily at its size in `sizes`, and return the result.
+
+        With `moving`, a WebP of a single frame counts as a clip that stands still.
+        """
         return read_through(self.file_of(sample), measure, moving, self.sizes.get(sample.file))
 
     def middle(self, sample: Sample) -> tuple[int, np.ndarray]:
-        """How many frames a sample has, and the middle one, uint8 (H, W, 3). Raises UserError if it cannot be read."""
+        """Return a sample's number of frames and its middle frame, uint8 (H, W, 3).
+
+        Raises UserError if the sample cannot be read.
+        """
         return self.read_through(sample, lambda clip: (len(clip), clip.pick([len(clip) // 2])[0]))
 
 
 def read_media(folder: Path, suite: str) -> SampleFolder:
-    """A folder that has a manifest. Its generation.json, if there, says the domain and how many samples to expect.
+    """Open a folder that has a manifest. Its generation.json, if any, gives the domain and the expected samples.
 
     Raises UserError for a folder without a manifest, and for damaged files.
     """

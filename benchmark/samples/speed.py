@@ -1,4 +1,12 @@
-"""How fast a model samples, and how much faster than its teacher. docs/metrics.md defines both."""
+"""How fast a model samples (Speed), and how much faster a student is than the base it is compared with (Speedup).
+
+`pdmd bench` times a model while it generates samples, and stores the Speed in the result. A comparison reads both
+speeds back with `read_speed`, and divides them with `speedup`. Both classes also put their numbers into words for the
+reports.
+
+NFE is the number of function evaluations: how often the denoising network is called for one sample. docs/metrics.md
+defines the speed and the speed-up for users.
+"""
 
 from __future__ import annotations
 
@@ -13,29 +21,33 @@ from pdmd.io.strict import Count, Range, read
 
 #: The key of a model's speed in a result's provenance, and the name of the gate on it.
 SPEED = "speed"
-#: A part of sampling is named if it takes more than this share of the time. Some models have no text encoder.
+#: Reports only name a part of sampling that takes more than this share of the time. Some models have no text encoder.
 MIN_SHARE_SHOWN = 0.001
 #: A time is unreliable if sampling waited for a CPU for more than this share of it, or if the standard deviation of the
 #: batches' times is more than this share of their mean.
 MAX_WAITING_SHARE, MAX_BATCH_SPREAD = 0.1, 0.2
-#: The doubt if that standard deviation even exceeds the mean.
+#: The value of `Speed.doubt` if that standard deviation even exceeds the mean.
 STALLED = "a few batches took most of the time"
 Seconds = Annotated[float, Range(0, 10**9)]
 
 
 @dataclass(frozen=True)
 class Speed:
-    """What one sample costs. The seconds are means over `samples` samples after a warm-up, and `measured` is the date.
-    `first_sample` is the hash of everything that determines the first sample of the suite, including the model.
+    """What one sample costs. All seconds are means for one sample, after a warm-up.
 
-    `waiting_share` is the share of the denoising time in which other programs had the CPU; it is None on a GPU.
-    `batch_spread` is the standard deviation of the batches' denoising times over their mean; it is None for one batch.
-    Early results have neither.
+    network_calls  the NFE
+    samples        the number of samples that were timed
+    measured       the date of the timing
+    first_sample   the hash of everything that determines the suite's first sample, including the model
+    waiting_share  the share of the denoising time in which other programs had the CPU; None on a GPU
+    batch_spread   the standard deviation of the batches' denoising times over their mean; None for a single batch
+    unbatched_...  the seconds with batches of 1. Many models take no batches, so a model that sampled in batches is
+                   also timed on single samples
 
-    A model that sampled in batches is also timed on single samples, since many models take no batches. Those are the
-    `unbatched` seconds; results up to version 0.4.0 have none.
+    Early results lack `waiting_share` and `batch_spread`, and results up to version 0.4.0 lack the unbatched seconds.
 
-    Of a function, only the whole time is known. It counts as denoising, and the NFE and the other parts are None.
+    If the model is a user's Python function, only its whole time is known. That time counts as denoising, and the NFE
+    and the seconds of the other parts are None.
     """
 
     network_calls: Count | None
@@ -54,7 +66,7 @@ class Speed:
     unbatched_decoder_seconds: Seconds | None = None
 
     def unbatched(self) -> Speed:
-        """The speed with batches of 1, if it is known; otherwise this speed."""
+        """Return the speed with batches of 1 if that was timed separately, and otherwise this speed."""
         if self.unbatched_denoising_seconds is None:
             return self
         denoising, decoder = self.unbatched_denoising_seconds, self.unbatched_decoder_seconds
@@ -62,21 +74,22 @@ class Speed:
 
     @property
     def seconds(self) -> float:
-        """The time of one sample from its prompt to its pixels."""
+        """Return the time for one sample, from its prompt to its pixels."""
         return (self.text_encoder_seconds or 0) + self.denoising_seconds + (self.decoder_seconds or 0)
 
     @property
     def has_parts(self) -> bool:
+        """Return whether the text encoder, the denoising and the decoder were timed separately."""
         return self.decoder_seconds is not None
 
     @property
     def conditions(self) -> str:
-        """What has to be equal for two times to be compared."""
+        """Return the hardware, dtype and batch size in words. Two times are only compared if these are equal."""
         return f"{self.hardware}, {self.dtype}, batches of {self.batch_size}"
 
     @property
     def doubt(self) -> str:
-        """Why the seconds are unreliable; empty if nothing suggests that they are."""
+        """Return why the seconds are unreliable; empty if nothing suggests that they are."""
         if (self.batch_spread or 0) > 1:
             return STALLED
         if (self.waiting_share or 0) > MAX_WAITING_SHARE:
@@ -93,15 +106,16 @@ class Speed:
         return seconds if self.network_calls is None else f"{self.network_calls} NFE and {seconds}"
 
     def in_detail(self) -> str:
-        """The NFE and seconds of a sample, with the seconds of each part and the hardware."""
+        """Describe the NFE and the seconds of a sample, with the seconds of each part and the hardware."""
         parts = f" ({self._parts()})" if self.has_parts else ""
         return _with_doubt(f"{self._cost()}{parts} on {self.conditions}", self.doubt)
 
     def breakdown(self) -> str:
-        """Only the hardware and the seconds of each part, for a report that has the NFE and the total already."""
+        """Describe only the hardware and the seconds of each part, for a report that shows the NFE and the total."""
         return f"on {self.conditions}" + (f"; seconds: {self._parts()}" if self.has_parts else "")
 
     def _parts(self) -> str:
+        """Return the seconds of each part, such as "denoising 2.1, decoder 0.4"."""
         parts = {
             "denoising": self.denoising_seconds,
             "text encoder": self.text_encoder_seconds or 0,
@@ -114,7 +128,7 @@ class Speed:
 
 
 def read_speed(record: object) -> Speed | None:
-    """The speed in a result's provenance. None if the samples were not timed, or if the record is damaged."""
+    """Return the speed that a result has stored, or None if the samples were not timed or the record is damaged."""
     if not isinstance(record, Mapping):
         return None
     try:
@@ -125,10 +139,14 @@ def read_speed(record: object) -> Speed | None:
 
 @dataclass(frozen=True)
 class Speedup:
-    """The base's cost over the student's: in NFE, in the time of denoising, and in the time from prompt to
-    pixels. The two times are None if the models were timed under different conditions; `problem` then names both.
-    `doubt` says why the two times are unreliable, if they are. Against a function, the NFE is None, and both times are
-    from prompt to pixels."""
+    """The base's cost divided by the student's cost. A value above 1 means that the student is cheaper.
+
+    network_calls  the ratio of the NFE; None if either model is a user's function
+    denoising      the ratio of the denoising times. If either model is a user's function, it equals `end_to_end`
+    end_to_end     the ratio of the times from prompt to pixels
+    problem        if the models were timed under different conditions, it names both, and the ratios of times are None
+    doubt          why the times are unreliable; empty if nothing suggests that they are
+    """
 
     network_calls: float | None
     denoising: float | None
@@ -140,7 +158,10 @@ class Speedup:
         return self.in_words()
 
     def in_words(self, nfe: str = "NFE") -> str:
-        """Such as "20 times fewer NFE, 19 times as fast (12 with text encoder and decoder)". `nfe` is that word."""
+        """Return a phrase such as "20 times fewer NFE, 19 times as fast (12 with text encoder and decoder)".
+
+        `nfe` is the word to use for NFE.
+        """
         calls = self.nfe_in_words(nfe)
         if self.denoising is None or self.end_to_end is None:
             return f"{calls} ({self.problem})" if calls else self.problem
@@ -160,8 +181,10 @@ class Speedup:
 
 
 def speedup(base: Speed | None, student: Speed | None) -> Speedup | None:
-    """How much faster the student is; None unless both were timed. If their batch sizes differ, the times of single
-    samples are compared."""
+    """Return how much faster the student is than the base, or None unless both were timed.
+
+    If their batch sizes differ, the times of single samples are compared.
+    """
     if base is None or student is None:
         return None
     calls = base.network_calls / student.network_calls if base.network_calls and student.network_calls else None
@@ -182,7 +205,7 @@ def _with_doubt(text: str, doubt: str) -> str:
 
 
 def rounded(value: float) -> str:
-    """Two digits, or a whole number from 10 on."""
+    """Format a number with two significant digits, or as a whole number from 10 on."""
     if value >= 10:
         return f"{value:.0f}"
     return np.format_float_positional(value, precision=2, fractional=False, trim="-")

@@ -1,7 +1,8 @@
-"""Keeps arrays on disk until this process ends, so that a later step need not decode a clip again.
+"""A temporary store on disk, the spool, which keeps numpy arrays until this process ends.
 
-The spool is a file without a name in pdmd's cache folder, so even a killed process leaves nothing behind. It may lose
-any entry, and whoever asks for that entry then decodes the clip.
+Scoring puts a few frames of each clip into the spool, so that later steps such as the reports need not decode the clip
+again. The spool is a file without a name in pdmd's cache folder, so even a killed process leaves nothing behind. The
+spool may lose any entry, and whoever asks for that entry then decodes the clip.
 """
 
 from __future__ import annotations
@@ -21,12 +22,12 @@ import numpy as np
 from pdmd.errors import UserError
 from pdmd.io.files import cache_folder
 
-#: The spool starts anew when it exceeds this size (1,500 clips of 480p), or this share of the disk's free space.
+#: The spool is emptied when it exceeds this size (1,500 clips of 480p), or this share of the disk's free space.
 MAX_BYTES, MAX_SHARE_OF_FREE = 4 * 10**9, 0.1
 
 
 class Spool:
-    """Lists of arrays by key, for any number of threads."""
+    """Stores a list of arrays under each key. Several threads may use it at once."""
 
     def __init__(self) -> None:
         self._lock = Lock()
@@ -35,7 +36,7 @@ class Spool:
         self._entries: dict[Hashable, tuple[int, int]] = {}  # where the first array starts, and the number of arrays
 
     def put(self, key: Hashable, arrays: Sequence[np.ndarray]) -> None:
-        """Keep the arrays. If they cannot be written, the spool gives all its space back."""
+        """Store the arrays under a key. If they cannot be written, the spool drops all entries instead of raising."""
         with self._lock:
             try:
                 file = self._file_with_room()
@@ -48,7 +49,7 @@ class Spool:
                 self._clear()
 
     def get(self, key: Hashable) -> list[np.ndarray] | None:
-        """The arrays of a key; None if they were not kept."""
+        """Return the arrays of a key, or None if the spool does not have them."""
         with self._lock:
             if self._file is None or key not in self._entries:
                 return None
@@ -62,7 +63,7 @@ class Spool:
             self._clear()
 
     def _file_with_room(self) -> IO[bytes]:
-        """The file, positioned at its end."""
+        """Return the spool's file, positioned at its end. A full file is replaced by an empty file first."""
         if self._file is None or self._file.seek(0, os.SEEK_END) > self._capacity:
             self._clear()
             folder = cache_folder("spool")  # the temporary folder may be in memory
@@ -79,7 +80,7 @@ class Spool:
 
 
 def spool() -> Spool:
-    """The spool of this process."""
+    """Return the spool of this process."""
     return _spool_of(os.getpid())  # a forked process must not share the position in the file
 
 
