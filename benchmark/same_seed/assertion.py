@@ -37,27 +37,28 @@ def rule_of(
 def failure_of(new: Any, reference: Any, rule: Rule, picture: Any = None, batch: bool | None = None) -> str:
     """What is wrong with the new samples, and where their files are; empty if all is well. Raises UserError or
     ValueError if a sample cannot be read, and UserError if a reference is missing or cannot be written."""
-    updates = may_update()
+    is_updating = may_update()
     goldens = goldens_of(new, reference, batch, allows_length="length" in rule.allow)
-    files = _failure_files(picture, goldens)
+    failure_files = _failure_files(picture, goldens)
     failed_by_golden = [_failed_pairs(golden, rule) for golden in goldens]
 
-    failures, missing = [], []
+    failures = []
+    missing = []
     for golden, failed in zip(goldens, failed_by_golden, strict=True):
-        if golden.pairs and not failed:
+        reference_exists = bool(golden.pairs)
+        if reference_exists and not failed:
             continue
-        if updates and golden.files and golden.new is not None:
+        if is_updating and golden.files and golden.new is not None:
             update(golden, rule)
             _announce(golden, failed)
         elif failed:
-            failures += [_report(golden, checked, files) for checked in failed]
+            failures += [_report(golden, checked, failure_files) for checked in failed]
         else:
-            absent = next(filter(is_missing, golden.files))
-            advice = f"run the test with {UPDATE}=1 to write it"
-            missing.append("; ".join([f"{absent} does not exist", advice, *files.keep(golden)]))
+            missing.append(_report_missing(golden, failure_files))
 
     if missing and not failures:
-        raise UserError(missing[0] + (f" ({len(missing)} references are missing)" if len(missing) > 1 else ""))
+        count = f" ({len(missing)} references are missing)" if len(missing) > 1 else ""
+        raise UserError(missing[0] + count)
     return "\n\n".join(failures + missing)
 
 
@@ -98,6 +99,13 @@ def _report(golden: Golden, checked: CheckedPair, files: FailureFiles) -> str:
     elif golden.files:
         lines.append(f"if that is intended, run the test with {UPDATE}=1 to replace {golden.files[0]}")
     return "\n".join([*lines, *files.keep(golden, checked)])
+
+
+def _report_missing(golden: Golden, files: FailureFiles) -> str:
+    """Save the new sample whose reference does not exist, and return a message that says how to write the reference."""
+    absent = next(file for file in golden.files if is_missing(file))
+    advice = f"run the test with {UPDATE}=1 to write it"
+    return "; ".join([f"{absent} does not exist", advice, *files.keep(golden)])
 
 
 def _announce(golden: Golden, failed: Sequence[CheckedPair]) -> None:

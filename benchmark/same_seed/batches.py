@@ -52,7 +52,7 @@ class Golden:
 def goldens_of(new: Any, reference: Any, batch: bool | None, allows_length: bool = False) -> list[Golden]:
     """The references with their new samples. `batch` is guessed if it is None. Whoever `allows_length` means a clip,
     even if it has many cuts. Raises UserError or ValueError if a sample cannot be read."""
-    new, reference = _rereadable(new), _rereadable(reference)
+    new, reference = _made_rereadable(new), _made_rereadable(reference)
     if isinstance(new, Path) and not new.is_dir():
         check_file(new)
     if batch is None:
@@ -60,10 +60,10 @@ def goldens_of(new: Any, reference: Any, batch: bool | None, allows_length: bool
     if not batch:
         return [_golden("", new, reference)]
 
-    samples = _items(new)
+    samples = _samples_in(new)
     if isinstance(reference, Path) and holds_array(reference):
         return [_golden_of_array(new, samples, reference)]
-    references = _files_for(samples, reference) if isinstance(reference, Path) else _items(reference)
+    references = _reference_files(samples, reference) if isinstance(reference, Path) else _samples_in(reference)
     goldens = []
     for index, (sample, its_reference) in enumerate(zip_longest(samples, references)):
         goldens.append(_golden(f"sample {index}", sample, its_reference))
@@ -80,7 +80,8 @@ def is_folder(path: Path) -> bool:
     return os.path.isdir(path) or not (path.suffix or os.path.lexists(path))
 
 
-def _rereadable(sample: Any) -> Any:
+def _made_rereadable(sample: Any) -> Any:
+    """Turn a file name into a Path, and an iterator or a table's column into a list, so that it can be read twice."""
     if is_file(sample):
         return Path(sample)
     return list(sample) if is_column(sample) else sample
@@ -90,21 +91,24 @@ def _golden(name: str, new: Any, reference: Any) -> Golden:
     """One image or clip. In a batch, which gives it a `name`, a side may be None."""
     files = _files_in(reference)
     sample = _read(new, NEW, name)
-    stored = _array_to_store(new, sample) if len(files) == 1 and holds_array(files[0]) else sample
+    is_stored_as_array = len(files) == 1 and holds_array(files[0])
+    to_store = _array_to_store(new, sample) if is_stored_as_array else sample
     if sample is not None and any(map(is_missing, files)):
-        return Golden(files, stored, [])
-    reference = files[0] if len(files) == 1 else reference
-    return Golden(files, stored, [Pair(name, _read(reference, REFERENCE, name), sample)])
+        return Golden(files, to_store, pairs=[])
+    if len(files) == 1:
+        reference = files[0]
+    return Golden(files, to_store, [Pair(name, _read(reference, REFERENCE, name), sample)])
 
 
 def _golden_of_array(batch: Any, samples: list[Any], file: Path) -> Golden:
     pixels = [_frames(sample, f"{NEW} {index}") for index, sample in enumerate(samples)]
     if len({frames.shape for frames in pixels}) > 1:
         raise UserError(f"{file} cannot hold samples of different sizes; name a folder, or a file for each sample")
-    stacked = np.concatenate(pixels) if len(pixels[0]) == 1 else np.stack(pixels)
+    are_images = len(pixels[0]) == 1
+    stacked = np.concatenate(pixels) if are_images else np.stack(pixels)
     pairs = []
     if not is_missing(file):
-        for index, (sample, reference) in enumerate(zip_longest(pixels, _items(file))):
+        for index, (sample, reference) in enumerate(zip_longest(pixels, _samples_in(file))):
             pairs.append(Pair(f"sample {index}", _read(reference, str(file), f"sample {index}"), sample))
     return Golden([file], _array_to_store(batch, stacked), pairs)
 
@@ -123,7 +127,8 @@ def _array_to_store(new: Any, pixels: Any) -> Any:
     """An array or tensor keeps its floats and its layout, and a single image gets no axis of frames."""
     if getattr(samples_of(new), "ndim", 0) >= 3:
         return as_array(samples_of(new))
-    return pixels[0] if isinstance(pixels, np.ndarray) and len(pixels) == 1 and pixels.ndim == 4 else pixels
+    is_one_image = isinstance(pixels, np.ndarray) and len(pixels) == 1 and pixels.ndim == 4
+    return pixels[0] if is_one_image else pixels
 
 
 def _files_in(reference: Any) -> list[Path]:
@@ -135,8 +140,8 @@ def _files_in(reference: Any) -> list[Path]:
 # The samples of a batch
 
 
-def _items(batch: Any) -> list[Any]:
-    """The samples of a batch, each in a form that `file_or_pixels` takes. A single sample is a batch of one."""
+def _samples_in(batch: Any) -> list[Any]:
+    """Split a batch into its samples, each in a form that `file_or_pixels` takes. A single sample is a batch of one."""
     if isinstance(batch, Path) and batch.is_dir():
         return _media_in(batch) or [batch]
     if isinstance(batch, Path) and holds_array(batch):
@@ -163,8 +168,14 @@ def _media_in(folder: Path) -> list[Path]:
     return sorted((file for file in files if not file.name.startswith(".")), key=order)
 
 
-def _files_for(samples: list[Any], folder: Path) -> list[Path]:
-    """The references of a batch in a folder. If its files are numbered as pdmd numbers them, some may be missing."""
+def _reference_files(samples: list[Any], folder: Path) -> list[Path]:
+    """Return the file of each reference of a batch, in a folder of references.
+
+    pdmd numbers the references that it writes, as 0000.png, 0001.png and so on. If the folder has no other samples,
+    some of the returned files may be missing. Otherwise the folder needs exactly one file for each sample.
+
+    Raises UserError if the path is not a folder, or has the wrong number of files.
+    """
     if folder.is_file() and holds_tensors(folder):
         read_video(folder)  # raises the advice to load the file, which may well hold a batch
     if not is_folder(folder):
@@ -176,46 +187,55 @@ def _files_for(samples: list[Any], folder: Path) -> list[Path]:
     numbered = []
     for index, sample in enumerate(samples):
         numbered.append(folder / f"{index:04}{'.mp4' if _is_clip(sample) else '.png'}")
-    is_own = all(NUMBERED.fullmatch(file.name) for file in existing)
-    if is_own and len(existing) != len(samples):
+    if len(existing) == len(samples):
+        return existing
+    if all(NUMBERED.fullmatch(file.name) for file in existing):
         by_stem = {file.stem: file for file in [*numbered, *existing]}
         return [by_stem[stem] for stem in sorted(by_stem)]
-    if len(existing) != len(samples):  # their order would pair the wrong files
-        raise UserError(
-            f"{folder} has {len(existing)} references for {len(samples)} new sample{'s' * (len(samples) > 1)}; name "
-            "the file of each, or a folder that only this assertion uses"
-        )
-    return existing
+    noun = "samples" if len(samples) > 1 else "sample"
+    raise UserError(  # the order of these files would pair the wrong ones
+        f"{folder} has {len(existing)} references for {len(samples)} new {noun}; name "
+        "the file of each, or a folder that only this assertion uses"
+    )
 
 
 # A batch or a clip
 
 
 def _is_batch(new: Any, reference: Any, allows_length: bool) -> bool:
-    samples = _items(new)
+    samples = _samples_in(new)
     if isinstance(new, Path) and new.is_dir():
         if not frame_files(new):
             return False  # two folders are paired by their names, which is `pdmd.compare`'s job
         if not _may_hold_clips(reference):  # then seed42.mp4 beside frame_0.png does not make a batch
             samples = frame_files(new)
-    if len(samples) == 1:
-        is_for_one_image = isinstance(reference, Path) and is_folder(reference) and _holds_batch(reference)
-        return is_for_one_image and not _is_clip(samples[0])
-    if getattr(new, "images", None) is not None or any(map(_is_clip, samples)):
+    if len(samples) == 1:  # one image is only a batch if its reference is a folder for a batch
+        is_folder_for_batch = isinstance(reference, Path) and is_folder(reference) and _holds_batch(reference)
+        return is_folder_for_batch and not _is_clip(samples[0])
+    is_image_pipeline_output = getattr(new, "images", None) is not None
+    if is_image_pipeline_output or any(map(_is_clip, samples)):
         return True
     if allows_length:
         return False
+    return _are_separate_images(samples, reference)
 
-    if not isinstance(reference, Path):
-        references = _items(reference)
-        return _are_unrelated(samples if any(map(is_missing, _files_in(reference))) else references)
+
+def _are_separate_images(images: list[Any], reference: Any) -> bool:
+    """Return whether several new images are separate samples, rather than the frames of one clip.
+
+    The reference decides if it exists. Otherwise the new images decide, by their content.
+    """
+    if not isinstance(reference, Path):  # a list of files, or samples in memory
+        references = _samples_in(reference)
+        lacks_files = any(map(is_missing, _files_in(reference)))
+        return _are_unrelated(images if lacks_files else references)
     if reference.suffix.lower() in VIDEOS:
         return False
     if is_missing(reference):
-        return _are_unrelated(samples)
-    if not reference.is_dir():
-        return holds_array(reference) and _are_unrelated(_items(reference))
-    return _holds_batch(reference)
+        return _are_unrelated(images)
+    if reference.is_dir():
+        return _holds_batch(reference)
+    return holds_array(reference) and _are_unrelated(_samples_in(reference))
 
 
 def _may_hold_clips(reference: Any) -> bool:
@@ -223,7 +243,7 @@ def _may_hold_clips(reference: Any) -> bool:
     files = _files_in(reference)
     if any(map(is_missing, files)):
         return len(files) > 1 or is_folder(files[0])
-    references = _items(reference)
+    references = _samples_in(reference)
     return len(references) > 1 and any(map(_is_clip, references))
 
 
@@ -235,7 +255,7 @@ def _holds_batch(folder: Path) -> bool:
 def _is_clip(sample: Any) -> bool:
     if is_file(sample):
         path = Path(sample)
-        return len(_items(path)) > 1 if holds_array(path) else kind_of(path) == "video"
+        return len(_samples_in(path)) > 1 if holds_array(path) else kind_of(path) == "video"
     sample = samples_of(sample)
     shape = getattr(sample, "shape", ())
     if isinstance(sample, list | tuple):

@@ -60,7 +60,7 @@ class Pair:
     name: str
     reference: Any
     new: Any
-    prompt: str = ""  # its id
+    prompt: str = ""
     problem: str = ""
 
     def read(self, measure: Callable[[Frames, Frames], T]) -> T:
@@ -106,17 +106,23 @@ class CheckedPair:
     @property
     def line(self) -> str:
         """Such as "damaged: blurred in frames 12 to 40", or "the same sample"."""
-        if not self.damage and self.pair.new is None:
+        return self._failure_line() if self.damage else self._passing_line()
+
+    def _passing_line(self) -> str:
+        if self.pair.new is None:
             return "missing, which is allowed"
-        if not self.damage:
-            apart_from = ", ".join(damage.cause for damage in self.allowed)
-            return f"the same sample, apart from what is allowed ({apart_from})" if apart_from else "the same sample"
+        apart_from = ", ".join(damage.cause for damage in self.allowed)
+        return f"the same sample, apart from what is allowed ({apart_from})" if apart_from else "the same sample"
+
+    def _failure_line(self) -> str:
+        """Name the first damage, together with the damage that is as telling, and the failed gates."""
         if self.is_redrawn:
             gates = [damage.words for damage in self.damage if damage.cause in PAIR_METRICS]
             return "; ".join(["redrawn: the same scene, but some things in it look different", *gates])
         first = self.damage[0]
-        if first.fault.name == SCENE:  # heavy blur hides a scene
-            return first.words + ", with less detail" * any(damage.fault.name == SOFT for damage in self.damage)
+        if first.fault.name == SCENE:  # heavy blur can look like another scene, so the line mentions it
+            is_blurred = any(damage.fault.name == SOFT for damage in self.damage)
+            return f"{first.words}, with less detail" if is_blurred else first.words
         telling = [
             damage for damage in self.damage if rank_of(damage) == rank_of(first) or damage.cause in PAIR_METRICS
         ]
@@ -137,34 +143,42 @@ def check_pair(pair: Pair, rule: Rule, task: TaskProgress | None = None) -> Chec
         return CheckedPair(pair, [Damage(FAULTS[UNREADABLE], pair.problem, CERTAIN)])
     if pair.new is None:
         missing = [Damage(FAULTS[MISSING], "the new sample is missing", CERTAIN)]
-        return CheckedPair(pair, [], missing, 0.0) if MISSING in rule.allow else CheckedPair(pair, missing)
+        if MISSING in rule.allow:
+            return CheckedPair(pair, damage=[], allowed=missing, excess=0.0)
+        return CheckedPair(pair, damage=missing)
 
-    def compare_frames(reference: Frames, new: Frames) -> tuple[Differences, list[Damage], dict[str, float]]:
-        for sample in reference, new:
-            if isinstance(sample, np.ndarray):
-                check_picture(Path("a sample"), sample.shape[2], sample.shape[1])
-        frames = FramesWithProgress(new, task, 1 + rule.has_metrics) if task else new
-        differences = replace(differences_of(reference, frames), rates=_other_rates(reference, new))
-        outcomes = damage_beyond_compression(reference, new, differences, rule.tolerance, rule.allow)
-        return differences, outcomes, _metrics(reference, frames, rule.lpips) if rule.has_metrics else {}
-
-    differences, outcomes, metrics = pair.read(compare_frames)
-    failed: dict[str, Damage] = {}
+    differences, outcomes, metrics = pair.read(lambda reference, new: _compare_frames(reference, new, rule, task))
+    failed_by_cause: dict[str, Damage] = {}  # the first outcome of a cause is the most telling
     for outcome in outcomes:
         if outcome.fails:
-            failed.setdefault(outcome.cause, outcome)
-    damage = [outcome for cause, outcome in failed.items() if cause not in rule.allow]
-    if damage and damage[0].cause == SCENE:  # everything else differs too
+            failed_by_cause.setdefault(outcome.cause, outcome)
+    damage = [outcome for cause, outcome in failed_by_cause.items() if cause not in rule.allow]
+    if damage and damage[0].cause == SCENE:  # in another scene everything else differs too, which tells nothing
         damage = [outcome for outcome in damage if outcome.cause in (SCENE, "blur")]
     return CheckedPair(
         pair,
         damage=[*damage, *_failed_gates(metrics, rule.limits)],
-        allowed=[outcome for cause, outcome in failed.items() if cause in rule.allow],
+        allowed=[outcome for cause, outcome in failed_by_cause.items() if cause in rule.allow],
         excess=max((outcome.excess for outcome in outcomes if outcome.cause not in rule.allow), default=0.0),
         distances=(differences.by_frame["distance"] / 3).tolist(),
         metrics=metrics,
         is_redrawn=is_clean_redraw(differences, damage, rule.tolerance),
     )
+
+
+def _compare_frames(
+    reference: Frames, new: Frames, rule: Rule, task: TaskProgress | None
+) -> tuple[Differences, list[Damage], dict[str, float]]:
+    """Return the measured differences of two samples, the outcome of every check, and the metrics by name."""
+    for sample in reference, new:
+        if isinstance(sample, np.ndarray):
+            check_picture(Path("a sample"), sample.shape[2], sample.shape[1])
+    passes = 2 if rule.has_metrics else 1  # the metrics go through the frames a second time
+    new_frames = FramesWithProgress(new, task, passes) if task else new
+    differences = replace(differences_of(reference, new_frames), rates=_other_rates(reference, new))
+    outcomes = damage_beyond_compression(reference, new, differences, rule.tolerance, rule.allow)
+    metrics = _metrics(reference, new_frames, rule.lpips) if rule.has_metrics else {}
+    return differences, outcomes, metrics
 
 
 def _other_rates(reference: Frames, new: Frames) -> tuple[float, float] | None:
@@ -208,12 +222,16 @@ def _failed_gates(metrics: Mapping[str, float], limits: Mapping[str, float]) -> 
 
 def _place(x: float, y: float) -> str:
     """Such as "at the top left", from shares of the width and the height."""
-    row, column = ("top", "", "bottom")[int(3 * y)], ("left", "", "right")[int(3 * x)]
-    return f"at the {' '.join(filter(None, [row, column])) or 'centre'}"
+    row = ("top", "", "bottom")[int(3 * y)]
+    column = ("left", "", "right")[int(3 * x)]
+    place = f"{row} {column}".strip() or "centre"
+    return f"at the {place}"
 
 
 def _ranges(frames: Sequence[int]) -> str:
     """Such as "frames 3 to 7, 12"."""
-    runs = np.split(np.array(frames), np.flatnonzero(np.diff(frames) > 1) + 1)
+    run_starts = np.flatnonzero(np.diff(frames) > 1) + 1
+    runs = np.split(np.array(frames), run_starts)
     texts = [f"{run[0]} to {run[-1]}" if len(run) > 1 else str(run[0]) for run in runs]
-    return f"frame{'s' * (len(frames) > 1)} {listed(texts)}"
+    noun = "frames" if len(frames) > 1 else "frame"
+    return f"{noun} {listed(texts)}"

@@ -42,17 +42,21 @@ class FailureFiles:
         new = checked.pair.new if checked and len(golden.pairs) > 1 else golden.new
         if new is None:
             return []
-        has_picture = bool(checked and checked.distances)
+        has_picture = bool(checked and checked.distances)  # frames were compared
         label = checked.pair.name if checked else ""
         try:
-            sample_file, picture_file = self._places(golden, label, _ending(golden, new), has_picture)
+            sample_file, picture_file = self._choose_paths(golden, label, _ending(golden, new), has_picture)
         except OSError as error:
             return [f"no picture and no new sample: cannot write {error.filename}: {error.strerror}"]
 
-        rated = [new, *golden.files] if checked else [new]
-        lines = [_written("new sample", sample_file, SAMPLE, lambda file: save(file, new, frame_rate(rated)))]
+        def write_sample(file: Path) -> None:
+            may_state_rate = [new, *golden.files] if checked else [new]
+            save(file, new, frame_rate(may_state_rate))
+
+        lines = [_write_and_report("new sample", sample_file, SAMPLE, write_sample)]
         if checked and has_picture:
-            lines.append(_written("picture", picture_file, REPORT, lambda file: write_png(file, sheet(checked))))
+            line = _write_and_report("picture", picture_file, REPORT, lambda file: write_png(file, sheet(checked)))
+            lines.append(line)
         return lines
 
     @cached_property
@@ -61,20 +65,29 @@ class FailureFiles:
         Path(folder).mkdir(parents=True, exist_ok=True)
         return Path(folder)
 
-    def _places(self, golden: Golden, label: str, ending: str, has_picture: bool) -> tuple[Path, Path]:
-        """The files for the new sample and for the picture."""
+    def _choose_paths(self, golden: Golden, label: str, ending: str, has_picture: bool) -> tuple[Path, Path]:
+        """Return the paths for the new sample and for the picture.
+
+        `label` tells the samples of a batch apart, and `ending` is the new sample's extension. In a folder, a name that
+        is taken gets a number.
+        """
         if self.picture:
-            stem = "-".join(filter(None, [self.picture.stem, _as_name(label)]))
+            stem = "-".join(part for part in (self.picture.stem, _as_name(label)) if part)
             return self.picture.with_name(f"{stem}.new{ending}"), self.picture.with_stem(stem)
-        test = os.environ.get("PYTEST_CURRENT_TEST", "").rpartition(" (")[0].partition("::")[2]
         reference = golden.files[0].stem if golden.files else ""
-        name = _as_name(f"{test} {reference} {label}")[-MAX_NAME:] or "sample"
+        name = _as_name(f"{_current_test()} {reference} {label}")[-MAX_NAME:] or "sample"
         for number in count(1):
             stem = f"{name}-{number}" if number > 1 else name
             files = self._folder / f"{stem}.new{ending}", self._folder / f"{stem}.difference.png"
             if _claim(files if has_picture else files[:1]):
                 break
         return files
+
+
+def _current_test() -> str:
+    """Return the name of the running test, which pytest states as "FILE::NAME (call)"; empty outside pytest."""
+    test_id = os.environ.get("PYTEST_CURRENT_TEST", "").rpartition(" (")[0]
+    return test_id.partition("::")[2]
 
 
 def _as_name(text: str) -> str:
@@ -100,7 +113,11 @@ def _claim(files: tuple[Path, ...]) -> bool:
     return True
 
 
-def _written(what: str, path: Path, kind: str, write: Callable[[Path], None]) -> str:
+def _write_and_report(what: str, path: Path, kind: str, write: Callable[[Path], None]) -> str:
+    """Write a file with `write`, and return a line with its path, or with the reason why it was not written.
+
+    `what` names the file in that line. `kind` is the marker by which pdmd later recognises the file as its own.
+    """
     try:
         with keeping_earlier(path, kind) as file:
             write(file)

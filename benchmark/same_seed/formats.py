@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
 from typing import Any
 
@@ -33,20 +33,12 @@ class SameSeedReporter(Reporter[SameSeedComparison]):
 
     def findings(self, medium: Medium) -> Findings:
         """Only the page lists all pairs. Two files have a table only for their metrics."""
-        comparison, most = self.comparison, None if medium == Medium.PAGE else LISTED_PAIRS
-        pairs, means = comparison.with_evidence(CheckedPair)[:most], comparison.mean_cells()
-        in_table = pairs if comparison.rule.has_metrics else []
-        legend = "Difference is the largest one, as a multiple of its limit." if in_table else ""
-        if len(comparison.pairs) > 1 and means:
-            averages = [f"{title} {value}" + (ends and f" ({ends})") for title, (value, ends) in means.items()]
-            legend += f" Means, with 95 % intervals over the prompts: {', '.join(averages)}."
-        notes = list(comparison.notes)
-        if len(pairs) < len(comparison.pairs):
-            notes.append(f"these are the worst {len(pairs)} of {len(comparison.pairs)} pairs; the page lists all")
-        if means and LPIPS_TO_BASE not in comparison.means:
-            reason = "larger frames" if comparison.rule.lpips else "torch and its weights (--fetch)"
-            notes.append(f"LPIPS to the base needs {reason}")
-        failures = comparison.failures[:most] if len(pairs) > 1 else []
+        comparison = self.comparison
+        limit = None if medium == Medium.PAGE else LISTED_PAIRS
+        listed_pairs = comparison.with_evidence(CheckedPair)[:limit]
+        means = comparison.mean_cells()
+        in_table = listed_pairs if comparison.rule.has_metrics else []
+        failures = comparison.failures[:limit] if len(listed_pairs) > 1 else []  # one pair is in the headline
         return Findings(
             headline=comparison.headline,
             answers=failures,
@@ -54,10 +46,31 @@ class SameSeedReporter(Reporter[SameSeedComparison]):
             head=["pair", "difference", *means, "verdict"],
             rows=[_row(check, checked, list(comparison.means)) for check, checked in in_table],
             failed_rows=[index for index, (check, _) in enumerate(in_table) if check.status == FAILED],
-            legend=legend,
-            notes=notes,
+            legend=self._legend(means, has_table=bool(in_table)),
+            notes=self._notes(len(listed_pairs)),
             next_step=comparison.next_step,
         )
+
+    def _legend(self, means: Mapping[str, tuple[str, str]], has_table: bool) -> str:
+        """Return the text below the table. `means` has each metric's mean and interval as text, by its title."""
+        legend = "Difference is the largest one, as a multiple of its limit." if has_table else ""
+        if len(self.comparison.pairs) > 1 and means:
+            averages = []
+            for title, (value, interval) in means.items():
+                averages.append(f"{title} {value} ({interval})" if interval else f"{title} {value}")
+            legend += f" Means, with 95 % intervals over the prompts: {', '.join(averages)}."
+        return legend
+
+    def _notes(self, listed_count: int) -> list[str]:
+        """Return the comparison's notes, and a note each if pairs are left out or LPIPS is missing."""
+        comparison = self.comparison
+        notes = list(comparison.notes)
+        if listed_count < len(comparison.pairs):
+            notes.append(f"these are the worst {listed_count} of {len(comparison.pairs)} pairs; the page lists all")
+        if comparison.means and LPIPS_TO_BASE not in comparison.means:
+            reason = "larger frames" if comparison.rule.lpips else "torch and its weights (--fetch)"
+            notes.append(f"LPIPS to the base needs {reason}")
+        return notes
 
     def cases(self) -> Sequence[Check]:
         """A sample that may be missing fails nothing, but it was never checked, so its case is skipped."""

@@ -19,9 +19,10 @@ from ..artefacts.differences import Differences, differences_of
 from ..artefacts.faults import LENGTH, SCENE, SIZE
 from ..artefacts.same_sample import Damage, damage_of
 
-#: Saving removes real grain too, so it only excuses a pair up to this multiple of the limits. Photographs reach 1.9
-#: against their own MP4 at CRF 30, and frames with a grain of two grey levels reach 3.2 at FFmpeg's defaults.
-NARROW = 3.5
+#: Compression also removes grain that is real damage, so it only excuses a pair up to this multiple of the limits.
+#: Photographs reach 1.9 against their own MP4 at CRF 30, and frames with a grain of two grey levels reach 3.2 at
+#: FFmpeg's defaults.
+MAX_EXCUSED_EXCESS = 3.5
 
 
 def damage_beyond_compression(
@@ -35,22 +36,29 @@ def damage_beyond_compression(
 
     outcomes = damage_of(differences, tolerance)
     failed = failures(outcomes)
+    if not failed:
+        return outcomes
     has_other_size = any(outcome.fails and outcome.cause == SIZE for outcome in outcomes)
-    if not failed or has_other_size or any(damage.cause in (LENGTH, SCENE) for damage in failed):
+    if has_other_size or any(damage.cause in (LENGTH, SCENE) for damage in failed):
+        return outcomes  # compression explains none of these
+    compressed = _compressed_like(reference, new)
+    if compressed is None:
         return outcomes
-    saved = _saved_as(reference, new)
-    if saved is None:
+    # A large failure is only excused if the compressed frames equal the reference exactly.
+    is_small_failure = max(damage.excess for damage in failed) <= MAX_EXCUSED_EXCESS
+    if not is_small_failure and not all(map(np.array_equal, reference, compressed)):
         return outcomes
-    is_narrow = max(damage.excess for damage in failed) <= NARROW
-    if not is_narrow and not all(map(np.array_equal, reference, saved)):
-        return outcomes
-    after_saving = damage_of(replace(differences_of(reference, saved), rates=differences.rates), tolerance)
-    return outcomes if failures(after_saving) else after_saving
+    new_differences = replace(differences_of(reference, compressed), rates=differences.rates)
+    new_outcomes = damage_of(new_differences, tolerance)
+    return outcomes if failures(new_outcomes) else new_outcomes
 
 
-def _saved_as(reference: Frames, new: Frames) -> np.ndarray | None:
-    """The new frames after the reference's compression. None if it has none, or if both are lossy files of one format,
-    which have lost the same already."""
+def _compressed_like(reference: Frames, new: Frames) -> np.ndarray | None:
+    """Return the new frames after the reference's compression.
+
+    The result is None if the reference is lossless, or if its compression cannot be repeated. It is also None if both
+    samples are lossy files of one format, since they have lost the same already.
+    """
     compress = compression_of(reference)
     if compress is None or (_ending(new) == _ending(reference) and compression_of(new)):
         return None

@@ -44,21 +44,29 @@ def pairs_of_results(base: SavedResult, student: SavedResult) -> Pairs:
 
 def pairs_of_table(table: JointTable, paths: Sequence[Path], files: Sequence[FileOf]) -> Pairs:
     check_any_pair(table, paths)
-    if other_noise := without_common_seed(*table.sides):
-        raise UserError(f"--same-seed: the seeds of prompt {other_noise[0]} differ; sample both from the same seeds")
-    unpaired, pairs = {(sample.id, sample.seed): sample for sample in table.sides[1]}, []
-    for reference in table.sides[0]:
+    if with_other_seeds := without_common_seed(*table.sides):
+        raise UserError(
+            f"--same-seed: the seeds of prompt {with_other_seeds[0]} differ; sample both from the same seeds"
+        )
+    references, new_samples = table.sides
+    file_of_reference, file_of_new = files
+    unpaired = {(sample.id, sample.seed): sample for sample in new_samples}
+    pairs = []
+    for reference in references:
         try:
-            pair = Pair(reference.file, files[0](reference), None, reference.id)
+            pair = Pair(reference.file, file_of_reference(reference), new=None, prompt=reference.id)
         except UserError as error:
             raise UserError(f"{paths[0]}: {error}; {KEEP_SAMPLES}") from error
         new = unpaired.pop((reference.id, reference.seed), None)
-        try:
-            pairs.append(replace(pair, new=files[1](new)) if new else pair)
-        except UserError as error:
-            pairs.append(replace(pair, problem=str(error)))
-    names = [sample.file for sample in unpaired.values()]
-    return Pairs(pairs, [f"there is no reference for {listed(names)}"] if names else [], list(table.readings))
+        if new:
+            try:
+                pair = replace(pair, new=file_of_new(new))
+            except UserError as error:
+                pair = replace(pair, problem=str(error))
+        pairs.append(pair)
+    without_reference = [sample.file for sample in unpaired.values()]
+    caveats = [f"there is no reference for {listed(without_reference)}"] if without_reference else []
+    return Pairs(pairs, caveats, notes=list(table.readings))
 
 
 def with_samples(saved: SavedResult) -> SavedResult:

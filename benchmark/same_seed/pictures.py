@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from itertools import islice
 
 import cv2
@@ -25,18 +26,20 @@ def pictures_of(checked: CheckedPair) -> list[np.ndarray]:
     index = checked.worst_frame
     reference, new = checked.pair.read(lambda *samples: [_frame(sample, index) for sample in samples])
     difference = _for_viewing(cv2.absdiff(reference, at_size_of(reference, new))).max(axis=2)
-    heat = cv2.applyColorMap(cv2.convertScaleAbs(difference, alpha=255 / FULL_DIFFERENCE), cv2.COLORMAP_INFERNO)
-    pictures = [_for_viewing(reference), _for_viewing(new), heat[..., ::-1]]
+    heat_bgr = cv2.applyColorMap(cv2.convertScaleAbs(difference, alpha=255 / FULL_DIFFERENCE), cv2.COLORMAP_INFERNO)
+    pictures = [_for_viewing(reference), _for_viewing(new), heat_bgr[..., ::-1]]
     if not difference.any():
         return pictures
-    place = (checked.damage[0].place if checked.damage else None) or _most_different(difference)
+    damaged_place = checked.damage[0].place if checked.damage else None
+    place = damaged_place or _most_different(difference)
     return [_marked(picture, place) for picture in pictures]
 
 
 def sheet(checked: CheckedPair) -> np.ndarray:
     """The three pictures in a row, below their captions."""
-    pictures, panels = pictures_of(checked), []
+    pictures = pictures_of(checked)
     height = max(map(len, pictures))
+    panels = []
     for caption, picture in zip(CAPTIONS, pictures, strict=True):
         panel = np.pad(picture, ((CAPTION_HEIGHT, height - len(picture)), (0, GAP), (0, 0)), constant_values=255)
         text = f"{caption}, frame {checked.worst_frame}" if len(checked.distances) > 1 else caption
@@ -49,18 +52,20 @@ def _frame(sample: Frames, index: int) -> np.ndarray:
 
 
 def _for_viewing(frame: np.ndarray) -> np.ndarray:
-    zoom = -(-MIN_SIDE // min(frame.shape[:2]))
+    zoom = math.ceil(MIN_SIDE / min(frame.shape[:2]))
     return cv2.resize(shrunk(frame, MAX_SIDE), None, fx=zoom, fy=zoom, interpolation=cv2.INTER_NEAREST)
 
 
 def _most_different(difference: np.ndarray) -> tuple[float, float]:
     side = round(MARK_SHARE * min(difference.shape))
-    x, y = cv2.minMaxLoc(cv2.blur(difference.astype(np.float32), (side, side), borderType=cv2.BORDER_CONSTANT))[3]
+    square_means = cv2.blur(difference.astype(np.float32), (side, side), borderType=cv2.BORDER_CONSTANT)
+    _, _, _, (x, y) = cv2.minMaxLoc(square_means)  # the position of the maximum
     return x / difference.shape[1], y / difference.shape[0]
 
 
 def _marked(picture: np.ndarray, place: tuple[float, float]) -> np.ndarray:
-    size = np.array(picture.shape[1::-1])
+    height, width = picture.shape[:2]
+    size = np.array([width, height])
     side = round(MARK_SHARE * size.min())
     left, top = np.clip(size * place - side / 2, 0, size - side).astype(int).tolist()
     return cv2.rectangle(picture.copy(), (left, top, side, side), MARK_COLOUR, max(2, side // 60))

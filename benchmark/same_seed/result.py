@@ -50,38 +50,52 @@ class SameSeedComparison(CheckedResult):
 
     @property
     def summary(self) -> list[str]:
-        return [self.headline, *([] if self.of_files else self.failures)]
+        if self.of_files:
+            return [self.headline]
+        return [self.headline, *self.failures]
 
     @property
     def headline(self) -> str:
-        sides = f"{'' if self.of_files else 'same seed: '}{self.student} against {self.base}"
-        return f"{sides}: {word(self.verdict)}: {self.answer}"
+        prefix = "" if self.of_files else "same seed: "
+        return f"{prefix}{self.student} against {self.base}: {word(self.verdict)}: {self.answer}"
 
     @property
     def answer(self) -> str:
         if len(self.pairs) == 1:
             answer = self.pairs[0].line
         elif self.passed:
-            same = sum(not checked.allowed for checked in self.pairs)
-            answer = f"{same} of {len(self.pairs)} pairs show the same sample"
-            allowed = {checked.allowed[0].cause for checked in self.pairs if checked.allowed}
-            if allowed:
-                answer += f", and the others are allowed ({', '.join(sorted(allowed))})"
+            answer = self._count_of_same()
         else:
-            causes = Counter(checked.fault.cause or checked.fault.name for checked in self.pairs if checked.damage)
-            answer = f"{len(self.failed)} of {len(self.pairs)} pairs ({', '.join(c for c, _ in causes.most_common())})"
-        return ", but ".join([answer, *self.caveats]) if self.passed else "; ".join([answer, *self.caveats])
+            answer = self._count_of_failed()
+        separator = ", but " if self.passed else "; "
+        return separator.join([answer, *self.caveats])
+
+    def _count_of_same(self) -> str:
+        """Say how many pairs show the same sample, and for which allowed causes the other pairs have passed."""
+        same = [checked for checked in self.pairs if not checked.allowed]
+        text = f"{len(same)} of {len(self.pairs)} pairs show the same sample"
+        allowed_causes = {checked.allowed[0].cause for checked in self.pairs if checked.allowed}
+        if allowed_causes:
+            text += f", and the others are allowed ({', '.join(sorted(allowed_causes))})"
+        return text
+
+    def _count_of_failed(self) -> str:
+        """Say how many pairs have failed, and for which causes, the most common first."""
+        counts = Counter(checked.fault.cause or checked.fault.name for checked in self.pairs if checked.damage)
+        causes = ", ".join(cause for cause, _ in counts.most_common())
+        return f"{len(self.failed)} of {len(self.pairs)} pairs ({causes})"
 
     @property
     def next_step(self) -> str:
         if self.passed:
             return ""
         failed = [checked for checked in self.pairs if checked.damage]
-        worst = next((checked for checked in failed if not checked.is_redrawn), failed[0])
-        damage, advice = worst.damage, worst.fault.pair_advice
+        not_redrawn = [checked for checked in failed if not checked.is_redrawn]
+        worst = not_redrawn[0] if not_redrawn else failed[0]
+        advice = worst.fault.pair_advice
         if not worst.fault.may_be_intended:
             return advice
-        options = " ".join(f"--allow {d.cause}" for d in damage if d.fault.can_be_allowed)
+        options = " ".join(f"--allow {damage.cause}" for damage in worst.damage if damage.fault.can_be_allowed)
         return f"{advice}; if the change is intended, replace the reference, or add {options}"
 
     @cached_property
@@ -90,11 +104,12 @@ class SameSeedComparison(CheckedResult):
         means = {}
         for name, metric in PAIR_METRICS.items():
             measured = [checked for checked in self.pairs if name in checked.metrics]
-            values = []
-            for seeds in grouped(measured, lambda checked: checked.pair.prompt).values():
-                values.append(mean(checked.metrics[name] for checked in seeds))
-            if values:
-                means[name] = Mean(mean(values), metric.interval(values) if len(values) > 1 else None, len(values))
+            prompt_means = []
+            for pairs_of_prompt in grouped(measured, lambda checked: checked.pair.prompt).values():
+                prompt_means.append(mean(checked.metrics[name] for checked in pairs_of_prompt))
+            if prompt_means:
+                interval = metric.interval(prompt_means) if len(prompt_means) > 1 else None
+                means[name] = Mean(mean(prompt_means), interval, len(prompt_means))
         return means
 
     def mean_cells(self) -> dict[str, tuple[str, str]]:

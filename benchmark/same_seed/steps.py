@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -10,7 +9,7 @@ from pathlib import Path
 from pdmd.errors import UserError
 from pdmd.io.modes import ordinary_modes
 from pdmd.io.progress import add_bar, progress_bars
-from pdmd.media import read_through
+from pdmd.media import Clip, read_through
 
 from .. import features
 from ..judging.checks import Check
@@ -42,10 +41,16 @@ def check_all(pairs: Sequence[Pair], rule: Rule, quiet: bool = False) -> list[Ch
         try:
             return check_pair(pair, rule, task)
         except UserError as error:
-            read_through(pair.reference, lambda clip: deque(clip, maxlen=0))  # raises if the reference is at fault
+            read_through(pair.reference, _decode_all)  # raises if the reference is at fault
             return check_pair(replace(pair, problem=str(error)), rule)
 
     with progress_bars(quiet) as bars, ordinary_modes():
-        checked = in_parallel(pairs, check, add_bar(bars, "checking pairs"))
-    checked.sort(key=lambda pair: (not pair.damage, -pair.excess))
-    return [pair.as_check() for pair in checked]
+        outcomes = in_parallel(pairs, check, add_bar(bars, "checking pairs"))
+    outcomes.sort(key=lambda checked: (not checked.damage, -checked.excess))  # failed pairs first, then by difference
+    return [checked.as_check() for checked in outcomes]
+
+
+def _decode_all(clip: Clip) -> None:
+    """Decode every frame and keep none, so that a damaged file raises its error."""
+    for _ in clip:
+        pass
