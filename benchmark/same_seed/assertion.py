@@ -1,4 +1,12 @@
-"""`pdmd.assert_same_sample`: checks each pair, and then updates its reference or keeps its failure."""
+"""The steps of `pdmd.assert_same_sample`, with which a user's test checks that a model still makes the same samples.
+
+api.py calls `rule_of` and `failure_of`, and raises an AssertionError if the latter returns a message. Each new sample
+is compared with its reference, which is usually a file from an earlier run with the same seed. A Golden (batches.py) is
+one such reference together with its new sample.
+
+If a pair differs, the new sample and a picture of the difference are saved for the user to look at. With
+PDMD_UPDATE_REFERENCES=1, the new sample replaces the reference instead.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +31,7 @@ from .references import UPDATE, may_update, update
 def rule_of(
     tolerance: float = 1.0, allow: Sequence[str] = (), min_psnr: float | None = None, min_ssim: float | None = None
 ) -> Rule:
-    """Raises UserError for a value that is out of range."""
+    """Return the rule for the assertion's arguments. Raises UserError for a value that is out of range."""
     limits = {}
     for metric, limit, highest in (PSNR, min_psnr, MAX_PSNR), (SSIM, min_ssim, 1):
         if limit is None:
@@ -35,8 +43,14 @@ def rule_of(
 
 
 def failure_of(new: Any, reference: Any, rule: Rule, picture: Any = None, batch: bool | None = None) -> str:
-    """What is wrong with the new samples, and where their files are; empty if all is well. Raises UserError or
-    ValueError if a sample cannot be read, and UserError if a reference is missing or cannot be written."""
+    """Check the new samples, and return the message for a failed assertion; empty if all is well.
+
+    The message says what is wrong, and where the files of the failure are. The arguments other than `rule` are those of
+    `assert_same_sample`.
+
+    Raises UserError or ValueError if a sample cannot be read. Raises UserError if a reference cannot be written, or if
+    a reference is missing and nothing else has failed.
+    """
     is_updating = may_update()
     goldens = goldens_of(new, reference, batch, allows_length="length" in rule.allow)
     failure_files = _failure_files(picture, goldens)
@@ -63,7 +77,10 @@ def failure_of(new: Any, reference: Any, rule: Rule, picture: Any = None, batch:
 
 
 def _failure_files(picture: Any, goldens: Sequence[Golden]) -> FailureFiles:
-    """Raises UserError if the picture would take the place of a sample."""
+    """Return where the files of a failure go. `picture` is the user's path of a file or a folder, or None.
+
+    Raises UserError if the picture would overwrite one of the samples.
+    """
     if picture is None:
         return FailureFiles()
     path = as_path("picture", picture)
@@ -82,13 +99,14 @@ def _failed_pairs(golden: Golden, rule: Rule) -> list[CheckedPair]:
 
 
 def _checked(pair: Pair, rule: Rule) -> CheckedPair:
+    """Check a pair. A sample of a batch that has no reference fails."""
     if pair.reference is None:
         return CheckedPair(pair, [Damage(FAULTS[MISSING], "the batch has more samples than references", CERTAIN)])
     return check_pair(pair, rule)
 
 
 def _report(golden: Golden, checked: CheckedPair, files: FailureFiles) -> str:
-    """The verdict comes first, and the picture's path last."""
+    """Save the files of a failed pair, and return its message: the verdict first, and the picture's path last."""
     name = checked.pair.name
     lines = [f"{name} of the batch: {checked.line}" if name else checked.line]
     lines.append(f"causes: {', '.join(damage.cause for damage in checked.damage)}")
@@ -109,7 +127,11 @@ def _report_missing(golden: Golden, files: FailureFiles) -> str:
 
 
 def _announce(golden: Golden, failed: Sequence[CheckedPair]) -> None:
-    """pytest hides what a passing test prints, but lists its warnings. No filter may turn this one into a failure."""
+    """Tell the user that a reference was written or replaced.
+
+    This is a warning, because pytest hides what a passing test prints but lists its warnings. The user's filters are
+    overridden, so that they cannot turn the warning into a failure.
+    """
     names = ", ".join(map(str, golden.files))
     message = f"replaced the reference {names} ({failed[0].line})" if failed else f"wrote the reference {names}"
     with warnings.catch_warnings():

@@ -1,6 +1,10 @@
-"""Which new sample belongs to which reference, among the arguments of `assert_same_sample`.
+"""Works out which new sample belongs to which reference, from the two arguments of `assert_same_sample`.
 
-Several images may be the frames of one clip, or a batch. Their form decides where it can, and otherwise their content:
+Either argument may be a file, a folder, an array, a tensor, a list, or the output of a diffusers pipeline. assertion.py
+calls `goldens_of` to turn them into Goldens. A Golden, as in "golden file", is one reference with its new sample.
+
+The difficulty is that several images may be either the frames of one clip, or a batch of separate samples. Their form
+decides where it can: for example, a reference that is an .mp4 means a clip. Otherwise their content decides, because
 the frames of a clip resemble their neighbours.
 """
 
@@ -32,16 +36,18 @@ from .check import Pair
 
 NEW, REFERENCE = "the new sample", "the reference"
 NUMBERED = re.compile(r"\d{4}\.(png|mp4)")  # the references that pdmd writes for a batch
-NEIGHBOURS = 5  # pairs of neighbouring images that tell a batch from a clip
+NEIGHBOURS = 5  # this many pairs of neighbouring images are compared to tell a batch from a clip
 
 
 @dataclass(frozen=True)
 class Golden:
-    """A reference that is replaced as a whole, and the `new` sample that would replace it.
+    """A reference that is replaced as a whole, together with the new sample that would replace it.
 
-    `files` hold the reference: one file or folder, a file for each frame, or none if it is in memory. `new` is a path,
-    uint8 (frames, H, W, 3), or for an .npy any array. Only a batch in an .npy has several `pairs`, and a reference that
-    does not exist has none. The pairs of a batch have names, and may lack either side.
+    files  where the reference is stored: one file or folder, or a file for each frame. Empty if it is in memory
+    new    the new sample: a path, uint8 (frames, H, W, 3), or any array if the reference is an .npy. None if a batch
+           has more references than samples
+    pairs  what has to be checked, usually one pair. A batch in an .npy has several pairs, and a reference that does not
+           exist yet has none. The pairs of a batch have names, and may lack either side
     """
 
     files: Sequence[Path]
@@ -50,8 +56,13 @@ class Golden:
 
 
 def goldens_of(new: Any, reference: Any, batch: bool | None, allows_length: bool = False) -> list[Golden]:
-    """The references with their new samples. `batch` is guessed if it is None. Whoever `allows_length` means a clip,
-    even if it has many cuts. Raises UserError or ValueError if a sample cannot be read."""
+    """Return the references with their new samples: one Golden, or one for each sample of a batch.
+
+    `batch` says whether several images are a batch, and is guessed if it is None. `allows_length` is true if the user
+    lets the number of frames change. Such a user means a clip, even if the clip has many cuts.
+
+    Raises UserError or ValueError if a sample cannot be read.
+    """
     new, reference = _made_rereadable(new), _made_rereadable(reference)
     if isinstance(new, Path) and not new.is_dir():
         check_file(new)
@@ -71,12 +82,12 @@ def goldens_of(new: Any, reference: Any, batch: bool | None, allows_length: bool
 
 
 def is_missing(path: Path) -> bool:
-    """Whether a reference has yet to be written. A file that cannot be read is not missing."""
+    """Return whether a reference has yet to be written. An empty folder is missing, but an unreadable file is not."""
     return not os.path.lexists(path) or (path.is_dir() and not any(path.iterdir()))
 
 
 def is_folder(path: Path) -> bool:
-    """Whether a path is a folder, or is named like one."""
+    """Return whether a path is a folder, or does not exist yet and has no extension."""
     return os.path.isdir(path) or not (path.suffix or os.path.lexists(path))
 
 
@@ -88,7 +99,7 @@ def _made_rereadable(sample: Any) -> Any:
 
 
 def _golden(name: str, new: Any, reference: Any) -> Golden:
-    """One image or clip. In a batch, which gives it a `name`, a side may be None."""
+    """Return the Golden of one image or clip. Only in a batch does it have a `name`, and may either side be None."""
     files = _files_in(reference)
     sample = _read(new, NEW, name)
     is_stored_as_array = len(files) == 1 and holds_array(files[0])
@@ -101,6 +112,7 @@ def _golden(name: str, new: Any, reference: Any) -> Golden:
 
 
 def _golden_of_array(batch: Any, samples: list[Any], file: Path) -> Golden:
+    """Return the single Golden of a batch whose references are all in one .npy `file`, with a pair for each sample."""
     pixels = [_frames(sample, f"{NEW} {index}") for index, sample in enumerate(samples)]
     if len({frames.shape for frames in pixels}) > 1:
         raise UserError(f"{file} cannot hold samples of different sizes; name a folder, or a file for each sample")
@@ -114,17 +126,23 @@ def _golden_of_array(batch: Any, samples: list[Any], file: Path) -> Golden:
 
 
 def _read(sample: Any, side: str, name: str) -> Path | np.ndarray | None:
+    """Return a sample as a path or as pixels; None if a batch lacks it. Errors mention `side` and `name`."""
     if not name:
         return file_or_pixels(sample, side)
     return None if sample is None else file_or_pixels(sample, f"{side} ({name})")
 
 
 def _frames(sample: Any, name: str) -> np.ndarray:
+    """Return all frames of a sample, uint8 (frames, H, W, 3). Errors call the sample by `name`."""
     return measure_clip(file_or_pixels(sample, name), lambda frames, _: np.stack(list(frames)))
 
 
 def _array_to_store(new: Any, pixels: Any) -> Any:
-    """An array or tensor keeps its floats and its layout, and a single image gets no axis of frames."""
+    """Return what to store in an .npy for the user's argument `new`, which was read as `pixels`.
+
+    An array or a tensor keeps its floats and its layout. Otherwise the pixels are stored, without an axis of frames if
+    they are a single image.
+    """
     if getattr(samples_of(new), "ndim", 0) >= 3:
         return as_array(samples_of(new))
     is_one_image = isinstance(pixels, np.ndarray) and len(pixels) == 1 and pixels.ndim == 4
@@ -132,6 +150,7 @@ def _array_to_store(new: Any, pixels: Any) -> Any:
 
 
 def _files_in(reference: Any) -> list[Path]:
+    """Return the paths that a reference consists of. A reference in memory has none."""
     if isinstance(reference, list | tuple) and all(map(is_file, reference)):
         return [Path(file) for file in reference]
     return [Path(reference)] if is_file(reference) else []
@@ -156,8 +175,10 @@ def _samples_in(batch: Any) -> list[Any]:
 
 
 def _media_in(folder: Path) -> list[Path]:
-    """The images and clips of a folder, by their names, with 2.png before 10.png. Beside numbered images, a file
-    without a number is a preview or the like."""
+    """Return the images, clips and arrays in a folder, sorted by name, with 2.png before 10.png.
+
+    If the folder has numbered images, a file without a number is a preview or the like, and is left out.
+    """
 
     def order(file: Path) -> list[str | int]:
         return [int(part) if index % 2 else part for index, part in enumerate(NUMBERS.split(file.name))]
@@ -203,6 +224,7 @@ def _reference_files(samples: list[Any], folder: Path) -> list[Path]:
 
 
 def _is_batch(new: Any, reference: Any, allows_length: bool) -> bool:
+    """Guess whether `new` is a batch of samples, rather than one image or clip."""
     samples = _samples_in(new)
     if isinstance(new, Path) and new.is_dir():
         if not frame_files(new):
@@ -239,7 +261,7 @@ def _are_separate_images(images: list[Any], reference: Any) -> bool:
 
 
 def _may_hold_clips(reference: Any) -> bool:
-    """Whether a reference has several samples with a clip among them, or may have once it is written."""
+    """Return whether a reference has several samples with a clip among them, or may have them once it is written."""
     files = _files_in(reference)
     if any(map(is_missing, files)):
         return len(files) > 1 or is_folder(files[0])
@@ -248,11 +270,13 @@ def _may_hold_clips(reference: Any) -> bool:
 
 
 def _holds_batch(folder: Path) -> bool:
+    """Return whether a folder of references is for a batch. It is, unless its images look like the frames of a clip."""
     frames = frame_files(folder)
     return not frames or (not is_named_as_frame(frames[0]) and _are_unrelated(frames))
 
 
 def _is_clip(sample: Any) -> bool:
+    """Return whether one item of a possible batch has several frames."""
     if is_file(sample):
         path = Path(sample)
         return len(_samples_in(path)) > 1 if holds_array(path) else kind_of(path) == "video"
@@ -264,7 +288,10 @@ def _is_clip(sample: Any) -> bool:
 
 
 def _are_unrelated(images: Sequence[Any]) -> bool:
-    """Whether most neighbours show different scenes, or any differ in size."""
+    """Return whether images look like separate samples: most neighbours show different scenes, or two differ in size.
+
+    Only a few evenly spaced pairs of neighbours are compared, by their brightness on a coarse grid.
+    """
     alignments = []
     for index in evenly(range(len(images) - 1), NEIGHBOURS):
         try:

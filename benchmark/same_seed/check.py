@@ -1,4 +1,13 @@
-"""Checks one pair of samples, and puts its outcome into words."""
+"""Checks whether a new image or clip still shows the same as its reference from the same seed, and says so in words.
+
+`check_pair` takes a Pair and a Rule, and returns a CheckedPair. steps.py calls it for `pdmd compare`, and assertion.py
+for `pdmd.assert_same_sample`.
+
+artefacts/same_sample.py measures many kinds of difference, and returns a Damage for each. A Damage has a `cause`, such
+as "blur", and an `excess`, which is the difference divided by its limit. An excess above 1 fails. A difference that has
+no degrees, such as a missing file, gets the excess CERTAIN. The user may also set limits, called gates, on the pair's
+PSNR, SSIM and LPIPS.
+"""
 
 from __future__ import annotations
 
@@ -30,13 +39,19 @@ if TYPE_CHECKING:
     from ..features.lpips import Lpips
 
 T = TypeVar("T")
-NAMED_CAUSES = 2  # in a pair's line; a longer list would hide the cause
+NAMED_CAUSES = 2  # a pair's line names at most this many causes, since a longer list would hide the main one
 
 
 @dataclass(frozen=True)
 class Rule:
-    """How pairs are checked. `tolerance` multiplies all limits, and the causes in `allow` may pass. With `has_metrics`,
-    each pair gets its PSNR and SSIM, and its LPIPS by the network `lpips`. `limits` gate these metrics."""
+    """The settings by which pairs are checked.
+
+    tolerance    multiplies the limits of all differences
+    allow        the causes that do not fail a pair, such as "blur"
+    has_metrics  whether each pair gets its PSNR and SSIM
+    lpips        the network that measures LPIPS too; None for no LPIPS
+    limits       the gates on these metrics, by the metric's name
+    """
 
     tolerance: float = 1.0
     allow: Sequence[str] = ()
@@ -55,7 +70,13 @@ class Rule:
 
 @dataclass(frozen=True)
 class Pair:
-    """Two samples, each a path or uint8 (frames, H, W, 3). `new` is None if it is missing or has a `problem`."""
+    """A reference and a new sample, each a path or uint8 (frames, H, W, 3).
+
+    name     what messages call the pair; may be empty
+    new      None if the new sample is missing, or if its file cannot be found
+    prompt   the id of the pair's prompt
+    problem  why the new sample cannot be read; empty if nothing is known to be wrong
+    """
 
     name: str
     reference: Any
@@ -64,7 +85,7 @@ class Pair:
     problem: str = ""
 
     def read(self, measure: Callable[[Frames, Frames], T]) -> T:
-        """Call `measure` with both samples. Files are decoded while it runs."""
+        """Return `measure(reference_frames, new_frames)`. Files are decoded while `measure` runs."""
 
         def with_new(reference: Frames, _: Fraction | None) -> T:
             return measure_clip(self.new, lambda new, _: measure(reference, new))
@@ -74,9 +95,15 @@ class Pair:
 
 @dataclass(frozen=True)
 class CheckedPair:
-    """A pair's outcome. `damage` is what fails it, the most telling first, and `allowed` is what would have.
-    `excess` is its largest difference over the limit. `distances` has each frame's difference, in grey levels.
-    It `is_redrawn` if redrawn objects explain its `damage`."""
+    """The outcome of checking one pair. The pair has passed if `damage` is empty.
+
+    damage      what fails the pair, the most telling first
+    allowed     what would have failed the pair if the rule did not allow it
+    excess      the pair's largest difference divided by its limit, leaving out the allowed causes
+    distances   each frame's difference, in grey levels; empty if no frames were compared
+    metrics     PSNR, SSIM and LPIPS by name, as far as they were measured
+    is_redrawn  whether all `damage` is explained by objects that look different in an otherwise equal scene
+    """
 
     pair: Pair
     damage: Sequence[Damage]
@@ -88,10 +115,11 @@ class CheckedPair:
 
     @property
     def fault(self) -> Fault:
-        """What a failed pair's advice follows from."""
+        """Return the main fault of a failed pair, which decides the advice that the user gets."""
         return FAULTS[REDRAWN] if self.is_redrawn else self.damage[0].fault
 
     def as_check(self) -> Check:
+        """Return the outcome as a Check, the form from which every comparison computes its verdict and its reports."""
         values = [f"{name} {PAIR_METRICS[name].text(value)}" for name, value in self.metrics.items()]
         details = "; ".join([*map(self.describe, self.damage), *values])
         status, fault = (FAILED, self.fault) if self.damage else (PASSED, None)
@@ -99,13 +127,14 @@ class CheckedPair:
 
     @property
     def worst_frame(self) -> int:
+        """Return the index of the frame to show: where the main damage is worst, or else the most different frame."""
         if self.damage and self.damage[0].worst_frame is not None:
             return self.damage[0].worst_frame
         return int(np.argmax(self.distances))
 
     @property
     def line(self) -> str:
-        """Such as "damaged: blurred in frames 12 to 40", or "the same sample"."""
+        """Return the outcome in one line, such as "the same sample" or "damaged: blurred in frames 12 to 40"."""
         return self._failure_line() if self.damage else self._passing_line()
 
     def _passing_line(self) -> str:
@@ -130,7 +159,7 @@ class CheckedPair:
         return f"damaged: {findings}" if first.fault.is_damage else findings
 
     def describe(self, damage: Damage) -> str:
-        """What is wrong, where, and in which frames."""
+        """Say what is wrong, where, and in which frames, such as "a region differs at the top left in frame 3"."""
         words = f"{damage.words} {_place(*damage.place)}" if damage.place else damage.words
         if len(self.distances) < 2 or not damage.frames:
             return words
@@ -138,7 +167,10 @@ class CheckedPair:
 
 
 def check_pair(pair: Pair, rule: Rule, task: TaskProgress | None = None) -> CheckedPair:
-    """Raises UserError if a file cannot be read, and ValueError if LPIPS fails."""
+    """Compare a new sample with its reference, and return the outcome. `task` is told of the progress.
+
+    Raises UserError if a file cannot be read, and ValueError if LPIPS fails.
+    """
     if pair.problem:
         return CheckedPair(pair, [Damage(FAULTS[UNREADABLE], pair.problem, CERTAIN)])
     if pair.new is None:
@@ -182,19 +214,23 @@ def _compare_frames(
 
 
 def _other_rates(reference: Frames, new: Frames) -> tuple[float, float] | None:
-    """The frame rates of two files, if both state one and they differ."""
+    """Return the frame rates of both samples if both state a rate and the rates differ; otherwise None."""
     before, after = _rate(reference), _rate(new)
     return (before.fps, after.fps) if before.fps and after.fps and not before.matches(after) else None
 
 
 def _rate(sample: Frames) -> FrameFormat:
+    """Return a sample's frame rate as a format of size 0x0, so that `matches` compares only the rates."""
     if isinstance(sample, Clip) and not (sample.still or sample.path.is_dir()):
         return frame_format(0, 0, str(sample.fps or ""), sample.path.name, len(sample))
     return frame_format(0, 0, "")
 
 
 def _metrics(reference: Frames, new: Frames, lpips: Lpips | None) -> dict[str, float]:
-    """The means over the frames that both samples have."""
+    """Return the PSNR, SSIM and LPIPS, each as its mean over the frames that both samples have.
+
+    LPIPS is left out if there is no network, or if the frames are too small for it.
+    """
     by_frame = []
     for before, after in zip(reference, new, strict=False):
         after = at_size_of(before, after)
@@ -208,6 +244,7 @@ def _metrics(reference: Frames, new: Frames, lpips: Lpips | None) -> dict[str, f
 
 
 def _failed_gates(metrics: Mapping[str, float], limits: Mapping[str, float]) -> list[Damage]:
+    """Return a Damage for each metric that misses its limit, or that has a limit but could not be measured."""
     failed = []
     for name, limit in limits.items():
         metric = PAIR_METRICS[name]
@@ -221,7 +258,7 @@ def _failed_gates(metrics: Mapping[str, float], limits: Mapping[str, float]) -> 
 
 
 def _place(x: float, y: float) -> str:
-    """Such as "at the top left", from shares of the width and the height."""
+    """Name a place in the frame, such as "at the top left". `x` and `y` are shares of the width and the height."""
     row = ("top", "", "bottom")[int(3 * y)]
     column = ("left", "", "right")[int(3 * x)]
     place = f"{row} {column}".strip() or "centre"
@@ -229,7 +266,7 @@ def _place(x: float, y: float) -> str:
 
 
 def _ranges(frames: Sequence[int]) -> str:
-    """Such as "frames 3 to 7, 12"."""
+    """Name ascending frame numbers briefly, such as "frames 3 to 7, 12"."""
     run_starts = np.flatnonzero(np.diff(frames) > 1) + 1
     runs = np.split(np.array(frames), run_starts)
     texts = [f"{run[0]} to {run[-1]}" if len(run) > 1 else str(run[0]) for run in runs]

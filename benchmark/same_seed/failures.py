@@ -1,4 +1,11 @@
-"""Keeps what a failed assertion leaves behind: the new sample, and beside it a picture of the difference."""
+"""Saves the evidence of a failed `assert_same_sample`: the new sample, and a picture of the difference.
+
+assertion.py calls `FailureFiles.keep` for each pair that fails, and adds the returned lines to the assertion's message.
+A Golden (batches.py) is a reference with its new sample, and a CheckedPair (check.py) is the outcome for one pair.
+
+By default the files are named after the test and the reference, such as test_fox-fox.new.png and
+test_fox-fox.difference.png.
+"""
 
 from __future__ import annotations
 
@@ -30,15 +37,21 @@ MAX_NAME = 120  # characters of a test's name and its reference's, in the name o
 
 @dataclass
 class FailureFiles:
-    """The files of one assertion. They go beside `picture` if that is given, and otherwise into `folder`, the folder
-    that PDMD_FAILURES names, or a temporary folder."""
+    """Writes the files for the failures of one assertion.
+
+    If `picture` is given, it is the path of the picture, and the new sample goes beside it. Otherwise the files go into
+    `folder`. Its default is the folder that the variable PDMD_FAILURES names, or else a new temporary folder.
+    """
 
     picture: Path | None = None
     folder: Path | None = None
 
     def keep(self, golden: Golden, checked: CheckedPair | None = None) -> list[str]:
-        """Write the files of a failed pair, or the sample of a missing reference. Returns a line for each file. A file
-        that cannot be written gets a line too, because that must not hide the verdict."""
+        """Write the new sample and the picture of a failed pair, and return a line about each file.
+
+        `checked` is None if the reference is missing, and only the new sample is written then. A file that cannot be
+        written gets a line instead of raising an error, because that error must not hide the verdict.
+        """
         new = checked.pair.new if checked and len(golden.pairs) > 1 else golden.new
         if new is None:
             return []
@@ -91,18 +104,22 @@ def _current_test() -> str:
 
 
 def _as_name(text: str) -> str:
+    """Make a text safe for a file name: "sample 3" gives "sample-3"."""
     return "-".join(re.findall(r"\w+", text, re.ASCII))
 
 
 def _ending(golden: Golden, new: Any) -> str:
-    """A lossless format for the new sample."""
+    """Return the extension under which to save the new sample without loss."""
     if golden.files and holds_array(golden.files[0]):
         return ARRAY
     return measure_clip(new, lambda frames, _: ".mp4" if len(frames) > 1 else ".png")
 
 
 def _claim(files: tuple[Path, ...]) -> bool:
-    """Create all of these files, empty, unless one exists. So two processes never choose the same name."""
+    """Create all these files, empty, and return True. If one of them exists, leave none behind and return False.
+
+    Creating the files at once keeps two processes from choosing the same name.
+    """
     for index, file in enumerate(files):
         try:
             file.touch(exist_ok=False)

@@ -1,4 +1,12 @@
-"""What the five formats (render/formats/reporter.py) say of samples from the same seed."""
+"""Supplies the content for the reports of a same-seed comparison, which checks new samples against their references.
+
+`pdmd compare` can write five formats: the terminal, Markdown, JUnit XML, JSON and an HTML page. The base class Reporter
+(render/formats/reporter.py) writes all five. It asks the subclass here for the text and the table (`findings`), the
+test cases (`cases`), the JSON (`record`) and the page's pictures (`exhibits`).
+
+The comparison has one Check, a verdict with its text, for each pair, the worst pair first. The evidence of each Check
+is a CheckedPair, which has the pair's numbers.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +27,8 @@ from .result import SameSeedComparison
 
 SCHEMA_VERSION = 1
 SUITE = "same-seed"
-#: The worst pairs that the terminal and the comment list, and that the page shows. The page lists them all.
+#: The terminal and Markdown list the worst LISTED_PAIRS pairs. The page lists all pairs, and has pictures of the worst
+#: SHOWN_PAIRS.
 LISTED_PAIRS, SHOWN_PAIRS = 10, 12
 MIN_PLOTTED = 10  # grey levels that the plot of a clip's difference spans at least, so that drift looks small
 
@@ -32,7 +41,10 @@ class SameSeedReporter(Reporter[SameSeedComparison]):
         return SUITE
 
     def findings(self, medium: Medium) -> Findings:
-        """Only the page lists all pairs. Two files have a table only for their metrics."""
+        """Return what people read: the headline, the failures, a table of the pairs, and notes.
+
+        Only the page has room for all pairs. The table only has rows if metrics such as PSNR were measured.
+        """
         comparison = self.comparison
         limit = None if medium == Medium.PAGE else LISTED_PAIRS
         listed_pairs = comparison.with_evidence(CheckedPair)[:limit]
@@ -73,7 +85,10 @@ class SameSeedReporter(Reporter[SameSeedComparison]):
         return notes
 
     def cases(self) -> Sequence[Check]:
-        """A sample that may be missing fails nothing, but it was never checked, so its case is skipped."""
+        """Return a test case for each pair, for JUnit XML.
+
+        A sample that is allowed to be missing fails nothing. But it was never checked, so its case counts as skipped.
+        """
         cases = []
         for check, checked in self.comparison.with_evidence(CheckedPair):
             is_skipped = checked.pair.new is None and not checked.damage
@@ -81,7 +96,7 @@ class SameSeedReporter(Reporter[SameSeedComparison]):
         return cases
 
     def record(self) -> dict[str, Any]:
-        """The keys up to `notes` are those of every comparison of pairs."""
+        """Return the content of the JSON. The keys up to `notes` are the same in every comparison of pairs."""
         comparison = self.comparison
         shared = "verdict", "passed", "summary", "answer", "failures", "next_step", "caveats", "notes"
         return {
@@ -98,7 +113,11 @@ class SameSeedReporter(Reporter[SameSeedComparison]):
         }
 
     def exhibits(self) -> dict[str, Any]:
-        """The worst pairs, with all pictures inside the page."""
+        """Return what the page's template shows of the worst pairs.
+
+        Each exhibit is a tuple: the check, the checked pair, the pictures by caption, and a plot of the difference over
+        time, which is None for an image. The pictures are data URIs, so that the page needs no other files.
+        """
         exhibits = []
         readable = [(check, pair) for check, pair in self.comparison.with_evidence(CheckedPair) if pair.distances]
         for check, checked in readable[:SHOWN_PAIRS]:
@@ -110,6 +129,7 @@ class SameSeedReporter(Reporter[SameSeedComparison]):
 
 
 def _row(check: Check, checked: CheckedPair, metrics: Sequence[str]) -> list[str]:
+    """Return a pair's row of the table: its name, largest difference over the limit, metrics and verdict."""
     values = [PAIR_METRICS[name].text(checked.metrics[name]) if name in checked.metrics else "–" for name in metrics]
     difference = f"{checked.excess:.2f}" if checked.excess < 10 else "over 10"
     return [check.name, difference if checked.distances else "–", *values, word(check.status)]

@@ -1,7 +1,10 @@
-"""A second look at a pair whose reference is a lossy file.
+"""Keeps a new sample from failing only because its reference was saved in a lossy format, such as JPEG or H.264.
 
-Saving removes grain and fine colour, which fresh frames then seem to have added. So they are saved as the reference
-was, and judged again.
+Lossy saving removes grain and fine colour, so fresh frames seem to have added them. If a pair fails, the new frames are
+therefore compressed as the reference was, and judged again. check.py calls `damage_beyond_compression` for every pair.
+
+An outcome (a Damage, from artefacts/same_sample.py) is the result of one check, such as that for blur. Its `excess` is
+the difference divided by its limit, so an excess above 1 fails.
 """
 
 from __future__ import annotations
@@ -28,8 +31,12 @@ MAX_EXCUSED_EXCESS = 3.5
 def damage_beyond_compression(
     reference: Frames, new: Frames, differences: Differences, tolerance: float, allow: Collection[str]
 ) -> list[Damage]:
-    """Every check's outcome, as `damage_of` gives it. If the pair fails only because of the reference's compression,
-    these are the outcomes of the new sample after the same compression."""
+    """Return the outcome of every check of a pair, without the failures that the reference's compression explains.
+
+    Usually these are the outcomes for the pair's measured `differences`. If the pair fails, but passes once the new
+    sample is compressed like the reference, they are the outcomes after that compression. `tolerance` multiplies all
+    limits, and `allow` names the causes that may fail.
+    """
 
     def failures(outcomes: list[Damage]) -> list[Damage]:
         return [outcome for outcome in outcomes if outcome.fails and outcome.cause not in allow]
@@ -70,4 +77,5 @@ def _compressed_like(reference: Frames, new: Frames) -> np.ndarray | None:
 
 
 def _ending(sample: Frames) -> str:
+    """Return the extension of a sample's file, with .jpg for .jpeg; empty for frames in memory."""
     return sample.path.suffix.lower().replace("jpeg", "jpg") if isinstance(sample, Clip) else ""

@@ -1,4 +1,9 @@
-"""Which files of two results are a pair from the same seed."""
+"""Lists the pairs of files that a same-seed comparison has to check.
+
+The base's samples are the references. Each is paired with the student's sample of the same prompt and seed.
+compare/same_seed_folders.py and report.py call this module, either with two saved results of `pdmd bench`, or with a
+JointTable, in which samples/matching/pairing.py has given matching samples the same id. steps.py then checks the pairs.
+"""
 
 from __future__ import annotations
 
@@ -17,13 +22,14 @@ from ..samples.matching.file_names import listed
 from ..samples.matching.pairing import JointTable, without_common_seed
 from .check import Pair
 
+#: A function that returns the path of a sample's file, and raises UserError if the file cannot be used.
 FileOf = Callable[[Sample], Path]
 KEEP_SAMPLES = "--same-seed needs the samples themselves, so keep them in a folder of their own, and name that folder"
 
 
 @dataclass
 class Pairs:
-    """`caveats` name the samples that cannot be checked, and `notes` say how the names were read."""
+    """The `pairs` to check. `caveats` say what the check does not cover, and `notes` say how file names were read."""
 
     pairs: list[Pair] = field(default_factory=list)
     caveats: list[str] = field(default_factory=list)
@@ -31,7 +37,10 @@ class Pairs:
 
 
 def pairs_of_results(base: SavedResult, student: SavedResult) -> Pairs:
-    """Raises UserError if there is no pair, if the seeds differ, or if a result's samples are gone."""
+    """Pair the samples of two saved results. If the student's run stopped early, only its prompts count.
+
+    Raises UserError if there is no pair, if the seeds differ, or if a result's samples are gone.
+    """
     if student.result.stopped_early:
         base = base.with_prompts(student.by_prompt)
     table = with_same_ids(with_samples(base), with_samples(student)).pairs
@@ -43,6 +52,11 @@ def pairs_of_results(base: SavedResult, student: SavedResult) -> Pairs:
 
 
 def pairs_of_table(table: JointTable, paths: Sequence[Path], files: Sequence[FileOf]) -> Pairs:
+    """Return a pair for each of the base's samples, even if the student's sample is missing or unusable.
+
+    `paths` and `files` each have the base's entry and then the student's. The `paths` name the sides in errors.
+    Raises UserError if there is no pair, if the seeds differ, or if a reference is unusable.
+    """
     check_any_pair(table, paths)
     if with_other_seeds := without_common_seed(*table.sides):
         raise UserError(
@@ -70,7 +84,7 @@ def pairs_of_table(table: JointTable, paths: Sequence[Path], files: Sequence[Fil
 
 
 def with_samples(saved: SavedResult) -> SavedResult:
-    """Raises UserError unless a result still has samples."""
+    """Return the result unchanged. Raises UserError unless it has prompts, and some of its sample files still exist."""
     if not saved.result.has_prompts:
         raise UserError(f"{saved.path} has no prompts, and so no pairs; {KEEP_SAMPLES}")
     if not any((saved.home / row["file"]).exists() for row in saved.items):
@@ -79,11 +93,13 @@ def with_samples(saved: SavedResult) -> SavedResult:
 
 
 def files_of(saved: SavedResult) -> FileOf:
+    """Return the function that finds the file of each sample of a saved result."""
     rows = {row["file"]: row for row in saved.items}
     return lambda sample: saved.file_of(rows[sample.file])
 
 
 def stale_caveats(results: Sequence[SavedResult]) -> Iterator[str]:
+    """Yield a caveat for each result that is left from an earlier run, because its latest benchmark broke off."""
     for saved in results:
         if error := why_stale(saved.path):
             yield f"{saved.name} is from an earlier run (its last benchmark ended with: {error})"

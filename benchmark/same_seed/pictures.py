@@ -1,4 +1,8 @@
-"""The worst frame of a pair: the reference, the new sample and their difference, with the worst region marked."""
+"""Draws how a new sample differs from its reference, for the HTML page of a comparison and for a failed assertion.
+
+There are three pictures of the pair's worst frame: the reference, the new sample, and a heat map of their difference. A
+square marks the worst region in all three.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,10 @@ CAPTION_HEIGHT, GAP = 28, 6  # pixels
 
 
 def pictures_of(checked: CheckedPair) -> list[np.ndarray]:
-    """The three pictures of CAPTIONS, uint8 (h, w, 3). Raises UserError if a file cannot be read."""
+    """Return the three pictures in the order of CAPTIONS, each RGB uint8 (h, w, 3).
+
+    Raises UserError if a file cannot be read.
+    """
     index = checked.worst_frame
     reference, new = checked.pair.read(lambda *samples: [_frame(sample, index) for sample in samples])
     difference = _for_viewing(cv2.absdiff(reference, at_size_of(reference, new))).max(axis=2)
@@ -36,7 +43,7 @@ def pictures_of(checked: CheckedPair) -> list[np.ndarray]:
 
 
 def sheet(checked: CheckedPair) -> np.ndarray:
-    """The three pictures in a row, below their captions."""
+    """Return one image with the three pictures side by side on white, each below its caption."""
     pictures = pictures_of(checked)
     height = max(map(len, pictures))
     panels = []
@@ -52,11 +59,13 @@ def _frame(sample: Frames, index: int) -> np.ndarray:
 
 
 def _for_viewing(frame: np.ndarray) -> np.ndarray:
+    """Shrink a large frame to MAX_SIDE. Enlarge a small frame to at least MIN_SIDE, by repeating its pixels."""
     zoom = math.ceil(MIN_SIDE / min(frame.shape[:2]))
     return cv2.resize(shrunk(frame, MAX_SIDE), None, fx=zoom, fy=zoom, interpolation=cv2.INTER_NEAREST)
 
 
 def _most_different(difference: np.ndarray) -> tuple[float, float]:
+    """Return the centre (x, y) of the square with the largest mean difference, as shares of the width and height."""
     side = round(MARK_SHARE * min(difference.shape))
     square_means = cv2.blur(difference.astype(np.float32), (side, side), borderType=cv2.BORDER_CONSTANT)
     _, _, _, (x, y) = cv2.minMaxLoc(square_means)  # the position of the maximum
@@ -64,6 +73,7 @@ def _most_different(difference: np.ndarray) -> tuple[float, float]:
 
 
 def _marked(picture: np.ndarray, place: tuple[float, float]) -> np.ndarray:
+    """Return a copy of a picture with a square around `place`. The square is moved so that it stays inside."""
     height, width = picture.shape[:2]
     size = np.array([width, height])
     side = round(MARK_SHARE * size.min())

@@ -1,4 +1,11 @@
-"""Writes a new sample as its reference, if the variable PDMD_UPDATE_REFERENCES asks for that."""
+"""Writes a new sample as the reference that later runs of `assert_same_sample` compare with.
+
+If the variable PDMD_UPDATE_REFERENCES is set to 1, assertion.py calls `update` for each reference that is missing or
+has failed. A Golden (batches.py) has the reference's files and the new sample.
+
+Each file or folder is first written as a draft. Unless it is an .npy, the draft is checked against the new sample,
+since a lossy format might damage the sample. Only then does the draft replace the old reference.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +37,7 @@ DEFAULT_FPS = Fraction(10)  # frames in memory have no rate, and every format ca
 
 
 def may_update() -> bool:
-    """Raises UserError if the variable says neither yes nor no."""
+    """Return whether the user has asked to write references. Raises UserError if the variable is neither yes nor no."""
     value = os.environ.get(UPDATE, "")
     if value.strip().lower() not in YES + NO:
         raise UserError(f"{UPDATE} is {value!r}; set it to 1 to write references, or to 0")
@@ -38,8 +45,10 @@ def may_update() -> bool:
 
 
 def update(golden: Golden, rule: Rule) -> None:
-    """Make the new sample the reference. Raises UserError, and leaves the old reference, if the new one cannot be
-    written or would not pass."""
+    """Make the new sample the reference, which is one file or folder, or a file for each frame.
+
+    Raises UserError, and leaves the old reference, if the new reference cannot be written or would not pass the check.
+    """
     if len(golden.files) == 1:
         _write_reference(golden.files[0], golden.new, rule)
         return
@@ -55,7 +64,10 @@ def update(golden: Golden, rule: Rule) -> None:
 
 
 def save(file: Path, new: Any, fps: Fraction) -> None:
-    """Write a `Golden.new` in the format of `file`. A file of that format is copied. Raises UserError if it fails."""
+    """Write a sample, given as a path or an array, in the format that the extension of `file` names.
+
+    A file that has this format already is copied. Raises UserError if the sample cannot be written.
+    """
     if isinstance(new, Path) and new.is_file() and new.suffix.lower() == file.suffix.lower():
         write_atomically(file, lambda part: shutil.copyfile(new, part))
     elif isinstance(new, np.ndarray) and holds_array(file):
@@ -65,7 +77,7 @@ def save(file: Path, new: Any, fps: Fraction) -> None:
 
 
 def frame_rate(samples: Sequence[Any]) -> Fraction:
-    """The rate of the first of these samples that is a file with a frame rate."""
+    """Return the frame rate of the first of these samples that is a file with a frame rate, or else DEFAULT_FPS."""
 
     def stated(frames: Frames, fps: Fraction | None) -> Fraction | None:
         return fps if isinstance(frames, Clip) and len(frames) > 1 and not frames.still else None
@@ -79,6 +91,7 @@ def frame_rate(samples: Sequence[Any]) -> Fraction:
 
 
 def _write_reference(path: Path, new: Any, rule: Rule) -> None:
+    """Write one file or folder of frames. Raises UserError if the sample would not pass against what was written."""
     with _replacing(path) as draft:
         if is_folder(path):
             _write_frames(draft, new, path)
@@ -93,7 +106,7 @@ def _write_reference(path: Path, new: Any, rule: Rule) -> None:
 
 
 def _write_frames(draft: Path, new: Any, earlier: Path) -> None:
-    """Fill a new folder with the frames, and with all that the `earlier` folder has besides its own frames."""
+    """Write a sample's frames into the new folder `draft`, and copy all other files of the `earlier` folder into it."""
     if not is_missing(earlier):
         shutil.copytree(earlier, draft, symlinks=True)
         for file in frame_files(draft):
@@ -108,7 +121,10 @@ def _write_frames(draft: Path, new: Any, earlier: Path) -> None:
 
 @contextmanager
 def _replacing(path: Path) -> Iterator[Path]:
-    """Where to write the file or folder that takes the place of `path` if the block succeeds. A link stays a link."""
+    """Yield a temporary path for a file or folder, which replaces `path` if the block succeeds.
+
+    If `path` is a link, its target is replaced, so the link stays a link.
+    """
     target = Path(os.path.realpath(path))
     try:
         target.parent.mkdir(parents=True, exist_ok=True)
@@ -124,7 +140,10 @@ def _replacing(path: Path) -> Iterator[Path]:
 
 
 def _swap(draft: Path, target: Path, aside: Path) -> None:
-    """A file is replaced in one step. A folder has to move `aside` first, and moves back if the second step fails."""
+    """Move the draft to the target. A file is replaced in one step.
+
+    A folder takes two steps: the old folder moves `aside` first, and moves back if the second step fails.
+    """
     if not target.is_dir():
         draft.replace(target)
         return

@@ -1,4 +1,9 @@
-"""The outcome of all pairs, as data and in words."""
+"""The result of a same-seed comparison, as data and in words.
+
+In such a comparison, each new sample of the student is checked against its reference, the base's sample from the same
+seed (check.py). SameSeedComparison collects the outcomes of all these pairs. `pdmd.compare` returns it to the user, and
+formats.py turns it into reports.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +21,7 @@ from .check import CheckedPair, Rule
 
 @dataclass(frozen=True)
 class Mean:
-    """A metric's mean over `n` prompts. A single prompt has no interval."""
+    """A metric's mean over `n` prompts, with its confidence interval. The interval is None for a single prompt."""
 
     value: float
     interval: Interval | None
@@ -25,7 +30,11 @@ class Mean:
 
 @dataclass(frozen=True, repr=False)
 class SameSeedComparison(CheckedResult):
-    """A check for each pair of two sides, the worst first. It is true if it has passed."""
+    """The outcomes of all pairs, the worst first. As a boolean, the comparison is true if it has passed.
+
+    `base` and `student` are the names of the two sides. `of_files` is true if they are two single files. The `checks`,
+    one for each pair, and the `verdict` and the `caveats` are inherited from CheckedResult.
+    """
 
     base: str
     student: str
@@ -50,17 +59,20 @@ class SameSeedComparison(CheckedResult):
 
     @property
     def summary(self) -> list[str]:
+        """Return the headline and a line for each failed pair. For two single files, the headline says it all."""
         if self.of_files:
             return [self.headline]
         return [self.headline, *self.failures]
 
     @property
     def headline(self) -> str:
+        """Return a line such as "same seed: new against old: FAILED: 2 of 8 pairs (blur)"."""
         prefix = "" if self.of_files else "same seed: "
         return f"{prefix}{self.student} against {self.base}: {word(self.verdict)}: {self.answer}"
 
     @property
     def answer(self) -> str:
+        """Return what was found, followed by the caveats, such as "8 of 8 pairs show the same sample"."""
         if len(self.pairs) == 1:
             answer = self.pairs[0].line
         elif self.passed:
@@ -87,6 +99,10 @@ class SameSeedComparison(CheckedResult):
 
     @property
     def next_step(self) -> str:
+        """Return the advice for the worst failed pair; empty if the comparison has passed.
+
+        A pair whose objects were merely redrawn only gives the advice if all failed pairs are like that.
+        """
         if self.passed:
             return ""
         failed = [checked for checked in self.pairs if checked.damage]
@@ -100,7 +116,7 @@ class SameSeedComparison(CheckedResult):
 
     @cached_property
     def means(self) -> dict[str, Mean]:
-        """The mean of each metric that was measured. The seeds of a prompt are averaged first."""
+        """Return the mean of each measured metric, such as PSNR, by name. A prompt's seeds are averaged first."""
         means = {}
         for name, metric in PAIR_METRICS.items():
             measured = [checked for checked in self.pairs if name in checked.metrics]
@@ -113,7 +129,7 @@ class SameSeedComparison(CheckedResult):
         return means
 
     def mean_cells(self) -> dict[str, tuple[str, str]]:
-        """Each mean and its interval as text, by the metric's title."""
+        """Return each metric's mean and interval as texts, by the metric's title. An interval may be empty."""
         cells = {}
         for name, average in self.means.items():
             metric, interval = PAIR_METRICS[name], average.interval

@@ -1,4 +1,8 @@
-"""Checks many pairs from the same seed, in parallel."""
+"""Checks many pairs of files for a same-seed comparison. A pair is a reference and a new sample from the same seed.
+
+`with_metrics` prepares the rule by which the pairs are checked, and loads the LPIPS network for it. `check_all` then
+checks all pairs in parallel, each with `check_pair` from check.py. compare/same_seed.py calls both.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,11 @@ LPIPS_TRUNK = "lpips_trunk"
 
 
 def with_metrics(rule: Rule, weights: Mapping[str, Path], device: str, fetch: bool) -> Rule:
-    """The rule with PSNR and SSIM, and with LPIPS if its weights are there. Raises UserError if a gate needs them."""
+    """Return a copy of the rule that also measures PSNR and SSIM, and LPIPS if that network's weights are available.
+
+    `weights` has the user's paths of weights by network, and `fetch` allows a download. Raises UserError if the rule
+    has a limit on LPIPS but the weights are missing.
+    """
     features.weights.check_paths(weights)
     if device != "cpu":
         from pdmd.teachers.interface import check_device
@@ -34,8 +42,10 @@ def with_metrics(rule: Rule, weights: Mapping[str, Path], device: str, fetch: bo
 
 
 def check_all(pairs: Sequence[Pair], rule: Rule, quiet: bool = False) -> list[Check]:
-    """Check pairs of files in parallel, and return the worst first. A new sample that cannot be read fails its pair.
-    Raises UserError if a reference cannot be read."""
+    """Check pairs of files in parallel, and return their verdicts, the worst first. `quiet` hides the progress bar.
+
+    A new sample that cannot be read fails its pair. Raises UserError if a reference cannot be read.
+    """
 
     def check(pair: Pair, task: TaskProgress) -> CheckedPair:
         try:
