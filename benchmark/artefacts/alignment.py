@@ -13,7 +13,8 @@ WINDOW = 7, 7  # cells over which structure is compared
 FLAT = 1.0  # squared grey levels: a window with less variance has no structure
 FLOW_SIDE = 60  # pixels on the short side of the pictures between which the flow is estimated
 CLOSE = 0.97  # frames with this similarity have not moved, which saves the flow
-TURNED = 0.75  # a frame is flipped if flipping it back gives this similarity, and halves the dissimilarity
+#: A frame counts as flipped if flipping it back gives more than this similarity, and also halves the dissimilarity.
+MIN_FLIPPED_SIMILARITY = 0.75
 NEIGHBOURHOOD = 4  # cells that move together in a rigid scene
 PARALLAX = 0.15  # near things move against far things by this share of the camera's move
 LEFT_RIGHT = "mirrored"
@@ -44,23 +45,32 @@ class _Structure:
 
 
 def align(reference: np.ndarray, new: np.ndarray) -> Alignment:
-    """How the luma of a new frame's cells, uint8 (rows, columns), fits that of its reference."""
+    """Return how well a new frame fits its reference. Both are the luma of their cells, uint8 (rows, columns).
+
+    The cheap explanations are tried first: the frame has not moved, or it is flipped. Only then is the flow estimated.
+    """
     before, after = _structure(reference), _structure(new)
-    as_it_is = _correlation(before, after)
-    if as_it_is > CLOSE:
-        return Alignment(as_it_is, as_it_is)
-    for flip, view in FLIPS.items():
-        flipped = _correlation(before, _Structure(after.detail[view], after.variance[view]))
-        if flipped > TURNED and 1 - flipped < (1 - as_it_is) / 2:
-            return Alignment(as_it_is, flipped, flip=flip)
+    unaligned = _correlation(before, after)
+    if unaligned > CLOSE:
+        return Alignment(unaligned, unaligned)
+
+    for flip, flipped_view in FLIPS.items():
+        flipped = _correlation(before, _Structure(after.detail[flipped_view], after.variance[flipped_view]))
+        if flipped > MIN_FLIPPED_SIMILARITY and 1 - flipped < (1 - unaligned) / 2:
+            return Alignment(unaligned, flipped, flip=flip)
 
     flow = _flow(reference, new)
-    places = np.dstack(np.meshgrid(np.arange(new.shape[1]), np.arange(new.shape[0]))).astype(np.float32)
-    x, y = cv2.split(places + flow)
+    positions = np.dstack(np.meshgrid(np.arange(new.shape[1]), np.arange(new.shape[0]))).astype(np.float32)
+    x, y = cv2.split(positions + flow)
     moved_back = cv2.remap(np.ascontiguousarray(new), x, y, cv2.INTER_CUBIC, borderMode=cv2.BORDER_REPLICATE)
-    moves = flow / min(new.shape)
     aligned = _correlation(before, _structure(moved_back))
-    return Alignment(as_it_is, max(as_it_is, aligned), _typical(moves), _bend(places, moves))
+    moves = flow / min(new.shape)  # as shares of the short side
+    return Alignment(
+        similarity=unaligned,
+        aligned=max(unaligned, aligned),
+        shift=_median_length(moves),
+        bend=_deformation(positions, moves),
+    )
 
 
 def similarity(reference: np.ndarray, new: np.ndarray) -> float:
@@ -78,16 +88,21 @@ def _correlation(reference: _Structure, new: _Structure) -> float:
     return abs(float(median(correlations[has_structure])))  # a negative shows the same scene
 
 
-def _bend(places: np.ndarray, moves: np.ndarray) -> float:
-    """How far points move against their neighbours, once the camera's affine move and its parallax are taken away."""
-    points = np.dstack([places, np.ones(places.shape[:2])])
-    of_camera = points @ np.linalg.lstsq(points.reshape(-1, 3), moves.reshape(-1, 2), rcond=None)[0]
-    remaining = moves - of_camera
+def _deformation(positions: np.ndarray, moves: np.ndarray) -> float:
+    """Return how far a typical point moves against its neighbours, in the unit of `moves`.
+
+    The camera's move is fitted as an affine map and taken away, together with an allowance for its parallax. Both
+    arguments are (rows, columns, 2).
+    """
+    points = np.dstack([positions, np.ones(positions.shape[:2])])
+    affine_map = np.linalg.lstsq(points.reshape(-1, 3), moves.reshape(-1, 2), rcond=None)[0]
+    camera_moves = points @ affine_map
+    remaining = moves - camera_moves
     against_neighbours = remaining - cv2.GaussianBlur(remaining, (0, 0), NEIGHBOURHOOD)
-    return max(0.0, _typical(against_neighbours) - PARALLAX * _typical(of_camera))
+    return max(0.0, _median_length(against_neighbours) - PARALLAX * _median_length(camera_moves))
 
 
-def _typical(moves: np.ndarray) -> float:
+def _median_length(moves: np.ndarray) -> float:
     return float(median(np.hypot(moves[..., 0], moves[..., 1])))
 
 

@@ -15,7 +15,8 @@ from numpy.typing import ArrayLike
 #: The channels of a cell. DETAIL is what a viewer sees of the whole frame, and FINE_DETAIL is that of single pixels.
 LUMA, RED, BLUE, DETAIL, FINE_DETAIL = range(5)
 CHANNELS = 5
-TONE, CHROMA = slice(LUMA, BLUE + 1), slice(RED, BLUE + 1)
+TONE = slice(LUMA, BLUE + 1)  # Y, Cr and Cb
+CHROMA = slice(RED, BLUE + 1)  # Cr and Cb
 GRID = 30  # cells along the short side
 CELL_SIDES = 8, 4, 2  # pixels of a cell in the reduced frame; the smaller ones are for small frames
 DOUBLING = 32  # detail is logarithmic, and rises by this much if it doubles
@@ -23,24 +24,39 @@ DETAIL_FLOOR = 1.0  # grey levels; rounding and compression add or remove this m
 
 
 def cells_of(frame: np.ndarray, earlier: np.ndarray | None = None) -> np.ndarray:
-    """The cells of a frame, uint8 (H, W, 3), as uint8 (rows, columns, CHANNELS). Their tone is Y, Cr and Cb.
+    """Return the cells of a frame, uint8 (rows, columns, CHANNELS). The frame is uint8 (H, W, 3).
 
-    Fine detail costs as much as all the rest, so it can be copied from the cells of an `earlier` frame.
+    Fine detail costs as much as all other channels together. To save that time, pass the cells of an `earlier` frame,
+    and their fine detail is copied.
     """
-    frame, short_side = np.ascontiguousarray(frame), min(frame.shape[:2])
-    side = next((side for side in CELL_SIDES if side * GRID <= short_side), CELL_SIDES[-1])
-    cells_per_pixel = min(GRID / short_side, 1 / side)
+    frame = np.ascontiguousarray(frame)
+    short_side = min(frame.shape[:2])
+    cell_side = _cell_side(short_side)
+    cells_per_pixel = min(GRID / short_side, 1 / cell_side)  # a tiny frame has fewer than GRID cells
     rows, columns = (max(1, round(length * cells_per_pixel)) for length in frame.shape[:2])
 
-    reduced = _resized(frame, side * columns, side * rows)
+    reduced = _resized(frame, cell_side * columns, cell_side * rows)
     tone = cv2.cvtColor(_resized(reduced, columns, rows), cv2.COLOR_RGB2YCrCb)
-    detail = cv2.cvtColor(cv2.absdiff(reduced, cv2.GaussianBlur(reduced, (5, 5), 0)), cv2.COLOR_RGB2GRAY)
+    detail = cv2.cvtColor(_lost_by_blurring(reduced, 5), cv2.COLOR_RGB2GRAY)
     if earlier is None:
         grey = cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY)
-        fine_detail = _log_means(cv2.absdiff(grey, cv2.GaussianBlur(grey, (3, 3), 0)), columns, rows)
+        fine_detail = _log_means(_lost_by_blurring(grey, 3), columns, rows)
     else:
         fine_detail = earlier[..., FINE_DETAIL]
     return np.dstack([tone, _log_means(detail, columns, rows), fine_detail])
+
+
+def _cell_side(short_side: int) -> int:
+    """Return the largest of CELL_SIDES with which GRID cells fit into a frame's short side, or else the smallest."""
+    for side in CELL_SIDES:
+        if side * GRID <= short_side:
+            return side
+    return CELL_SIDES[-1]
+
+
+def _lost_by_blurring(picture: np.ndarray, kernel_side: int) -> np.ndarray:
+    """Return the detail of each pixel: by how many grey levels a Gaussian blur changes it."""
+    return cv2.absdiff(picture, cv2.GaussianBlur(picture, (kernel_side, kernel_side), 0))
 
 
 def sorted_cells(cells: np.ndarray) -> np.ndarray:
@@ -60,20 +76,27 @@ def _resized(picture: np.ndarray, width: int, height: int) -> np.ndarray:
     while picture.shape[0] >= 2 * height and picture.shape[1] >= 2 * width:
         rows, columns = picture.shape[0] // 2, picture.shape[1] // 2
         picture = cv2.resize(picture[: 2 * rows, : 2 * columns], (columns, rows), interpolation=cv2.INTER_AREA)
-    return picture if picture.shape[:2] == (height, width) else cv2.resize(picture, (width, height))
+    if picture.shape[:2] == (height, width):
+        return picture
+    return cv2.resize(picture, (width, height))
 
 
 def _log_means(detail: np.ndarray, columns: int, rows: int) -> np.ndarray:
     """The logarithm of each cell's mean, uint8 (rows, columns)."""
     corners, areas = _corners_and_areas(*detail.shape, rows, columns)
-    sums = cv2.integral(detail).take(corners)  # they may wrap around in a huge frame, which their differences undo
-    sums = sums[1:] - sums[:-1]
-    means = (sums[:, 1:] - sums[:, :-1]).astype(np.float32) / areas
+    # The integral image may wrap around in a huge frame, which the differences undo.
+    at_corners = cv2.integral(detail).take(corners)
+    row_sums = at_corners[1:] - at_corners[:-1]
+    cell_sums = row_sums[:, 1:] - row_sums[:, :-1]
+    means = cell_sums.astype(np.float32) / areas
     return cv2.convertScaleAbs(np.log2(1 + means / DETAIL_FLOOR), alpha=DOUBLING)
 
 
 @lru_cache
 def _corners_and_areas(height: int, width: int, rows: int, columns: int) -> tuple[np.ndarray, np.ndarray]:
     """The flat indices of the cells' corners in an integral image, and the number of pixels in each cell."""
-    tops, lefts = np.arange(rows + 1) * height // rows, np.arange(columns + 1) * width // columns
-    return tops[:, None] * (width + 1) + lefts, np.outer(np.diff(tops), np.diff(lefts)).astype(np.float32)
+    tops = np.arange(rows + 1) * height // rows
+    lefts = np.arange(columns + 1) * width // columns
+    corners = tops[:, None] * (width + 1) + lefts
+    areas = np.outer(np.diff(tops), np.diff(lefts)).astype(np.float32)
+    return corners, areas

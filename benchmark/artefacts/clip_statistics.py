@@ -8,6 +8,7 @@ scoring/cache.py.
 
 from __future__ import annotations
 
+import math
 import statistics
 from collections.abc import Iterator, Sequence
 from fractions import Fraction
@@ -26,7 +27,7 @@ from .signature import Signature, Timeline, key_frame_indices
 
 MIN_ROWS = 270  # large frames are subsampled to no fewer rows
 FLICKER_STRIDE = 3  # flicker and unrest are measured in every third frame
-CHECKED_FRAMES = 3  # the slower statistics are measured at this many times in a clip
+SPAN_COUNT = 3  # the camera's motion is slow to find, so it is searched for at only this many times in a clip
 BY_MAXIMUM = "burnt", "lost"  # a clip has the maximum of these statistics over frames, and the median of the others
 SPAN_SECONDS = 0.75  # between the two frames that are aligned to find the camera's motion
 DEFAULT_FPS = 16  # for a clip that states no frame rate
@@ -48,25 +49,51 @@ THUMBNAIL_MIN_CONTRAST = 6  # grey levels: a thumbnail with less contrast is bla
 
 
 class ClipStatistics:
-    """Collects statistics while a clip's frames are iterated through it. An image is a clip of one frame. After the
-    last frame, `values` returns them."""
+    """Wraps a clip's frames, and collects statistics while somebody iterates over them. An image is a clip of one
+    frame.
+
+    This way the statistics need no decoding of their own:
+
+        collector = ClipStatistics(frames, fps)
+        for frame in collector:
+            ...
+        collector.values()
+
+    After the last frame, `key_frames` holds the first, the middle and the last frame, each once.
+    """
 
     def __init__(self, frames: Frames, fps: Fraction | None = None) -> None:
-        self.frames, length = frames, len(frames)
+        self.frames = frames
+        length = len(frames)
+        self.count = 0  # of the frames so far, and so the index of the next frame
+
+        # For `stopped` and `repeated`
+        self.steps: list[float] = []  # each frame's mean difference from the frame before, in grey levels
+        self.last_change = 0  # the index of the last frame that changed visibly
+
+        # For `cuts`, `flicker` and `unrest`
+        self.recent_pictures: list[np.ndarray] = []  # the last three frames in grey
+        self.recent_tiny: list[np.ndarray] = []  # the same frames at TINY_SIZE
+        self.jumps: list[float] = []
+        self.flashes: list[float] = []
+        self.oscillation: np.ndarray = np.zeros(1, np.float32)  # squares for each pixel, summed over the clip
+        self.progress: np.ndarray = np.zeros(1, np.float32)  # likewise
+
+        # For `own_change` and `look`: the frames at both ends of a few spans of time, by their index
         self.span = min(max(1, round(SPAN_SECONDS * (fps or DEFAULT_FPS))), length - 1)
-        self.span_starts = np.linspace(0, length - 1 - self.span, CHECKED_FRAMES).round().astype(int).tolist()
-        self.checked_frames = key_frame_indices(length)
-        self.key_frames: list[np.ndarray] = []
-        self.count, self.last_change = 0, 0
-        self.steps, self.jumps, self.flashes = list[float](), list[float](), list[float]()
-        self.tiny: list[np.ndarray] = []  # the last three pictures
-        self.small: list[np.ndarray] = []  # the same ones, larger
-        self.shaken: np.ndarray = np.zeros(1, np.float32)  # squares, summed over the clip
-        self.moved: np.ndarray = np.zeros(1, np.float32)
+        self.span_starts = np.linspace(0, length - 1 - self.span, SPAN_COUNT).round().astype(int).tolist()
         self.span_pictures: dict[int, np.ndarray] = {}
-        self.frame_values: list[dict[str, float]] = []
+
+        # For the statistics of single frames
+        self.key_indices = key_frame_indices(length)
+        self.key_frames: list[np.ndarray] = []
+        self.key_frame_statistics: list[dict[str, float]] = []
+
+        # For `drift` and `again`
         self.colours: list[np.ndarray] = []
-        self.decay_frames = decay_frame_indices(length)
+
+        # For the curves of decay, and for the signature
+        self.decay_indices = decay_frame_indices(length)
         self.cells: dict[int, np.ndarray] = {}
         self.timeline = Timeline()
 
@@ -79,67 +106,111 @@ class ClipStatistics:
             yield frame
 
     def _add(self, frame: np.ndarray) -> None:
-        """The next frame, uint8 (H, W, 3)."""
-        picture = picture_of(frame)
-        if self.count == 0:
-            self.previous = self.reference = picture
-        self.steps.append(cv2.norm(picture, self.previous, cv2.NORM_L1) / picture.size)
-        if np.count_nonzero(cv2.absdiff(picture, self.reference) > CHANGE_LEVELS) > CHANGE_SHARE * picture.size:
-            self.reference, self.last_change = picture, self.count
-        self.tiny = [*self.tiny[-2:], cv2.resize(picture.astype(np.float32), TINY_SIZE, interpolation=cv2.INTER_AREA)]
-        self.jumps.append(jump(*self.tiny[-2:]) if self.count else 0.0)
-        self.small = [*self.small[-2:], picture]
-        if self.count > 1 and self.count % FLICKER_STRIDE == FLICKER_STRIDE - 1:
-            self.flashes.append(flash(*self.tiny))
-            before, now, after = (small.astype(np.float32) for small in self.small)
-            self.shaken = self.shaken + (now - (before + after) / 2) ** 2
-            self.moved = self.moved + ((after - before) / 2) ** 2
-        if self.count in self.span_starts or self.count - self.span in self.span_starts:
-            self.span_pictures[self.count] = picture
-        if self.count in self.checked_frames:
-            self.key_frames.append(frame)
-            self.frame_values.append(frame_statistics(frame))
-        if self.count % max(1, len(self) // COLOUR_FRAMES) == 0:
-            self.colours.append(tiny_colours(frame))
-        if self.count in self.decay_frames:
-            self.cells[self.count] = cells_of(frame, None if self.count in self.checked_frames else self.cells[0])
+        """Take the next frame, uint8 (H, W, 3)."""
+        picture = small_grey(frame)
+        self._track_change(picture)
+        self._track_jumps_and_flicker(picture)
+        self._keep_for_later(frame, picture)
         self.timeline.add(frame)
-        self.previous, self.count = picture, self.count + 1
+        self.count += 1
+
+    def _track_change(self, picture: np.ndarray) -> None:
+        """Note the step from the frame before, and whether the clip has changed visibly.
+
+        A change is measured from the last frame that changed, so that slow motion adds up until it counts.
+        """
+        if self.count == 0:
+            self.previous_picture = picture
+            self.last_changed_picture = picture
+        self.steps.append(cv2.norm(picture, self.previous_picture, cv2.NORM_L1) / picture.size)
+        changed_pixels = np.count_nonzero(cv2.absdiff(picture, self.last_changed_picture) > CHANGE_LEVELS)
+        if changed_pixels > CHANGE_SHARE * picture.size:
+            self.last_changed_picture = picture
+            self.last_change = self.count
+        self.previous_picture = picture
+
+    def _track_jumps_and_flicker(self, picture: np.ndarray) -> None:
+        """Compare a frame with the two frames before it."""
+        tiny = cv2.resize(picture.astype(np.float32), TINY_SIZE, interpolation=cv2.INTER_AREA)
+        self.recent_tiny = [*self.recent_tiny[-2:], tiny]
+        self.recent_pictures = [*self.recent_pictures[-2:], picture]
+        self.jumps.append(jump_size(*self.recent_tiny[-2:]) if self.count > 0 else 0.0)
+        if self.count > 1 and self.count % FLICKER_STRIDE == FLICKER_STRIDE - 1:
+            self.flashes.append(flash_strength(*self.recent_tiny))
+            before, now, after = (recent.astype(np.float32) for recent in self.recent_pictures)
+            self.oscillation = self.oscillation + (now - (before + after) / 2) ** 2
+            self.progress = self.progress + ((after - before) / 2) ** 2
+
+    def _keep_for_later(self, frame: np.ndarray, picture: np.ndarray) -> None:
+        """Keep what is needed of this frame by the statistics that look at only a few frames."""
+        index = self.count
+        is_key_frame = index in self.key_indices
+        if index in self.span_starts or index - self.span in self.span_starts:
+            self.span_pictures[index] = picture
+        if is_key_frame:
+            self.key_frames.append(frame)
+            self.key_frame_statistics.append(frame_statistics(frame))
+        if index % max(1, len(self) // COLOUR_FRAMES) == 0:
+            self.colours.append(tiny_colours(frame))
+        if index in self.decay_indices:
+            # Fine detail is slow to measure, and only the signature's key frames need it.
+            self.cells[index] = cells_of(frame, earlier=None if is_key_frame else self.cells[0])
 
     def signature(self) -> Signature:
-        return Signature(np.stack([self.cells[index] for index in self.checked_frames]), self.timeline.values())
+        """Return what a result keeps of the clip, to compare it later with a clip from the same seed."""
+        return Signature(np.stack([self.cells[index] for index in self.key_indices]), self.timeline.values())
 
     def values(self) -> dict[str, float | str]:
-        """The statistics by name. A clip of one or two frames has only the statistics of an image."""
+        """Return the statistics by name, after the last frame. A clip of one or two frames has only the statistics of
+        an image."""
+        has_motion_statistics = self.count > 2
+        numbers = self._over_key_frames()
+        if has_motion_statistics:
+            numbers |= self._motion_statistics()
+        values: dict[str, float | str] = {name: round(float(number), 4) for name, number in numbers.items()}
+        values["look"] = thumbnail_text(self.span_pictures[self.span_starts[1]])
+        if has_motion_statistics:
+            values.update(decay_curves(list(self.cells.values())))
+        return values
+
+    def _over_key_frames(self) -> dict[str, float]:
+        """Return each statistic of frame_statistics.py as one value for the whole clip."""
         values = {}
-        for name in self.frame_values[0]:
-            in_frames = [frame_values[name] for frame_values in self.frame_values if name in frame_values]
+        for name in self.key_frame_statistics[0]:
+            in_frames = [of_frame[name] for of_frame in self.key_frame_statistics if name in of_frame]
             values[name] = max(in_frames) if name in BY_MAXIMUM else statistics.median(in_frames)
-        if self.count > 2:
-            pictures = self.span_pictures
-            starts = [i for i in self.span_starts if i + self.span in pictures]  # in a short clip, they are all 0
-            changes = {i: unexplained(pictures[i], pictures[i + self.span]) for i in set(starts)}
-            change, unexplained_change = np.sum([changes[i] for i in starts], axis=0)
-            values |= {
-                "stopped": 1 - self.last_change / (self.count - 1),
-                "repeated": repeated(np.array(self.steps[1:])),
-                "own_change": unexplained_change / max(change, MOTION_LEVELS),
-                "cuts": cuts(np.array(self.jumps[1:])),
-                "flicker": np.median(self.flashes),
-                "unrest": unrest(self.shaken / len(self.flashes), self.moved / len(self.flashes)),
-                "drift": drift(np.stack(self.colours)),
-                "again": again(np.stack(self.colours)),
-            }
-        rounded = {name: round(float(value), 4) for name, value in values.items()}
-        curves = decay_curves(list(self.cells.values())) if self.count > 2 else {}
-        return rounded | {"look": look(self.span_pictures[self.span_starts[1]])} | curves
+        return values
+
+    def _motion_statistics(self) -> dict[str, float]:
+        return {
+            "stopped": 1 - self.last_change / (self.count - 1),
+            "repeated": repeated_share(np.array(self.steps[1:])),
+            "own_change": self._own_change(),
+            "cuts": count_cuts(np.array(self.jumps[1:])),
+            "flicker": float(np.median(self.flashes)),
+            "unrest": unrest(self.oscillation / len(self.flashes), self.progress / len(self.flashes)),
+            "drift": colour_drift(np.stack(self.colours)),
+            "again": loop_mismatch(np.stack(self.colours)),
+        }
+
+    def _own_change(self) -> float:
+        """Return the share of the clip's change that no move of the camera explains."""
+        pictures = self.span_pictures
+        starts = [start for start in self.span_starts if start + self.span in pictures]
+        changes = {}
+        for start in set(starts):  # in a short clip, all spans start at frame 0
+            changes[start] = change_and_remainder(pictures[start], pictures[start + self.span])
+        change, remainder = np.sum([changes[start] for start in starts], axis=0)
+        return remainder / max(change, MOTION_LEVELS)
 
 
-def picture_of(frame: np.ndarray) -> np.ndarray:
+def small_grey(frame: np.ndarray) -> np.ndarray:
     """A frame in greyscale, at the size at which DIS sees it. Large frames are subsampled first, for speed."""
     step = max(1, min(frame.shape[:2]) // MIN_ROWS)
     grey = cv2.cvtColor(frame[::step], cv2.COLOR_RGB2GRAY)
-    return halved(cv2.resize(grey, (grey.shape[1] // step, len(grey))) if step > 1 else grey)
+    if step > 1:
+        grey = cv2.resize(grey, (grey.shape[1] // step, len(grey)))
+    return halved(grey)
 
 
 def image_statistics(image: np.ndarray) -> ClipStatistics:
@@ -150,48 +221,64 @@ def image_statistics(image: np.ndarray) -> ClipStatistics:
     return collector
 
 
-def nearby(values: np.ndarray, reach: int) -> tuple[np.ndarray, np.ndarray]:
-    """The largest of up to `reach` values before each one, and after it: both (n,)."""
+def largest_nearby(values: np.ndarray, reach: int) -> tuple[np.ndarray, np.ndarray]:
+    """Return, for each of the values (n,), the largest of the `reach` values before it, and the largest of the `reach`
+    values after it. Both results are (n,). Beyond the ends, values count as 0."""
     padded = np.concatenate([np.zeros(reach), values, np.zeros(reach)])
     windows = np.stack([padded[i : i + len(values)] for i in range(2 * reach + 1)])
     return windows[:reach].max(axis=0), windows[reach + 1 :].max(axis=0)
 
 
-def repeated(steps: np.ndarray) -> float:
-    """The share of frames that show the one before again, although the clip moves both before and after them."""
-    widest = np.minimum(*nearby(steps, REPEAT_RADIUS))
-    return float(((steps < REPEAT_SHARE * widest) & (widest > MOTION_LEVELS)).mean())
+def repeated_share(steps: np.ndarray) -> float:
+    """Return the share of frames that repeat the frame before, although the clip moves both before and after them.
+
+    `steps` (n,) has the mean difference of each pair of consecutive frames, in grey levels.
+    """
+    largest_before, largest_after = largest_nearby(steps, REPEAT_RADIUS)
+    motion_around = np.minimum(largest_before, largest_after)
+    is_repeat = (steps < REPEAT_SHARE * motion_around) & (motion_around > MOTION_LEVELS)
+    return float(is_repeat.mean())
 
 
-def jump(before: np.ndarray, after: np.ndarray) -> float:
-    """By how many grey levels tiny pictures differ, whatever their brightness."""
+def jump_size(before: np.ndarray, after: np.ndarray) -> float:
+    """Return by how many grey levels two tiny pictures differ, apart from a change of their overall brightness."""
     step = after - before
     return cv2.norm(step - cv2.mean(step)[0], cv2.NORM_L1) / step.size
 
 
-def cuts(jumps: np.ndarray) -> int:
-    """The number of cuts to another scene: large jumps among small ones."""
-    return int(((jumps > CUT_LEVELS) & (jumps > CUT_RATIO * np.maximum(*nearby(jumps, 2)))).sum())
+def count_cuts(jumps: np.ndarray) -> int:
+    """Return the number of cuts to another scene. A cut is a large `jump_size` among small ones."""
+    largest_before, largest_after = largest_nearby(jumps, 2)
+    is_cut = (jumps > CUT_LEVELS) & (jumps > CUT_RATIO * np.maximum(largest_before, largest_after))
+    return int(is_cut.sum())
 
 
-def flash(before: np.ndarray, now: np.ndarray, after: np.ndarray) -> float:
-    """The share by which a tiny picture is brighter, or darker, than the pictures before and after it, in three
-    quarters of its pixels. Fast motion changes the brightness of some pixels too, but not all in one direction."""
+def flash_strength(before: np.ndarray, now: np.ndarray, after: np.ndarray) -> float:
+    """Return the share by which a tiny picture is brighter, or darker, than the pictures before and after it.
+
+    Three quarters of the pixels must reach that share. Fast motion changes the brightness of some pixels too, but not
+    all in one direction.
+    """
     lit = now > FLICKER_MIN_LEVEL
     if not lit.any():
         return 0.0
-    logs = [np.log(np.maximum(picture[lit], 1)) for picture in (before, now, after)]
-    excess, quarter = np.sort(logs[1] - (logs[0] + logs[2]) / 2), lit.sum() // 4
-    return max(0.0, float(excess[quarter]), -float(excess[-1 - quarter]))
+    log_before, log_now, log_after = (np.log(np.maximum(picture[lit], 1)) for picture in (before, now, after))
+    excess = np.sort(log_now - (log_before + log_after) / 2)
+    quarter = lit.sum() // 4
+    brighter_by = float(excess[quarter])
+    darker_by = -float(excess[-1 - quarter])
+    return max(0.0, brighter_by, darker_by)
 
 
-def unrest(shaken: np.ndarray, moved: np.ndarray) -> float:
-    """How much a clip oscillates compared with how much it moves forward, from the mean squares of both (h, w). Fast
-    motion oscillates too, but only in a part of the picture. Shaking and boiling are everywhere, so the calmest quarter
-    decides."""
-    oscillation = cv2.resize(shaken, UNREST_GRID, interpolation=cv2.INTER_AREA)
-    progress = cv2.resize(moved, UNREST_GRID, interpolation=cv2.INTER_AREA)
-    return percentiles(oscillation / (progress + UNREST_FLOOR), 25)[0]
+def unrest(oscillation: np.ndarray, progress: np.ndarray) -> float:
+    """Return how much a clip oscillates, relative to how much it moves forward.
+
+    The arguments are each pixel's mean squares of both (h, w). Fast motion oscillates too, but only in a part of the
+    picture. Shaking and boiling are everywhere, so the calmest quarter of the regions decides.
+    """
+    region_oscillation = cv2.resize(oscillation, UNREST_GRID, interpolation=cv2.INTER_AREA)
+    region_progress = cv2.resize(progress, UNREST_GRID, interpolation=cv2.INTER_AREA)
+    return percentiles(region_oscillation / (region_progress + UNREST_FLOOR), 25)[0]
 
 
 def tiny_colours(frame: np.ndarray) -> np.ndarray:
@@ -200,24 +287,40 @@ def tiny_colours(frame: np.ndarray) -> np.ndarray:
     return cv2.resize(np.ascontiguousarray(frame[::step, ::step]), TINY_SIZE, interpolation=cv2.INTER_AREA)
 
 
-def drift(pictures: np.ndarray) -> float:
-    """By how much the colour of the light changes from start to end, as the log2 of one channel against another. Most
-    pixels have to agree, so it does not matter what moves. From tiny pictures (n, rows, columns, 3)."""
-    levels, end = np.log2(pictures.astype(np.float32) + DARK_OFFSET), -(-len(pictures) // END_FRACTION)
-    return float(np.ptp(np.median(levels[-end:].mean(axis=0) - levels[:end].mean(axis=0), axis=(0, 1))))
+def colour_drift(pictures: np.ndarray) -> float:
+    """Return how much the colour of the light changes from a clip's start to its end, from its `tiny_colours` (n, rows,
+    columns, 3).
+
+    The result is the log2 of one channel's gain against another's. For example, it is 1 if red doubles while green and
+    blue stay. Most pixels have to agree, so it does not matter what moves.
+    """
+    log_levels = np.log2(pictures.astype(np.float32) + DARK_OFFSET)
+    end_length = math.ceil(len(pictures) / END_FRACTION)
+    gains = log_levels[-end_length:].mean(axis=0) - log_levels[:end_length].mean(axis=0)
+    channel_gains = np.median(gains, axis=(0, 1))
+    return float(np.ptp(channel_gains))
 
 
-def again(pictures: np.ndarray) -> float:
-    """How much a clip differs from itself when it is reversed or shifted in time, relative to how much it changes: 0 if
-    it loops, and 1 if it hardly moves. From tiny pictures (n, rows, columns, 3)."""
-    pictures, count = pictures.astype(np.float32), len(pictures)
-    later = [float(abs(pictures[i:] - pictures[:-i]).mean()) for i in range(max(1, count // 4), 3 * count // 4 + 1)]
-    back = float(abs(pictures - pictures[::-1])[: max(1, count // 3)].mean())
-    changes = float(np.mean(later))
-    return min(back, *later) / changes if changes > LOOP_MIN_CHANGE else 1.0
+def loop_mismatch(pictures: np.ndarray) -> float:
+    """Return how far a clip is from repeating itself, from its `tiny_colours` (n, rows, columns, 3).
+
+    The clip is compared with itself played backward, and with itself shifted by a quarter to three quarters of its
+    length. The result is the best match relative to the mean over the shifts, so it is 0 for a clip that loops. A clip
+    that hardly moves gets 1.
+    """
+    pictures = pictures.astype(np.float32)
+    count = len(pictures)
+    shifted_differences = []
+    for shift in range(max(1, count // 4), 3 * count // 4 + 1):
+        shifted_differences.append(float(abs(pictures[shift:] - pictures[:-shift]).mean()))
+    reversed_difference = float(abs(pictures - pictures[::-1])[: max(1, count // 3)].mean())
+    usual_difference = float(np.mean(shifted_differences))
+    if usual_difference > LOOP_MIN_CHANGE:
+        return min(reversed_difference, *shifted_differences) / usual_difference
+    return 1.0
 
 
-def unexplained(before: np.ndarray, after: np.ndarray) -> tuple[float, float]:
+def change_and_remainder(before: np.ndarray, after: np.ndarray) -> tuple[float, float]:
     """By how many grey levels two pictures differ, and by how many once the camera's move is undone: the affine map by
     which they correlate best (Evangelidis and Psarakis, 2008)."""
     start, end = (cv2.GaussianBlur(picture.astype(np.float32), (0, 0), 1) for picture in (before, after))
@@ -231,15 +334,18 @@ def unexplained(before: np.ndarray, after: np.ndarray) -> tuple[float, float]:
     aligned = cv2.warpAffine(end, move, start.shape[::-1], flags=flags, borderValue=np.nan)
     residual = abs(aligned - start)
     inside = np.isfinite(residual)
-    return change, float(residual[inside].mean()) if inside.mean() > 0.4 else change
+    if inside.mean() > 0.4:
+        return change, float(residual[inside].mean())
+    return change, change  # the pictures overlap too little
 
 
-def look(picture: np.ndarray) -> str:
+def thumbnail_text(picture: np.ndarray) -> str:
     """A thumbnail as hexadecimal digits, one per pixel, from 0 for the darkest to f for the lightest. It is all zeros
     if the picture is blank."""
     tiny = cv2.resize(picture.astype(np.float32), (THUMBNAIL_SIDE, THUMBNAIL_SIDE), interpolation=cv2.INTER_AREA)
     contrast = float(np.ptp(tiny))
-    levels = (tiny - tiny.min()) * (15 / contrast if contrast > THUMBNAIL_MIN_CONTRAST else 0)
+    scale = 15 / contrast if contrast > THUMBNAIL_MIN_CONTRAST else 0
+    levels = (tiny - tiny.min()) * scale
     return "".join(f"{level:x}" for level in levels.round().astype(int).ravel())
 
 

@@ -14,12 +14,14 @@ import numpy as np
 
 from .cells import DETAIL, DOUBLING, TONE, sorted_cells
 
-FRAMES_APART, MAX_TIMES = 8, 13  # a clip is looked at about every 8 frames, but at most 13 times
+FRAMES_APART, MAX_TIMES = 8, 13  # a clip is measured about every 8 frames, but at most 13 times
+TIMES = np.linspace(0, 1, MAX_TIMES)  # the shares of a clip's length at which curves are compared
 TONE_WEIGHTS = np.array([[0.4], [1], [1]])  # of Y, Cr and Cb, which makes a distance similar to CIELAB's
 ENERGY_FLOOR = 0.1  # squared grey levels of detail that nobody sees
 #: The columns of items.csv with a clip's tones at its start and its end: the means of the lowest, the second, the third
 #: and the highest quarter of the cells' Y, Cr and Cb. They only decide the words for a change of colour.
-START_TONES, END_TONES, QUARTERS = "start_tones", "end_tones", 4
+START_TONES, END_TONES = "start_tones", "end_tones"
+QUARTERS = 4
 
 
 @dataclass(frozen=True)
@@ -56,7 +58,6 @@ class Decay:
         return curves[:, self.start <= TIMES].mean(axis=1)
 
 
-TIMES = np.linspace(0, 1, MAX_TIMES)
 #: In the median clip, the sound models of reports/real reach about half of each limit, and decaying ones 1.5 times it.
 COLOUR = Decay("colour_decay", "change colour", "distance from the first frame's colours", start=0.8, limit=8.0)
 FADING = Decay(
@@ -78,16 +79,23 @@ def decay_frame_indices(length: int) -> list[int]:
 
 
 def decay_curves(cells: Sequence[np.ndarray]) -> dict[str, str]:
-    """The columns of items.csv, from the cells of a clip's `decay_frame_indices`."""
-    values = np.stack([sorted_cells(frame) for frame in cells])
-    colour = np.linalg.norm(TONE_WEIGHTS * (values[:, TONE] - values[0, TONE]), axis=1).mean(axis=1)
-    energy = ((np.exp2(values[:, DETAIL] / DOUBLING) - 1) ** 2).mean(axis=1) + ENERGY_FLOOR
+    """Return a clip's four columns of items.csv, each as numbers with spaces between them.
+
+    `cells` has the cells of the frames that `decay_frame_indices` names.
+    """
+    values = np.stack([sorted_cells(frame) for frame in cells])  # (times, channels, cells)
+    tone_changes = values[:, TONE] - values[0, TONE]
+    colour_distances = np.linalg.norm(TONE_WEIGHTS * tone_changes, axis=1).mean(axis=1)
+
+    detail = np.exp2(values[:, DETAIL] / DOUBLING) - 1  # cells store its logarithm
+    energy = (detail**2).mean(axis=1) + ENERGY_FLOOR
     halvings = np.log2(energy[0] / energy) / 2
+
     is_end = np.linspace(0, 1, len(cells)) >= COLOUR.start
     return {
-        START_TONES: _quarters(values[0, TONE]),
-        END_TONES: _quarters(values[is_end, TONE].mean(axis=0)),
-        COLOUR.column: " ".join(f"{value:.1f}" for value in colour),
+        START_TONES: _tones_text(values[0, TONE]),
+        END_TONES: _tones_text(values[is_end, TONE].mean(axis=0)),
+        COLOUR.column: " ".join(f"{value:.1f}" for value in colour_distances),
         FADING.column: " ".join(f"{value:z.2f}" for value in halvings),
     }
 
@@ -99,20 +107,25 @@ def colour_changes(rows: Sequence[Mapping[str, str]]) -> list[str]:
         changes = np.array([_aspects(row[END_TONES]) - _aspects(row[START_TONES]) for row in rows])
     except (KeyError, ValueError):
         return []
-    medians, ways = np.median(changes, axis=0), []
-    for i in np.argsort(-np.abs(medians)):
-        if abs(medians[i]) > COLOUR.limit / 2 and (changes[:, i] * medians[i] > 0).all():
-            ways.append(TONE_WORDS[i][int(medians[i] > 0)])
-    return ways
+    medians = np.median(changes, axis=0)
+    words = []
+    for aspect in np.argsort(-np.abs(medians)):
+        is_large = abs(medians[aspect]) > COLOUR.limit / 2
+        if is_large and (changes[:, aspect] * medians[aspect] > 0).all():  # all clips change in the same direction
+            if_fallen, if_risen = TONE_WORDS[aspect]
+            words.append(if_risen if medians[aspect] > 0 else if_fallen)
+    return words
 
 
-def _aspects(column: str) -> np.ndarray:
+def _aspects(tones_text: str) -> np.ndarray:
     """Brightness, contrast and saturation (3,) in the unit of COLOUR's limit, from a column of tones."""
-    luma, red, blue = TONE_WEIGHTS * (np.array(column.split(), float).reshape(3, QUARTERS) - 128)
+    tones = np.array(tones_text.split(), float).reshape(3, QUARTERS)
+    luma, red, blue = TONE_WEIGHTS * (tones - 128)
     return np.array([luma.mean(), luma.std(), np.hypot(red, blue).mean()])
 
 
-def _quarters(tones: np.ndarray) -> str:
+def _tones_text(tones: np.ndarray) -> str:
     """A column of tones, from sorted cells (3, cells)."""
-    quarters = np.repeat(tones, QUARTERS, axis=1).reshape(3 * QUARTERS, -1)  # repeated, so that any number divides
+    # Each cell is repeated four times, so that any number of cells divides into quarters.
+    quarters = np.repeat(tones, QUARTERS, axis=1).reshape(3 * QUARTERS, -1)
     return " ".join(f"{value:.1f}" for value in quarters.mean(axis=1))

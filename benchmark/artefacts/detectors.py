@@ -19,7 +19,7 @@ import numpy as np
 from ..metrics.common.similarity import by_cosines
 from ..metrics.table import DIS
 from .clip_statistics import thumbnails
-from .noise import MAX_NOISE_ORDER, is_noise, layout_of_thumbnail, order_of
+from .noise import MAX_NOISE_SCORE, is_noise, layout_of_thumbnail, picture_score
 from .slow_drift import only_drift_slowly
 
 SAME_LOOK = 0.97  # correlation of thumbnails that show the same
@@ -71,15 +71,21 @@ class Samples:
     @cached_property
     def nearly_still(self) -> np.ndarray:
         """Which samples drift slowly or stand still, as their partners do (n,)."""
-        return np.array(list(map(only_drift_slowly, self.rows, self.partners)), bool)
+        pairs = zip(self.rows, self.partners, strict=False)
+        return np.array([only_drift_slowly(row, partner) for row, partner in pairs], bool)
 
     def _column(self, column: str, of_partners: bool) -> np.ndarray:
-        if (of_partners, column) not in self._columns:
+        key = of_partners, column
+        if key not in self._columns:
             rows = self.partners if of_partners else self.rows
-            texts = [row.get(column) or row.get(column + DIS) or "" for row in rows]
-            numbers = [float(text) if NUMBER.fullmatch(text) else np.nan for text in texts]
-            self._columns[of_partners, column] = np.array(numbers)
-        return self._columns[of_partners, column]
+            self._columns[key] = np.array([_number_in(row, column) for row in rows])
+        return self._columns[key]
+
+
+def _number_in(row: ItemRow, column: str) -> float:
+    """Return the number in a row's column, or NaN. A column of flow is also found under its name for DIS."""
+    text = row.get(column) or row.get(column + DIS) or ""
+    return float(text) if NUMBER.fullmatch(text) else np.nan
 
 
 def looks(rows: Sequence[ItemRow]) -> np.ndarray:
@@ -155,29 +161,35 @@ def newly_static(samples: Samples) -> np.ndarray:
 
 
 def judged_by_thumbnail(samples: Samples) -> np.ndarray:
-    """Samples that may be coarse noise, and whose partners come from an older result, which has no `order_of`."""
-    return (order_of(samples.own) < MAX_NOISE_ORDER) & np.isnan(order_of(samples.partner))
+    """Samples that may be coarse noise, and whose partners come from an older result, which has no `picture_score`."""
+    return (picture_score(samples.own) < MAX_NOISE_SCORE) & np.isnan(picture_score(samples.partner))
 
 
 def _is_coarse_noise(samples: Samples) -> np.ndarray:
-    order, partner_order = order_of(samples.own), order_of(samples.partner)
-    # The layout of an older partner's thumbnail counts, unless the sample has the same layout or the same texture.
-    # Grain averages out in a thumbnail, so faint light on a texture would pass for a picture.
+    """Find samples that are noise of any grain, while their partners show a picture (noise.py)."""
+    score = picture_score(samples.own)
+    partner_score = picture_score(samples.partner)
+
+    # A partner from an older result has no score, so the layout of its thumbnail stands in. That is skipped if the
+    # sample has the same layout or the same texture. Grain averages out in a thumbnail, so faint light on a texture
+    # would pass for a picture.
     same_softness = abs(samples.own("softness") - samples.partner("softness")) <= SOFTNESS_STEP
     same_fineness = abs(samples.own("fineness") - samples.partner("fineness")) <= FINENESS_STEP
-    for i in np.flatnonzero(judged_by_thumbnail(samples) & ~(same_softness & same_fineness)).tolist():
-        (partner_look,) = looks([samples.partners[i]])
-        if partner_look @ samples.looks[i] < OTHER_LOOK:
-            partner_order[i] = layout_of_thumbnail(partner_look)
-    return is_noise(order, partner_order)
+    same_texture = same_softness & same_fineness
+    for i in np.flatnonzero(judged_by_thumbnail(samples) & ~same_texture).tolist():
+        (partner_thumbnail,) = looks([samples.partners[i]])
+        if partner_thumbnail @ samples.looks[i] < OTHER_LOOK:
+            partner_score[i] = layout_of_thumbnail(partner_thumbnail)
+    return is_noise(score, partner_score)
 
 
 def unsteady(samples: Samples) -> np.ndarray:
     """Samples that go back and forth more than their partners, and more than quick motion does, and neither noise,
     flicker, cuts nor changing light explain it."""
-    clean = (samples.own("noise") < 2) & (samples.own("flicker") < 0.01)
-    plain = clean & (samples.own("cuts") == 0) & ~(samples.own("drift") > 0.1)
-    return plain & (samples.own("unrest") > np.maximum(0.9, samples.partner("unrest") + 0.25))
+    is_clean = (samples.own("noise") < 2) & (samples.own("flicker") < 0.01)
+    has_no_other_cause = is_clean & (samples.own("cuts") == 0) & ~(samples.own("drift") > 0.1)
+    oscillates = samples.own("unrest") > np.maximum(0.9, samples.partner("unrest") + 0.25)
+    return has_no_other_cause & oscillates
 
 
 def soft(samples: Samples) -> np.ndarray:
@@ -185,9 +197,12 @@ def soft(samples: Samples) -> np.ndarray:
     picture, so its blur only shows once it is reduced."""
     softer = samples.own("softness") > samples.partner("softness") + SOFTNESS_STEP
     less_detail = samples.own("fineness") > samples.partner("fineness") + FINENESS_STEP
-    in_pixels = softer & less_detail & (samples.partner("noise") < 2) & ~(samples.own("sudden") > 0.6)
+    has_sharp_edges = samples.own("sudden") > 0.6
+    blurred_at_full_size = softer & less_detail & (samples.partner("noise") < 2) & ~has_sharp_edges
+
     softer_if_reduced = samples.own("coarse_softness") > samples.partner("coarse_softness") + SOFTNESS_STEP
-    return in_pixels | (softer_if_reduced & (samples.own("coarse_sudden") < 0.9))
+    blurred_if_reduced = softer_if_reduced & (samples.own("coarse_sudden") < 0.9)
+    return blurred_at_full_size | blurred_if_reduced
 
 
 def hard(samples: Samples) -> np.ndarray:
@@ -239,7 +254,8 @@ def pale(samples: Samples) -> np.ndarray:
     """Samples with less than half of their partners' colour, or a quarter if those are garish."""
     colour, partner_colour = samples.own("colour"), samples.partner("colour")
     fewer_hues = (2 * samples.own("hues") < samples.partner("hues")) & (samples.partner("hues") < VIVID)
-    lost_half, lost_most = (2 * colour < partner_colour) & fewer_hues, 4 * colour < partner_colour
+    lost_half = (2 * colour < partner_colour) & fewer_hues
+    lost_most = 4 * colour < partner_colour
     return (lost_half | lost_most) & (partner_colour > 20) & ~dim(samples)
 
 
@@ -256,9 +272,11 @@ def twins(samples: Samples) -> np.ndarray:
 
 def repeats(samples: Samples) -> np.ndarray:
     """Samples that look like another sample of their own prompt."""
-    prompts, repeated = samples.prompt_numbers, np.zeros(len(samples.rows), bool)
-    order = np.argsort(prompts)
-    for rows in np.split(order, np.flatnonzero(np.diff(prompts[order])) + 1):
+    prompts = samples.prompt_numbers
+    by_prompt = np.argsort(prompts)
+    prompt_starts = np.flatnonzero(np.diff(prompts[by_prompt])) + 1
+    repeated = np.zeros(len(samples.rows), bool)
+    for rows in np.split(by_prompt, prompt_starts):  # the rows of one prompt
         cosines = samples.looks[rows] @ samples.looks[rows].T
         np.fill_diagonal(cosines, -1)
         repeated[rows] = cosines.max(axis=1) > SAME_LOOK
@@ -289,4 +307,7 @@ def below(statistic: str, limit: float) -> Callable[[Samples], np.ndarray]:
 def of_nearly_all(in_base: np.ndarray, in_student: np.ndarray) -> bool:
     """Whether nearly all of the student's samples (n,) have an artefact that the base's lack. This counts samples and
     not prompts, so it does not depend on how the files' names were read."""
-    return len(in_student) >= MIN_SAMPLES and round(float(in_student.mean() - in_base.mean()), 9) > NEARLY_ALL
+    if len(in_student) < MIN_SAMPLES:
+        return False
+    rise = float(in_student.mean() - in_base.mean())
+    return round(rise, 9) > NEARLY_ALL

@@ -13,9 +13,9 @@ from numpy.lib.stride_tricks import sliding_window_view
 from pdmd.media import Frames, Size
 
 from ..samples.preview import evenly
-from . import frame_statistics
 from .alignment import Alignment, align
 from .cells import BLUE, CHROMA, DETAIL, DOUBLING, FINE_DETAIL, LUMA, RED, cells_of, median, sorted_cells
+from .frame_statistics import grid_strength, longest_line, neighbour_steps, reduced
 from .noise import has_become_noise
 from .signature import Signature, Timeline, key_frame_indices
 
@@ -41,7 +41,8 @@ MEASURES = "luma chroma brightness contrast detail fine_detail region_tone regio
 #:   shading       how unevenly the light has changed, in grey levels
 #:   blotches      how unevenly the colour has changed, relative to the light; redrawn things change both
 #:   lost, added   the largest change of fine detail in a region that was not redrawn, in doublings
-IN_PLACE, UNMOVED = ("shading", "blotches", "lost", "added"), 0.85
+IN_PLACE = "shading", "blotches", "lost", "added"
+UNMOVED = 0.85
 REDRAWN_LEVELS = 3  # of luma, by which a redrawn cell has changed against its surroundings
 
 
@@ -83,35 +84,55 @@ class Differences:
         return min(map(len, self.timelines))
 
 
+class _Previews:
+    """The timeline of one sample, and a tiny grey preview of each of its frames."""
+
+    def __init__(self) -> None:
+        self.timeline = Timeline()
+        self.greys: list[np.ndarray] = []
+
+    def add(self, frame: np.ndarray) -> None:
+        preview = self.timeline.add(frame)
+        self.greys.append(cv2.cvtColor(preview, cv2.COLOR_RGB2GRAY))
+
+
 def differences_of(reference: Frames, new: Frames) -> Differences:
-    """Compare every frame of two samples while they are decoded. A new sample of another size is resized."""
-    length, timelines = min(len(reference), len(new)), (Timeline(), Timeline())
+    """Compare two samples frame by frame, while they are decoded. A new sample of another size is resized."""
+    length = min(len(reference), len(new))
+    reference_previews, new_previews = _Previews(), _Previews()
     measures = np.empty((length, len(MEASURES)), np.float32)
-    previews: tuple[list[np.ndarray], list[np.ndarray]] = [], []
-    key_cells, noisy = [], []
+    key_cells = []
+    noisy = []
     for index, (before, after) in enumerate(zip_longest(reference, new)):
-        for side, frame in enumerate((before, after)):
-            if frame is not None:
-                previews[side].append(cv2.cvtColor(timelines[side].add(frame), cv2.COLOR_RGB2GRAY))
-        if index >= length:
+        if before is not None:
+            reference_previews.add(before)
+        if after is not None:
+            new_previews.add(after)
+        if index >= length:  # only the longer sample has this frame
             continue
-        sizes = before.shape[1::-1], after.shape[1::-1]
+
+        sizes = before.shape[1::-1], after.shape[1::-1]  # each is (width, height)
         after = at_size_of(before, after)
         if index % FINE_STRIDE == 0:
             reference_cells, new_cells = cells_of(before), cells_of(after)
         else:
-            reference_cells, new_cells = cells_of(before, reference_cells), cells_of(after, new_cells)
+            reference_cells = cells_of(before, earlier=reference_cells)
+            new_cells = cells_of(after, earlier=new_cells)
         measures[index] = _measures(reference_cells, new_cells)
+
+        # The slower measurements look at only a few frames.
         if index in key_frame_indices(length):
             key_cells.append((reference_cells, new_cells))
             if has_become_noise(before, after):
                 noisy.append(index)
         if index == length // 2:
             patterns = _patterns(before, after)
-    differences = _differences(range(length), measures, key_cells, (timelines[0].values(), timelines[1].values()))
+
+    timelines = reference_previews.timeline.values(), new_previews.timeline.values()
+    differences = _from_cells(range(length), measures, key_cells, timelines)
     values = differences.by_frame
     rearranged = float(median(values["distance"] - values["luma"] - values["chroma"])) / 3
-    misplaced = _misplaced(*previews)
+    misplaced = _misplaced(reference_previews.greys, new_previews.greys)
     return replace(differences, sizes=sizes, patterns=patterns, noisy=noisy, misplaced=misplaced, rearranged=rearranged)
 
 
@@ -123,17 +144,22 @@ def differences_of_signatures(reference: Signature, new: Signature) -> Differenc
     frames = key_frame_indices(len(new))
     pairs = [(reference.cells[i], new.cells[i]) for i in range(len(frames))]
     measures = np.array([_measures(*pair) for pair in pairs], np.float32)
-    return _differences(frames, measures, pairs, (reference.timeline, new.timeline))
+    return _from_cells(frames, measures, pairs, (reference.timeline, new.timeline))
 
 
-def _differences(
+def _from_cells(
     frames: Sequence[int],
     measures: np.ndarray,
     key_cells: Sequence[tuple[np.ndarray, np.ndarray]],
     timelines: tuple[np.ndarray, np.ndarray],
 ) -> Differences:
-    lumas = [(reference[..., LUMA], new[..., LUMA]) for reference, new in key_cells]
-    alignments, in_place = [align(*pair) for pair in lumas], np.zeros((len(lumas), len(IN_PLACE)))
+    """Return the differences that need no pixels, and so can be measured in signatures too.
+
+    `measures` has a row of MEASURES for each of the `frames`. `key_cells` has the reference's cells and the new
+    sample's cells for each key frame.
+    """
+    alignments = [align(reference[..., LUMA], new[..., LUMA]) for reference, new in key_cells]
+    in_place = np.zeros((len(key_cells), len(IN_PLACE)))
     for i, alignment in enumerate(alignments):
         if alignment.similarity > UNMOVED:
             in_place[i] = _in_place(*key_cells[i])
@@ -143,7 +169,7 @@ def _differences(
         alignments=alignments,
         in_place={name: float(median(values)) for name, values in zip(IN_PLACE, in_place.T, strict=True)},
         timelines=timelines,
-        spread=max(int(np.ptp(new)) for _, new in lumas),
+        spread=max(int(np.ptp(new[..., LUMA])) for _, new in key_cells),
     )
 
 
@@ -156,23 +182,37 @@ def at_size_of(reference: np.ndarray, frame: np.ndarray) -> np.ndarray:
 
 
 def _measures(reference: np.ndarray, new: np.ndarray) -> list[float]:
-    """The MEASURES of two frames, from their cells."""
-    before, after = sorted_cells(reference), sorted_cells(new)
-    rises = after - before
-    change, size = rises.sum(axis=1) / len(rises.T), abs(rises).sum(axis=1) / len(rises.T)
-    doublings = np.copysign(size, change) / DOUBLING
-    contrast = cv2.meanStdDev(after[LUMA])[1].item() - cv2.meanStdDev(before[LUMA])[1].item()
-    of_frame = size[LUMA], size[CHROMA].sum(), change[LUMA], contrast, doublings[DETAIL], doublings[FINE_DETAIL]
+    """Return the values of MEASURES for two frames, from their cells."""
+    return [*_whole_frame_measures(reference, new), *_local_measures(reference, new)]
 
-    tones = _tone(reference), _tone(new)
-    tone_change = cv2.subtract(tones[1], tones[0], dtype=cv2.CV_32F)
-    by_tone = _by_region(_unexplained_tone(tones[0], tone_change), tone_change, TONE_FLOOR)
-    details = reference[..., DETAIL].copy(), new[..., DETAIL].copy()
-    detail_change = cv2.subtract(details[1], details[0], dtype=cv2.CV_32F)
-    by_detail = _by_region(_unexplained_detail(*details), detail_change, DETAIL_FLOOR)
-    row, column = divmod(int((by_tone + by_detail).argmax()), by_tone.shape[1])
-    of_region = by_tone.max(), by_detail.max(), column / by_tone.shape[1], row / by_tone.shape[0]
-    return [*of_frame, *of_region, cv2.norm(*tones, cv2.NORM_L1) / by_tone.size]
+
+def _whole_frame_measures(reference: np.ndarray, new: np.ndarray) -> list[float]:
+    """Return luma, chroma, brightness, contrast, detail and fine_detail of MEASURES, from the cells of two frames."""
+    before, after = sorted_cells(reference), sorted_cells(new)
+    rises = after - before  # (channels, cells)
+    cell_count = rises.shape[1]
+    mean_rise = rises.sum(axis=1) / cell_count
+    mean_change = abs(rises).sum(axis=1) / cell_count
+    doublings = np.copysign(mean_change, mean_rise) / DOUBLING
+    contrast = cv2.meanStdDev(after[LUMA])[1].item() - cv2.meanStdDev(before[LUMA])[1].item()
+    luma, chroma = mean_change[LUMA], mean_change[CHROMA].sum()
+    return [luma, chroma, mean_rise[LUMA], contrast, doublings[DETAIL], doublings[FINE_DETAIL]]
+
+
+def _local_measures(reference: np.ndarray, new: np.ndarray) -> list[float]:
+    """Return region_tone, region_detail, x, y and distance of MEASURES, from the cells of two frames."""
+    reference_tone, new_tone = _tone(reference), _tone(new)
+    tone_change = cv2.subtract(new_tone, reference_tone, dtype=cv2.CV_32F)
+    tone_scores = _region_scores(_unexplained_tone(reference_tone, tone_change), tone_change, TONE_FLOOR)
+
+    reference_detail, new_detail = reference[..., DETAIL].copy(), new[..., DETAIL].copy()
+    detail_change = cv2.subtract(new_detail, reference_detail, dtype=cv2.CV_32F)
+    detail_scores = _region_scores(_unexplained_detail(reference_detail, new_detail), detail_change, DETAIL_FLOOR)
+
+    rows, columns = tone_scores.shape
+    worst_row, worst_column = divmod(int((tone_scores + detail_scores).argmax()), columns)
+    distance = cv2.norm(reference_tone, new_tone, cv2.NORM_L1) / tone_scores.size
+    return [tone_scores.max(), detail_scores.max(), worst_column / columns, worst_row / rows, distance]
 
 
 def _tone(cells: np.ndarray) -> np.ndarray:
@@ -180,73 +220,93 @@ def _tone(cells: np.ndarray) -> np.ndarray:
     return cv2.merge([cells[..., LUMA], cells[..., RED], cells[..., BLUE]])
 
 
-def _by_region(unexplained: np.ndarray, change: np.ndarray, floor: float) -> np.ndarray:
-    """For the region around each cell (rows, columns): the `unexplained` part of its `change`, relative to the upper
-    quartile of all cells' changes."""
-    excess = _length(cv2.blur(unexplained, (REGION, REGION), borderType=cv2.BORDER_REFLECT))
-    changes = np.sort(_length(change), axis=None)
-    return excess / (changes[3 * len(changes) // 4] + floor)
+def _region_scores(unexplained: np.ndarray, change: np.ndarray, floor: float) -> np.ndarray:
+    """Return how much the region around each cell stands out (rows, columns).
+
+    A score is the region's mean `unexplained` change, divided by the upper quartile of all cells' `change` plus the
+    `floor`. So the more the whole frame differs, the more a region may differ.
+    """
+    in_region = _magnitude(cv2.blur(unexplained, (REGION, REGION), borderType=cv2.BORDER_REFLECT))
+    changes = np.sort(_magnitude(change), axis=None)
+    upper_quartile = changes[3 * len(changes) // 4]
+    return in_region / (upper_quartile + floor)
 
 
 def _unexplained_tone(reference: np.ndarray, change: np.ndarray) -> np.ndarray:
-    """The part of each cell's `change` that no move explains, float32 (rows, columns, 3).
+    """Return the part of each cell's `change` of tone that no small move explains, float32 (rows, columns, 3).
 
-    A move mixes a cell's colour with one of the colours nearby. The channels are judged together, or black would pass
-    for the luma of a blue neighbour with the chroma of a grey one.
+    A move mixes a cell's colour with one of the colours nearby. So the change is projected onto the line from the
+    cell's colour to each neighbour's colour, and the best projection is taken away. The channels are judged together,
+    or black would pass for the luma of a blue neighbour with the chroma of a grey one.
     """
+    # The step from each cell's colour to the colour of each neighbour within REACH
     rows, columns = reference.shape[:2]
     padded = cv2.copyMakeBorder(reference, REACH, REACH, REACH, REACH, cv2.BORDER_REPLICATE)
     planes = np.stack(cv2.split(padded), dtype=np.float32)
     neighbours = sliding_window_view(planes, (rows, columns), axis=(1, 2)).reshape(3, -1, rows * columns)
-    towards = neighbours - neighbours[:, [neighbours.shape[1] // 2]]  # (3, neighbours, cells)
-    changes = np.ascontiguousarray(change.reshape(-1, 3).T)  # (3, cells)
+    centre = neighbours.shape[1] // 2  # this "neighbour" is the cell itself
+    to_neighbours = neighbours - neighbours[:, [centre]]  # (3, neighbours, cells)
 
-    along, squares = np.einsum("knc,kc->nc", towards, changes), np.einsum("knc,knc->nc", towards, towards)
-    shares = np.clip(along / np.maximum(squares, 1), 0, 1)  # of each neighbour, in the nearest mix with it
-    explained_squares = shares * (2 * along - shares * squares)
-    best, cells = explained_squares.argmax(axis=0), np.arange(rows * columns)
-    explained = shares[best, cells] * towards[:, best, cells]
+    # Each neighbour's share in the mix that comes closest to the new colour, as (neighbours, cells)
+    changes = np.ascontiguousarray(change.reshape(-1, 3).T)  # (3, cells)
+    dot_products = np.einsum("knc,kc->nc", to_neighbours, changes)
+    squared_lengths = np.einsum("knc,knc->nc", to_neighbours, to_neighbours)
+    shares = np.clip(dot_products / np.maximum(squared_lengths, 1), 0, 1)
+
+    # The neighbour that removes the most from the squared change
+    explained_squares = shares * (2 * dot_products - shares * squared_lengths)
+    best = explained_squares.argmax(axis=0)
+    cells = np.arange(rows * columns)
+    explained = shares[best, cells] * to_neighbours[:, best, cells]
     return change - explained.T.reshape(change.shape)
 
 
 def _unexplained_detail(reference: np.ndarray, new: np.ndarray) -> np.ndarray:
     """How far each cell's detail lies outside the range that the reference has nearby, float32 (rows, columns)."""
-    explained = cv2.min(cv2.max(new, cv2.erode(reference, NEARBY)), cv2.dilate(reference, NEARBY))
+    lowest_nearby, highest_nearby = cv2.erode(reference, NEARBY), cv2.dilate(reference, NEARBY)
+    explained = cv2.min(cv2.max(new, lowest_nearby), highest_nearby)
     return cv2.subtract(new, explained, dtype=cv2.CV_32F)
 
 
-def _length(cells: np.ndarray) -> np.ndarray:
-    return abs(cells) if cells.ndim == 2 else np.sqrt(cv2.transform(cells * cells, np.ones((1, 3))))
+def _magnitude(change: np.ndarray) -> np.ndarray:
+    """Return the size of each cell's change (rows, columns), whether the change has one channel or three."""
+    if change.ndim == 2:
+        return abs(change)
+    return np.sqrt(cv2.transform(change * change, np.ones((1, 3))))
 
 
 def _in_place(reference: np.ndarray, new: np.ndarray) -> list[float]:
-    """The values of IN_PLACE, from the cells of two frames."""
+    """Return the values of IN_PLACE, from the cells of two frames."""
     change = new.astype(np.float32) - reference
-    light = cv2.medianBlur(change[..., LUMA], 5)  # without the edges of things that have moved a little
-    tone = _tone(change)
-    local = abs(tone - cv2.blur(tone, (7, 7)))
-    blotches = median(local[..., RED] + local[..., BLUE]) / (1 + median(local[..., LUMA]) / 2)
-    is_kept = cv2.blur(local[..., LUMA], (3, 3)) < REDRAWN_LEVELS
-    detail = cv2.blur(change[..., FINE_DETAIL] * is_kept, (6, 6)) / DOUBLING
-    return [abs(light - light.mean()).mean(), blotches, -detail.min(), detail.max()]
+    light_change = cv2.medianBlur(change[..., LUMA], 5)  # without the edges of things that have moved a little
+    shading = abs(light_change - light_change.mean()).mean()
+
+    tone_change = _tone(change)
+    uneven = abs(tone_change - cv2.blur(tone_change, (7, 7)))  # each cell's change against that of its surroundings
+    blotches = median(uneven[..., RED] + uneven[..., BLUE]) / (1 + median(uneven[..., LUMA]) / 2)
+
+    is_not_redrawn = cv2.blur(uneven[..., LUMA], (3, 3)) < REDRAWN_LEVELS
+    detail_change = cv2.blur(change[..., FINE_DETAIL] * is_not_redrawn, (6, 6)) / DOUBLING
+    lost, added = -detail_change.min(), detail_change.max()
+    return [shading, blotches, lost, added]
 
 
 def _patterns(reference: np.ndarray, new: np.ndarray) -> dict[str, float]:
-    before = frame_statistics.steps(cv2.cvtColor(reference, cv2.COLOR_RGB2GRAY))
-    after = frame_statistics.steps(cv2.cvtColor(new, cv2.COLOR_RGB2GRAY))
-    in_luma = frame_statistics.line(after) - frame_statistics.line(before)
+    before = neighbour_steps(cv2.cvtColor(reference, cv2.COLOR_RGB2GRAY))
+    after = neighbour_steps(cv2.cvtColor(new, cv2.COLOR_RGB2GRAY))
+    in_luma = longest_line(after) - longest_line(before)
     in_chroma = _chroma_lines(new) - _chroma_lines(reference)
     return {
-        "grid": frame_statistics.grid(after) - max(frame_statistics.grid(before), 0),
+        "grid": grid_strength(after) - max(grid_strength(before), 0),
         "line": max(in_luma, *in_chroma.tolist()),
     }
 
 
 def _chroma_lines(frame: np.ndarray) -> np.ndarray:
     """`line` of a frame's Cr and Cb (2,). They are halved first, since codecs keep them at half the size."""
-    halved = frame_statistics.reduced(frame, max(1, min(frame.shape[:2]) // 2))
+    halved = reduced(frame, max(1, min(frame.shape[:2]) // 2))
     _, *chroma = cv2.split(cv2.cvtColor(halved, cv2.COLOR_RGB2YCrCb))
-    return np.array([frame_statistics.line(frame_statistics.steps(plane)) for plane in chroma])
+    return np.array([longest_line(neighbour_steps(plane)) for plane in chroma])
 
 
 def _misplaced(reference: Sequence[np.ndarray], new: Sequence[np.ndarray]) -> list[float]:

@@ -283,31 +283,48 @@ def detectors() -> dict[str, Detector]:
 def names_of_counts() -> dict[str, str]:
     """The name of each count, by every name that a gates file may use for it."""
     names = {name: name for name, fault in FAULTS.items() if fault.says}
-    return names | {fault.cause: fault.name for fault in FAULTS.values() if fault.has_synonym}
+    synonyms = {fault.cause: fault.name for fault in FAULTS.values() if fault.has_synonym}
+    return names | synonyms
 
 
 def names_of_causes() -> dict[str, str]:
     """Each cause that can be allowed in a pair, by every name that --allow takes for it."""
     names = {fault.cause: fault.cause for fault in FAULTS.values() if fault.cause and fault.can_be_allowed}
-    return names | {fault.name: fault.cause for fault in FAULTS.values() if fault.has_synonym}
+    synonyms = {fault.name: fault.cause for fault in FAULTS.values() if fault.has_synonym}
+    return names | synonyms
 
 
 def find_artefacts(samples: Samples, student: bool = True) -> dict[str, np.ndarray]:
-    """Which samples have each artefact (n,), by its name. `student` is False for the base's samples. A sample that is
-    blank or pure noise has no other artefact, and no sample is compared with a black partner."""
-    detected = {}
-    has_black_partner = np.array(list(map(is_black, samples.partners)), bool)
-    for name, detector in detectors().items():
-        detected[name] = detector.find(samples) if student else (detector.in_base or detector.find)(samples)
-        if detector.paired:
-            detected[name] &= ~has_black_partner
-    if student:
+    """Run all detectors, and return which samples have each artefact, bool (n,), by the artefact's name.
+
+    `student` is False if the samples are those of the base model.
+    """
+    detected = _run_detectors(samples, student)
+    if student:  # a duplicate is not also counted as a swapped prompt
         detected["stranger"] &= ~detected["twin"]
+
+    # Nobody sees an artefact of motion in clips that only drift slowly. Two clips that both stand still do count.
     both_still = detected["still"] & (samples.partner("stopped") > find.STANDS_STILL)
     for name in MOTION_ARTEFACTS:
         detected[name] &= ~samples.nearly_still | both_still
+
+    # A sample that is blank or pure noise has no other artefact.
     shows_nothing = detected[BLANK] | detected[STATIC]
-    return {
-        name: detected[name] if detector.unambiguous else detected[name] & ~shows_nothing
-        for name, detector in detectors().items()
-    }
+    for name, detector in detectors().items():
+        if not detector.unambiguous:
+            detected[name] = detected[name] & ~shows_nothing
+    return detected
+
+
+def _run_detectors(samples: Samples, student: bool) -> dict[str, np.ndarray]:
+    """Return what each detector finds on its own. No sample is compared with a black partner."""
+    has_black_partner = np.array([is_black(partner) for partner in samples.partners], bool)
+    detected = {}
+    for name, detector in detectors().items():
+        if detector.in_base and not student:
+            detected[name] = detector.in_base(samples)
+        else:
+            detected[name] = detector.find(samples)
+        if detector.paired:
+            detected[name] &= ~has_black_partner
+    return detected

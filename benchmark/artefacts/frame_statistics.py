@@ -16,7 +16,8 @@ from ..metrics.common.arithmetic import percentiles, squared_difference
 CROP = 320  # pixels: the largest side of the middle of a frame, where texture is measured
 VIEWED_SIDE = 256  # pixels: a large frame's texture is measured again with about this short side, where blur shows
 CONTRAST_CELLS = 16  # along the short side: so few that blur hardly changes the contrast
-BLOCK, CLIPPED = 16, (12, 243)  # pixels a side; a darker or lighter block hides its noise
+BLOCK = 16  # pixels along the side of the blocks in which noise is measured
+DARKEST_BLOCK, LIGHTEST_BLOCK = 12, 243  # grey levels: a darker or lighter block hides its noise
 EPSILON = 1e-3  # squared grey levels: keeps logarithms finite
 #: Keeps noise and removes slopes (Immerkaer 1996).
 NOISE_KERNEL = np.array([[1, -2, 1], [-2, 4, -2], [1, -2, 1]], np.float32) / 6
@@ -24,12 +25,12 @@ EDGE_PERCENTILE = 95  # percentile of the slopes above which they are edges
 BAR_LEVEL = 20  # grey levels: a black bar is not lighter
 TONE_SAMPLES = 64  # pixels along the short side at which tone is measured
 LUMA = np.array([0.299, 0.587, 0.114], np.float32)  # Rec. 601
-CLIPPED_CHANNEL = 2, 253  # grey levels at which a channel counts as clipped
+CLIPPED_LOW, CLIPPED_HIGH = 2, 253  # grey levels at which a channel counts as clipped
 VIVID = 60  # grey levels: the range of the channels in a strong colour
 BLACK, WHITE = 6, 250  # grey levels
 LIT_LEVEL = 120  # grey levels: lighter pixels show the colour of the light
 SCAN_LINES = 240  # rows, or columns, that are enough to find lines and grids
-CELLS = 8, 16  # pixels a side of the cells that codecs and decoders of latents have
+GRID_SIDES = 8, 16  # pixels a side of the cells that codecs and decoders of latents have
 MAX_STEP = 12  # grey levels: larger steps between pixels are clipped to this
 LINE_STEP = 3  # grey levels by which the steps along a line exceed the steps beside it
 STRUCTURE_SIDE = 64  # pixels along the short side at which structure is measured
@@ -38,18 +39,32 @@ FLAT = 1.0  # squared grey levels that nobody sees
 
 
 def frame_statistics(frame: np.ndarray) -> dict[str, float]:
-    """The statistics of a frame, uint8 (H, W, 3), by name. Black bars do not count."""
-    grey, inner = cv2.cvtColor(np.ascontiguousarray(frame), cv2.COLOR_RGB2GRAY), between_bars(frame)
-    all_steps = inner_steps = steps(grey)
-    if grey[inner].shape != grey.shape:
-        inner_steps = steps(grey[inner])
-    values = texture(grey[inner]) | tone(frame[inner]) | {"grid": grid(all_steps), "line": line(inner_steps)}
-    values |= structure(frame[inner])
-    coarse = reduced(grey[inner], VIEWED_SIDE)
-    if len(coarse) < len(grey[inner]):
+    """Return all statistics of a frame, uint8 (H, W, 3), by name.
+
+    They are those of `texture`, `tone` and `structure`, and these:
+
+    grid, line              the results of `grid_strength` and `longest_line`
+    coarse_...              the texture of a reduced copy, which only a large frame has
+    grey_mean, grey_spread  brightness and contrast, under names that leave "contrast" free for a user's metric
+
+    Black bars around the picture are cut off first. Only the grid is measured in the whole frame.
+    """
+    grey = cv2.cvtColor(np.ascontiguousarray(frame), cv2.COLOR_RGB2GRAY)
+    inner = between_bars(frame)
+    inner_frame, inner_grey = frame[inner], grey[inner]
+    all_steps = neighbour_steps(grey)
+    inner_steps = all_steps if inner_grey.shape == grey.shape else neighbour_steps(inner_grey)
+
+    values = texture(inner_grey) | tone(inner_frame)
+    values["grid"] = grid_strength(all_steps)
+    values["line"] = longest_line(inner_steps)
+    values |= structure(inner_frame)
+
+    coarse = reduced(inner_grey, VIEWED_SIDE)
+    if len(coarse) < len(inner_grey):
         values |= {f"coarse_{name}": value for name, value in texture(coarse).items() if name != "fineness"}
     brightness, contrast = cv2.meanStdDev(reduced(coarse, CONTRAST_CELLS))
-    return values | {"grey_mean": brightness.item(), "grey_spread": contrast.item()}  # users name metrics "contrast"
+    return values | {"grey_mean": brightness.item(), "grey_spread": contrast.item()}
 
 
 def reduced(picture: np.ndarray, side: int) -> np.ndarray:
@@ -62,40 +77,56 @@ def reduced(picture: np.ndarray, side: int) -> np.ndarray:
 def between_bars(frame: np.ndarray) -> tuple[slice, slice]:
     """The rows and columns of a frame between its black bars; all of them if that is less than half of it."""
     step = max(1, min(frame.shape[:2]) // TONE_SAMPLES)
-    rows = np.flatnonzero(frame[:, ::step].reshape(len(frame), -1).max(axis=1) > BAR_LEVEL)
-    columns = np.flatnonzero(frame[::step].max(axis=0).max(axis=1) > BAR_LEVEL)
-    if len(rows) and len(columns):
-        inner = slice(rows[0], rows[-1] + 1), slice(columns[0], columns[-1] + 1)
+    lit_rows = np.flatnonzero(frame[:, ::step].reshape(len(frame), -1).max(axis=1) > BAR_LEVEL)
+    lit_columns = np.flatnonzero(frame[::step].max(axis=0).max(axis=1) > BAR_LEVEL)
+    if len(lit_rows) and len(lit_columns):
+        inner = slice(lit_rows[0], lit_rows[-1] + 1), slice(lit_columns[0], lit_columns[-1] + 1)
         if 2 * frame[inner].size > frame.size:
             return inner
     return slice(None), slice(None)
 
 
 def texture(grey: np.ndarray) -> dict[str, float]:
-    """The texture of a greyscale picture.
+    """Return the statistics of texture, measured in the middle of a greyscale picture (H, W).
 
-    noise     its standard deviation in grey levels, from the calmest tenth of all blocks
-    fineness  the power by which squared differences grow from a distance of 1 pixel to 2: up to 1.6 in sharp
-              photographs, 2 without fine detail. It shows the sharp edges of compression blocks, which are soft inside
+    noise     the standard deviation of the noise, in grey levels
+    fineness  the power by which squared differences grow from a distance of 1 pixel to 2. It rises with blur: sharp
+              photographs have up to 1.6, and a picture without fine detail has 2. It shows the sharp edges of
+              compression blocks, which are soft inside
     softness  the same power from 2 pixels to 4
-    sudden    how hard the edges are: their curvature over their slope
+    sudden    how hard the edges are
     """
-    edges = [max((side - CROP) // 2, side // 8) for side in grey.shape]
-    grey = grey[edges[0] : -edges[0] or None, edges[1] : -edges[1] or None].astype(np.float32)
-    sizes = [np.log2(squared_difference(grey, pixels) + EPSILON) for pixels in (1, 2, 4)]
-    light = _blocks(grey)
-    level = np.sqrt(_blocks(cv2.filter2D(grey, -1, NOISE_KERNEL) ** 2))[(light > CLIPPED[0]) & (light < CLIPPED[1])]
-    across, down = (cv2.Sobel(grey, -1, x, 1 - x, scale=1 / 8) for x in (1, 0))
+    height, width = grey.shape
+    top, left = (max((side - CROP) // 2, side // 8) for side in (height, width))
+    middle = grey[top : height - top, left : width - left].astype(np.float32)
+    log_differences = [np.log2(squared_difference(middle, distance) + EPSILON) for distance in (1, 2, 4)]
+    fineness, softness = np.diff(log_differences).tolist()
+    return {"noise": _noise_level(middle), "fineness": fineness, "softness": softness, "sudden": _edge_hardness(middle)}
+
+
+def _noise_level(grey: np.ndarray) -> float:
+    """Return the standard deviation of a picture's noise in grey levels, from the calmest tenth of its blocks.
+
+    The result is 0 if all blocks are too dark or too light to show their noise.
+    """
+    brightness = _block_means(grey)
+    shows_noise = (brightness > DARKEST_BLOCK) & (brightness < LIGHTEST_BLOCK)
+    levels = np.sqrt(_block_means(cv2.filter2D(grey, -1, NOISE_KERNEL) ** 2))[shows_noise]
+    return percentiles(levels, 10)[0] if levels.size else 0.0
+
+
+def _edge_hardness(grey: np.ndarray) -> float:
+    """Return the curvature of a picture's steepest edges, divided by their slope."""
+    across = cv2.Sobel(grey, -1, 1, 0, scale=1 / 8)
+    down = cv2.Sobel(grey, -1, 0, 1, scale=1 / 8)
     slope = np.sqrt(across**2 + down**2)  # cv2.magnitude does not always round equal slopes alike
-    steepest = (slope.size - 1) * (100 - EDGE_PERCENTILE) // 100 + 1
-    edge = slope >= np.sort(slope, axis=None)[-steepest]
-    sudden = float(np.abs(cv2.Laplacian(grey, -1))[edge].mean() / (slope[edge].mean() + 1))
-    noise = percentiles(level, 10)[0] if level.size else 0.0
-    fineness, softness = np.diff(sizes).tolist()
-    return {"noise": noise, "fineness": fineness, "softness": softness, "sudden": sudden}
+    edge_count = (slope.size - 1) * (100 - EDGE_PERCENTILE) // 100 + 1
+    is_edge = slope >= np.sort(slope, axis=None)[-edge_count]
+    curvature = np.abs(cv2.Laplacian(grey, -1))
+    return float(curvature[is_edge].mean() / (slope[is_edge].mean() + 1))
 
 
-def _blocks(picture: np.ndarray) -> np.ndarray:
+def _block_means(picture: np.ndarray) -> np.ndarray:
     """The means of a picture's blocks."""
     rows, columns = (max(1, side // BLOCK) for side in picture.shape)
     cut = picture[: picture.shape[0] // rows * rows, : picture.shape[1] // columns * columns]
@@ -117,7 +148,8 @@ def structure(frame: np.ndarray) -> dict[str, float]:
     if distance < 2:
         return {}
     variance = float(np.square(cv2.meanStdDev(picture)[1]).mean())
-    down, across = picture[distance:] - picture[:-distance], picture[:, distance:] - picture[:, :-distance]
+    down = picture[distance:] - picture[:-distance]
+    across = picture[:, distance:] - picture[:, :-distance]
     layout = 1 - float(min(np.square(down).mean(), np.square(across).mean())) / (2 * (variance + FLAT))
 
     pixel_steps = np.concatenate([np.diff(picture, axis=axis).reshape(-1, 3) for axis in (0, 1)], dtype=float)
@@ -128,68 +160,89 @@ def structure(frame: np.ndarray) -> dict[str, float]:
 
 
 def tone(frame: np.ndarray) -> dict[str, float]:
-    """Colour and light, in grey levels or as a share of the pixels.
+    """Return the statistics of a frame's colour and light.
 
-    colour      mean range of red, green and blue
-    hues        how much colours differ between pixels, which the colour of the light does not change
-    burnt       share of pixels with a strong colour of which a channel is clipped
-    lost        share of pixels that are black or white
-    dark light  the darkest and the lightest hundredth
-    green       how green (or, below 0, purple) what should be grey is: log2 of green against red and blue
+    colour       the mean range of a pixel's red, green and blue, in grey levels
+    hues         how much the colours differ between pixels, in grey levels; the colour of the light does not change it
+    burnt        the share of pixels that have a strong colour with a clipped channel
+    lost         the share of pixels that are black or white
+    dark, light  the grey levels of the darkest and of the lightest hundredth of the pixels
+    green        the result of `_green_tint`
     """
     step = max(1, min(frame.shape[:2]) // TONE_SAMPLES)
     pixels = frame[::step, ::step].reshape(-1, 3).astype(np.float32)
     channels = np.ascontiguousarray(pixels.T)  # NumPy is slow on short last axes
-    high, low = channels.max(axis=0), channels.min(axis=0)
-    colour, green = high - low, 0.0
-    lit = high > LIT_LEVEL
-    if lit.mean() > 1 / TONE_SAMPLES:
-        saturation = colour / np.maximum(high, 1)
-        is_grey = lit & (saturation <= percentiles(saturation[lit], 25)[0])
-        red, lime, blue = channels @ is_grey / is_grey.sum(dtype=np.float32) + 1
-        green = float(np.log2(lime**2 / (red * blue)))
+    highest, lowest = channels.max(axis=0), channels.min(axis=0)
+    channel_range = highest - lowest
+    red_and_blue_against_green = channels[::2] - channels[1]
+    is_clipped = (lowest <= CLIPPED_LOW) | (highest >= CLIPPED_HIGH)
+    is_black_or_white = (highest <= BLACK) | (lowest >= WHITE)
     dark, light = percentiles(pixels @ LUMA, 1, 99)
     return {
-        "colour": float(colour.mean()),
-        "hues": float(np.hypot(*(channels[::2] - channels[1]).std(axis=1))),
-        "burnt": float((((low <= CLIPPED_CHANNEL[0]) | (high >= CLIPPED_CHANNEL[1])) & (colour > VIVID)).mean()),
-        "lost": float(((high <= BLACK) | (low >= WHITE)).mean()),
+        "colour": float(channel_range.mean()),
+        "hues": float(np.hypot(*red_and_blue_against_green.std(axis=1))),
+        "burnt": float((is_clipped & (channel_range > VIVID)).mean()),
+        "lost": float(is_black_or_white.mean()),
         "dark": dark,
         "light": light,
-        "green": green,
+        "green": _green_tint(channels, highest, channel_range),
     }
 
 
-def steps(grey: np.ndarray) -> list[np.ndarray]:
-    """The steps from each column to the next and from each row to the next, uint8 (lines, steps)."""
-    subsampled = (
-        grey[:: max(1, len(grey) // SCAN_LINES)],
-        np.ascontiguousarray(grey[:, :: max(1, grey.shape[1] // SCAN_LINES)].T),
-    )
-    return [cv2.absdiff(lines[:, 1:], lines[:, :-1]) for lines in subsampled]
+def _green_tint(channels: np.ndarray, highest: np.ndarray, channel_range: np.ndarray) -> float:
+    """Return how green the pixels are that should be grey, as log2(green^2 / (red * blue)). Below 0 they are purple.
+
+    Those pixels are the least saturated quarter of the light pixels. A frame with too few light pixels gets 0.
+    `channels` is (3, pixels), and the other arguments have each pixel's highest channel and its range.
+    """
+    is_lit = highest > LIT_LEVEL
+    if is_lit.mean() <= 1 / TONE_SAMPLES:
+        return 0.0
+    saturation = channel_range / np.maximum(highest, 1)
+    is_grey = is_lit & (saturation <= percentiles(saturation[is_lit], 25)[0])
+    red, green, blue = channels @ is_grey / is_grey.sum(dtype=np.float32) + 1
+    return float(np.log2(green**2 / (red * blue)))
+
+
+def neighbour_steps(grey: np.ndarray) -> list[np.ndarray]:
+    """Return the absolute differences between neighbouring pixels, first along rows and then along columns.
+
+    Both arrays are uint8 (scanned lines, steps). In a large picture, only some of the rows and columns are scanned.
+    """
+    height, width = grey.shape
+    rows = grey[:: max(1, height // SCAN_LINES)]
+    columns = np.ascontiguousarray(grey[:, :: max(1, width // SCAN_LINES)].T)
+    return [cv2.absdiff(lines[:, 1:], lines[:, :-1]) for lines in (rows, columns)]
 
 
 def _column_sums(picture: np.ndarray) -> np.ndarray:
     return picture.sum(axis=0, dtype=np.uint16).astype(np.float32)  # there are fewer than 2 * SCAN_LINES small values
 
 
-def grid(steps: Sequence[np.ndarray]) -> float:
-    """By how many grey levels the steps between cells are wider than those beside them. 0 for a tiny picture."""
-    if min(along_axis.shape[1] for along_axis in steps) < 4 * max(CELLS) - 1:
+def grid_strength(steps: Sequence[np.ndarray]) -> float:
+    """Return how strongly a grid of 8 or 16 pixels shows in a picture, from its `neighbour_steps`.
+
+    The result says by how many grey levels the steps across the grid's lines exceed the steps beside them. A tiny
+    picture gets 0.
+    """
+    if min(along_axis.shape[1] for along_axis in steps) < 4 * max(GRID_SIDES) - 1:
         return 0.0
-    wider = []
+    by_axis = []
     for along_axis in steps:
-        profile = _column_sums(cv2.threshold(along_axis, MAX_STEP, 0, cv2.THRESH_TRUNC)[1]) / len(along_axis)
-        above = profile[1:-1] - (profile[:-2] + profile[2:]) / 2
-        wider.append([above[side - 2 :: side].mean() for side in CELLS])  # above[i] is the step into pixel i + 2
-    return float(np.mean(wider, axis=0).max())
+        _, clipped = cv2.threshold(along_axis, MAX_STEP, 0, cv2.THRESH_TRUNC)
+        mean_steps = _column_sums(clipped) / len(along_axis)
+        excess = mean_steps[1:-1] - (mean_steps[:-2] + mean_steps[2:]) / 2  # excess[i] is of the step into pixel i + 2
+        by_axis.append([excess[side - 2 :: side].mean() for side in GRID_SIDES])
+    return float(np.mean(by_axis, axis=0).max())
 
 
-def line(steps: Sequence[np.ndarray]) -> float:
-    """The largest share of a row, or column, along which a straight line runs."""
+def longest_line(steps: Sequence[np.ndarray]) -> float:
+    """Return the largest share of a row or a column along which a straight edge runs, from a picture's
+    `neighbour_steps`. Edges near the picture's border do not count."""
     shares = []
     for along_axis in steps:
-        wide = along_axis.astype(np.int16)
-        above = 2 * wide[:, 1:-1] - wide[:, :-2] - wide[:, 2:] > 2 * LINE_STEP
-        shares.append(float(_column_sums(above.view(np.uint8))[BLOCK // 2 : -BLOCK // 2].max(initial=0)) / len(above))
+        signed = along_axis.astype(np.int16)
+        is_on_line = 2 * signed[:, 1:-1] - signed[:, :-2] - signed[:, 2:] > 2 * LINE_STEP
+        line_lengths = _column_sums(is_on_line.view(np.uint8))[BLOCK // 2 : -BLOCK // 2]
+        shares.append(float(line_lengths.max(initial=0)) / len(is_on_line))
     return float(max(shares))

@@ -15,13 +15,14 @@ import numpy as np
 
 from .frame_statistics import between_bars, structure
 
-GAUSSIAN_STEP_RATIO, MAX_NOISE_STEP_RATIO = 1.25, 1.55  # decoded latents reach 1.41
-COLOUR_WEIGHT = 0.5  # of `channel_independence`
-#: Of `order_of`. reports/artefacts says which noise and which pictures they were chosen with.
-MAX_NOISE_ORDER, MIN_PICTURE_ORDER = 0.12, 0.35
+GAUSSIAN_STEP_RATIO = 1.25  # the `step_ratio` of Gaussian noise
+MAX_NOISE_STEP_RATIO = 1.55  # decoded latents reach 1.41
+COLOUR_WEIGHT = 0.5  # how much `channel_independence` lowers the score
+#: The limits of `picture_score`. reports/artefacts says which noise and which pictures they were chosen with.
+MAX_NOISE_SCORE, MIN_PICTURE_SCORE = 0.12, 0.35
 
 
-def order_of(statistic: Callable[[str], Any]) -> np.ndarray:
+def picture_score(statistic: Callable[[str], Any]) -> np.ndarray:
     """How far samples are from noise: about 0 for grey noise, less for coloured noise, and about 1 for a photograph.
     `statistic` returns the values of a name in `structure`, with NaN where there is none."""
     layout = abs(statistic("layout_correlation"))  # it is negative in a regular pattern
@@ -30,23 +31,28 @@ def order_of(statistic: Callable[[str], Any]) -> np.ndarray:
     return layout + outlines + hard_outlines - COLOUR_WEIGHT * statistic("channel_independence")
 
 
-def is_noise(order: np.ndarray, partner_order: np.ndarray) -> np.ndarray:
-    return (order < MAX_NOISE_ORDER) & (partner_order > MIN_PICTURE_ORDER)
+def is_noise(score: np.ndarray, partner_score: np.ndarray) -> np.ndarray:
+    """Return which samples are noise while their partners show a picture, from the `picture_score` of both."""
+    return (score < MAX_NOISE_SCORE) & (partner_score > MIN_PICTURE_SCORE)
 
 
 def layout_of_thumbnail(thumbnail: np.ndarray) -> float:
     """The mean correlation of neighbours in a square thumbnail (pixels,) of mean 0 and length 1."""
     square = thumbnail.reshape(math.isqrt(len(thumbnail)), -1)
-    products = np.concatenate([square[1:] * square[:-1], (square[:, 1:] * square[:, :-1]).T])
+    down = square[1:] * square[:-1]
+    across = square[:, 1:] * square[:, :-1]
+    products = np.concatenate([down, across.T])
     return float(products.mean()) * len(thumbnail)
 
 
 def has_become_noise(reference: np.ndarray, new: np.ndarray) -> bool:
     """Whether a new frame is noise, and its reference a picture. Both are uint8 (H, W, 3)."""
-    order = _order_of_frame(new)
-    return bool(order < MAX_NOISE_ORDER and is_noise(order, _order_of_frame(reference)))
+    score = _score_of_frame(new)
+    if score < MAX_NOISE_SCORE:  # only then does the reference need to be measured
+        return bool(is_noise(score, _score_of_frame(reference)))
+    return False
 
 
-def _order_of_frame(frame: np.ndarray) -> np.ndarray:
+def _score_of_frame(frame: np.ndarray) -> np.ndarray:
     values = structure(frame[between_bars(frame)])
-    return order_of(lambda name: values.get(name, np.nan))
+    return picture_score(lambda name: values.get(name, np.nan))

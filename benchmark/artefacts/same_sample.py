@@ -24,7 +24,7 @@ from .alignment import CLOSE, LEFT_RIGHT, Alignment
 from .cells import median
 from .differences import Differences
 from .faults import BLANK, FAULTS, LENGTH, MIRRORED, NOISY, SCENE, SHIFTED, SIZE, SOFT, STATIC, Fault
-from .signature import key_frame_indices
+from .signature import MEAN_COLOUR, STEP, key_frame_indices
 
 CERTAIN = 100.0  # the quotient of a difference that has no degrees, such as another size
 
@@ -36,7 +36,8 @@ SLIGHTLY_REDRAWN, MAX_REARRANGED = 0.1, 15.0
 MIN_ALIGNED = 0.85  # the similarity from which a scene has only moved; two scenes can be warped to 0.7
 MAX_SHIFT = 0.03  # of the short side; 4-bit weights reach 0.02
 MAX_BEND = 0.008  # drift reaches 0.006, and visibly melting shapes have 0.015
-BLANK_SPREAD, PURE_NOISE = 6, 2.5  # grey levels of range, and doublings of fine detail; they only name the fault
+BLANK_SPREAD = 6  # grey levels: another scene with no larger range is called blank
+PURE_NOISE = 2.5  # doublings of fine detail: another scene that has gained more is called noise
 # 2. Whole frames
 MAX_LUMA = 7.0  # grey levels; drift reaches 6, and a washed-out picture has 10
 MAX_CHROMA = 6.0  # drift reaches 5, and swapped channels have 9 in a nearly grey scene
@@ -64,7 +65,7 @@ MAX_MISPLACED = 1.6  # in a quarter of the frames; drift reaches 1.05
 
 #: What redrawn objects bring about, and up to which multiple of its limit. Clean redraws reach 1.7, and 2.2 with a
 #: lighter wall. The black tiles of the tuning pairs begin at 1.9.
-REDRAWING_REACHES = dict.fromkeys([SHIFTED, "warp", "region", "shading"], 1.8) | {"brightness": 2.5, "contrast": 1.8}
+REDRAWING_REACHES = {SHIFTED: 1.8, "warp": 1.8, "region": 1.8, "shading": 1.8, "brightness": 2.5, "contrast": 1.8}
 
 
 @dataclass(frozen=True)
@@ -90,7 +91,7 @@ class Damage:
 
 
 @dataclass(frozen=True)
-class _Difference:
+class _Check:
     """A difference over its limit, in each of these `frames`, or as one value for the whole sample. `fault` is
     a name in FAULTS."""
 
@@ -102,16 +103,19 @@ class _Difference:
 
 
 def damage_of(differences: Differences, tolerance: float = 1.0) -> list[Damage]:
-    """The outcome of every difference. Those that fail come first, beginning with the most telling.
-    `tolerance` multiplies all limits."""
+    """Return the outcome of every check, whether it fails or not. `tolerance` multiplies all limits.
+
+    The failures come first, beginning with the one that best explains the others.
+    """
     similarity = float(median([alignment.similarity for alignment in differences.alignments]))
     slack = 1 + SLACK * min(1 - similarity, MAX_REDRAWN)
-    outcomes = [_outcome(difference, 1.0) for difference in _format(differences)]
-    outcomes += [
-        _outcome(difference, tolerance) for difference in (*_scene(differences), *_regions(differences, tolerance))
-    ]
-    for difference in *_whole_frames(differences), *_in_place(differences), *_time(differences):
-        outcomes.append(_outcome(difference, tolerance * slack))
+    outcomes = []
+    for check in _format_checks(differences):
+        outcomes.append(_outcome(check, 1.0))
+    for check in *_scene_checks(differences), *_geometry_checks(differences), _region_check(differences, tolerance):
+        outcomes.append(_outcome(check, tolerance))
+    for check in *_whole_frame_checks(differences), *_in_place_checks(differences), *_time_checks(differences):
+        outcomes.append(_outcome(check, tolerance * slack))
     return sorted(outcomes, key=lambda damage: (not damage.fails, rank_of(damage), -damage.excess))
 
 
@@ -124,7 +128,10 @@ def rank_of(damage: Damage) -> int:
 
 def redrawn(alignments: Sequence[Alignment]) -> float:
     """How much of the scene was redrawn, from 0 to about 1. What has only moved does not count."""
-    similarities = [a.aligned if a.aligned > MIN_ALIGNED or a.flip else a.similarity for a in alignments]
+    similarities = []
+    for alignment in alignments:
+        has_only_moved = alignment.aligned > MIN_ALIGNED or alignment.flip
+        similarities.append(alignment.aligned if has_only_moved else alignment.similarity)
     return max(0.0, 1 - float(median(similarities)))
 
 
@@ -141,54 +148,75 @@ def is_clean_redraw(differences: Differences, failed: Sequence[Damage], toleranc
     return all(damage.excess * tolerance <= REDRAWING_REACHES.get(damage.fault.name, 0) for damage in failed)
 
 
-def _outcome(difference: _Difference, tolerance: float) -> Damage:
-    excess = difference.excess / tolerance
+def _outcome(check: _Check, tolerance: float) -> Damage:
+    """Return the outcome of a check whose limit is multiplied by `tolerance`. Its worst frame decides."""
+    fault = FAULTS[check.fault]
+    excess = check.excess / tolerance
     if not isinstance(excess, np.ndarray):
-        return Damage(FAULTS[difference.fault], difference.words, max(0.0, float(excess)), place=difference.place)
+        return Damage(fault, check.words, max(0.0, float(excess)), place=check.place)
     worst = int(excess.argmax())
     largest = max(0.0, float(excess[worst]))
-    failing = [difference.frames[i] for i in np.flatnonzero(excess > 1).tolist()] if largest > 1 else []
-    return Damage(
-        FAULTS[difference.fault], difference.words, largest, failing, difference.frames[worst], difference.place
-    )
+    failing_frames = []
+    if largest > 1:
+        failing_frames = [check.frames[i] for i in np.flatnonzero(excess > 1).tolist()]
+    return Damage(fault, check.words, largest, failing_frames, check.frames[worst], check.place)
 
 
-def _format(differences: Differences) -> Iterator[_Difference]:
+def _format_checks(differences: Differences) -> Iterator[_Check]:
+    """Yield a failure for another size, another frame rate and another length."""
     if differences.sizes and differences.sizes[0] != differences.sizes[1]:
         before, after = map(size_in_words, differences.sizes)
-        yield _Difference(SIZE, f"another size, {after} instead of {before}", CERTAIN)
+        yield _Check(SIZE, f"another size, {after} instead of {before}", CERTAIN)
     if differences.rates:
-        yield _Difference(LENGTH, "another frame rate, {1:.5g} instead of {0:.5g}".format(*differences.rates), CERTAIN)
-    expected, length = map(len, differences.timelines)
-    if length != expected:
-        yield _Difference(LENGTH, f"another length, {length} frame{'s' * (length != 1)} instead of {expected}", CERTAIN)
+        expected_rate, rate = differences.rates
+        yield _Check(LENGTH, f"another frame rate, {rate:.5g} instead of {expected_rate:.5g}", CERTAIN)
+    expected_length, length = map(len, differences.timelines)
+    if length != expected_length:
+        noun = "frame" if length == 1 else "frames"
+        yield _Check(LENGTH, f"another length, {length} {noun} instead of {expected_length}", CERTAIN)
 
 
-def _scene(differences: Differences) -> Iterator[_Difference]:
-    share = redrawn(differences.alignments)
-    is_mostly_noise = 2 * len(differences.noisy) > len(differences.alignments)
-    fault, words = SCENE, "another scene"
-    if differences.spread <= BLANK_SPREAD:
-        fault, words = BLANK, "a blank picture"
-    elif median(differences.by_frame["fine_detail"]) > PURE_NOISE or is_mostly_noise:
-        fault, words = STATIC, "nothing but noise"
-    yield _Difference(fault, words, _scene_excess(share))
-    key_frames = key_frame_indices(differences.length)
-    for frame in differences.noisy if fault != STATIC else ():  # a clip may turn into noise only at its end
-        excess = _scene_excess(redrawn([differences.alignments[key_frames.index(frame)]]))
-        yield _Difference(NOISY, "nothing but noise", np.array([excess]), [frame])
+def _scene_checks(differences: Differences) -> Iterator[_Check]:
+    """Check that the sample shows the same scene (rule 1)."""
+    redrawn_share = redrawn(differences.alignments)
+    fault, words = _name_of_other_scene(differences)
+    yield _Check(fault, words, _scene_excess(redrawn_share))
+
+    if fault != STATIC:  # a clip may turn into noise only at its end
+        key_frames = key_frame_indices(differences.length)
+        for frame in differences.noisy:
+            alignment = differences.alignments[key_frames.index(frame)]
+            excess = _scene_excess(redrawn([alignment]))
+            yield _Check(NOISY, "nothing but noise", np.array([excess]), [frame])
+
     if not any(alignment.flip for alignment in differences.alignments):
-        yield _Difference(fault, words, min(share / SLIGHTLY_REDRAWN, differences.rearranged / MAX_REARRANGED))
+        # This fails only if the scene is both slightly redrawn and far from its reference.
+        yield _Check(fault, words, min(redrawn_share / SLIGHTLY_REDRAWN, differences.rearranged / MAX_REARRANGED))
 
+
+def _name_of_other_scene(differences: Differences) -> tuple[str, str]:
+    """Return the fault and the words to report if the new sample turns out not to show the reference's scene."""
+    if differences.spread <= BLANK_SPREAD:
+        return BLANK, "a blank picture"
+    is_mostly_noise = 2 * len(differences.noisy) > len(differences.alignments)
+    if median(differences.by_frame["fine_detail"]) > PURE_NOISE or is_mostly_noise:
+        return STATIC, "nothing but noise"
+    return SCENE, "another scene"
+
+
+def _geometry_checks(differences: Differences) -> Iterator[_Check]:
+    """Check that the scene is not flipped, shifted or warped (rule 1)."""
     for alignment in differences.alignments:
         if alignment.flip:
             fault = MIRRORED if alignment.flip == LEFT_RIGHT else "upside_down"
-            yield _Difference(fault, f"the picture is {alignment.flip}", CERTAIN)
-    moved = [alignment for alignment in differences.alignments if alignment.aligned > MIN_ALIGNED]
-    if differences.alignments[0] in moved:  # later, the camera may have drifted
-        yield _Difference(SHIFTED, "the picture is shifted, zoomed or stretched", moved[0].shift / MAX_SHIFT)
-    if moved:
-        yield _Difference("warp", "shapes are warped", max(alignment.bend for alignment in moved) / MAX_BEND)
+            yield _Check(fault, f"the picture is {alignment.flip}", CERTAIN)
+
+    first_frame = differences.alignments[0]
+    if first_frame.aligned > MIN_ALIGNED:  # in later frames, the camera may have drifted
+        yield _Check(SHIFTED, "the picture is shifted, zoomed or stretched", first_frame.shift / MAX_SHIFT)
+    bends = [alignment.bend for alignment in differences.alignments if alignment.aligned > MIN_ALIGNED]
+    if bends:
+        yield _Check("warp", "shapes are warped", max(bends) / MAX_BEND)
 
 
 def _scene_excess(share: float) -> float:
@@ -197,62 +225,76 @@ def _scene_excess(share: float) -> float:
     return odds * (1 - MAX_REDRAWN) / MAX_REDRAWN
 
 
-def _whole_frames(differences: Differences) -> Iterator[_Difference]:
+def _whole_frame_checks(differences: Differences) -> Iterator[_Check]:
+    """Check that each frame keeps its amounts of light, colour and detail, and gains no grid or line (rule 2)."""
     values, frames = differences.by_frame, differences.frames
     worst = values["luma"].argmax()
-    brightness, contrast = values["brightness"][worst], values["contrast"][worst]
-    if abs(brightness) > abs(contrast):
-        fault, words = "brightness", "too bright" if brightness > 0 else "too dark"
-    else:
-        fault, words = "contrast", "too much contrast" if contrast > 0 else "too little contrast"
-    yield _Difference(fault, words, values["luma"] / MAX_LUMA, frames)
-    yield _Difference("colour", "wrong colours", values["chroma"] / MAX_CHROMA, frames)
+    fault, words = _name_of_luma_change(values["brightness"][worst], values["contrast"][worst])
+    yield _Check(fault, words, values["luma"] / MAX_LUMA, frames)
+    yield _Check("colour", "wrong colours", values["chroma"] / MAX_CHROMA, frames)
 
+    # A loss of detail is blur, and a gain is noise.
     for fault, words, sign in (SOFT, "blurred", -1), (NOISY, "added noise or texture", 1):
-        yield _Difference(fault, words, sign * values["detail"] / MAX_DETAIL, frames)
-        fine = sign * values["fine_detail"] / MAX_FINE_DETAIL
-        yield _Difference(fault, words, np.minimum(fine, median(fine)), frames)  # a codec's key frames have more of it
+        yield _Check(fault, words, sign * values["detail"] / MAX_DETAIL, frames)
+        # A codec's key frames have more fine detail, so no frame counts for more than the clip's median.
+        fine_excess = sign * values["fine_detail"] / MAX_FINE_DETAIL
+        yield _Check(fault, words, np.minimum(fine_excess, median(fine_excess)), frames)
+
     if differences.patterns:
-        yield _Difference("blocky", "a grid of blocks", differences.patterns["grid"] / MAX_GRID)
-        yield _Difference("seamed", "a seam or straight lines", differences.patterns["line"] / MAX_LINE)
+        yield _Check("blocky", "a grid of blocks", differences.patterns["grid"] / MAX_GRID)
+        yield _Check("seamed", "a seam or straight lines", differences.patterns["line"] / MAX_LINE)
 
 
-def _in_place(differences: Differences) -> Iterator[_Difference]:
+def _name_of_luma_change(brightness: float, contrast: float) -> tuple[str, str]:
+    """Return the fault and the words for whichever has changed more: a frame's brightness or its contrast."""
+    if abs(brightness) > abs(contrast):
+        return "brightness", ("too bright" if brightness > 0 else "too dark")
+    return "contrast", ("too much contrast" if contrast > 0 else "too little contrast")
+
+
+def _in_place_checks(differences: Differences) -> Iterator[_Check]:
     values = differences.in_place
-    yield _Difference("shading", "uneven brightness, in tiles or patches", values["shading"] / MAX_SHADING)
-    yield _Difference("colour", "blotches or fringes of colour", values["blotches"] / MAX_BLOTCHES)
-    yield _Difference(SOFT, "detail is lost in places", values["lost"] / MAX_LOCAL_DETAIL)
-    yield _Difference(NOISY, "specks or texture in places", values["added"] / MAX_LOCAL_DETAIL)
+    yield _Check("shading", "uneven brightness, in tiles or patches", values["shading"] / MAX_SHADING)
+    yield _Check("colour", "blotches or fringes of colour", values["blotches"] / MAX_BLOTCHES)
+    yield _Check(SOFT, "detail is lost in places", values["lost"] / MAX_LOCAL_DETAIL)
+    yield _Check(NOISY, "specks or texture in places", values["added"] / MAX_LOCAL_DETAIL)
 
 
-def _regions(differences: Differences, tolerance: float) -> Iterator[_Difference]:
+def _region_check(differences: Differences, tolerance: float) -> _Check:
+    """Check that each region has colours and detail that the reference has nearby (rule 3)."""
     values = differences.by_frame
     excess = np.maximum(values["region_tone"] / MAX_REGION_TONE, values["region_detail"] / MAX_REGION_DETAIL)
-    lasting = median(excess)
-    if lasting <= tolerance:
-        excess = np.maximum(np.minimum(excess, lasting), excess / (BRIEF_REGION + lasting))
+    median_excess = median(excess)
+    if median_excess <= tolerance:  # most frames pass, so the other frames get the wider limit for a brief difference
+        brief_excess = excess / (BRIEF_REGION + median_excess)
+        excess = np.maximum(np.minimum(excess, median_excess), brief_excess)
     worst = excess.argmax()
     place = float(values["x"][worst]), float(values["y"][worst])
-    yield _Difference("region", "a region differs", excess, differences.frames, place)
+    return _Check("region", "a region differs", excess, differences.frames, place)
 
 
-def _time(differences: Differences) -> Iterator[_Difference]:
+def _time_checks(differences: Differences) -> Iterator[_Check]:
+    """Check that a clip keeps the pace and the order of its frames, and departs only gradually (rule 4)."""
     length = differences.length
     if length < 2:
         return
     reference, new = (timeline[:length] for timeline in differences.timelines)
     later_frames = range(1, length)
-    pace = np.log2((new[1:, 3] + STEP_FLOOR) / (reference[1:, 3] + STEP_FLOOR))
-    usual = float(median(pace))
-    yield _Difference("speed", "more motion or jitter" if usual > 0 else "less motion", abs(usual) / MAX_SPEED)
-    yield _Difference("freeze", "the motion freezes", -pace / MAX_SLOWING, later_frames)
-    yield _Difference("jump", "a sudden jump", (pace - max(usual, 0)) / MAX_SPEEDING, later_frames)
 
-    flashes = abs(np.diff(new[:, :3] - reference[:, :3], axis=0)).max(axis=1)
-    yield _Difference("jump", "a flash or flicker", flashes / MAX_FLASH, later_frames)
-    if len(differences.frames) == length:
+    # A step is a frame's mean difference from the frame before. The pace is 1 where the new step is twice as large.
+    pace = np.log2((new[1:, STEP] + STEP_FLOOR) / (reference[1:, STEP] + STEP_FLOOR))
+    usual_pace = float(median(pace))
+    yield _Check("speed", "more motion or jitter" if usual_pace > 0 else "less motion", abs(usual_pace) / MAX_SPEED)
+    yield _Check("freeze", "the motion freezes", -pace / MAX_SLOWING, later_frames)
+    yield _Check("jump", "a sudden jump", (pace - max(usual_pace, 0)) / MAX_SPEEDING, later_frames)
+
+    colour_offsets = new[:, MEAN_COLOUR] - reference[:, MEAN_COLOUR]
+    flashes = abs(np.diff(colour_offsets, axis=0)).max(axis=1)
+    yield _Check("jump", "a flash or flicker", flashes / MAX_FLASH, later_frames)
+
+    if len(differences.frames) == length:  # every frame was compared, and not only the key frames
         growth = np.diff(np.log2(differences.by_frame["distance"] + DISTANCE_FLOOR))
-        yield _Difference("jump", "a sudden jump", abs(growth) / MAX_SUDDEN, later_frames)
+        yield _Check("jump", "a sudden jump", abs(growth) / MAX_SUDDEN, later_frames)
     if differences.misplaced:
         doublings = np.log2(np.quantile(differences.misplaced, 0.75))
-        yield _Difference("order", "frames come at the wrong time", doublings / np.log2(MAX_MISPLACED))
+        yield _Check("order", "frames come at the wrong time", doublings / np.log2(MAX_MISPLACED))

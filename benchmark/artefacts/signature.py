@@ -12,7 +12,10 @@ from .cells import CHANNELS
 
 PREVIEW_SIZE = 32, 18  # columns and rows
 OVERSAMPLING = 4  # a pixel of a preview is the mean of this many points along each side
+#: A stored signature begins with four numbers: its frames, its key frames, and the rows and columns of its cells.
 HEADER = np.dtype(("<u4", 4))
+#: The columns of a timeline.
+MEAN_COLOUR, STEP = slice(0, 3), 3
 
 
 class Timeline:
@@ -24,13 +27,15 @@ class Timeline:
 
     def add(self, frame: np.ndarray) -> np.ndarray:
         """Take the next frame, uint8 (H, W, 3), and return its preview, uint8 (rows, columns, 3)."""
-        points = OVERSAMPLING * PREVIEW_SIZE[0], OVERSAMPLING * PREVIEW_SIZE[1]
-        if len(frame) > points[1]:
-            preview = cv2.resize(cv2.resize(frame, points), PREVIEW_SIZE, interpolation=cv2.INTER_AREA)
+        sampled_width, sampled_height = OVERSAMPLING * PREVIEW_SIZE[0], OVERSAMPLING * PREVIEW_SIZE[1]
+        if len(frame) > sampled_height:
+            sampled = cv2.resize(frame, (sampled_width, sampled_height))
+            preview = cv2.resize(sampled, PREVIEW_SIZE, interpolation=cv2.INTER_AREA)
         else:
             preview = cv2.resize(frame, PREVIEW_SIZE)
         step = 0.0 if self.previous is None else cv2.norm(preview, self.previous, cv2.NORM_L1) / preview.size
-        self.rows.append((*cv2.mean(preview)[:3], step))
+        red, green, blue = cv2.mean(preview)[:3]
+        self.rows.append((red, green, blue, step))
         self.previous = preview
         return preview
 

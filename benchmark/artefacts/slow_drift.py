@@ -37,19 +37,28 @@ def only_drift_slowly(row: Mapping[str, str], partner: Mapping[str, str]) -> boo
 def moves_visibly(row: Mapping[str, str]) -> bool:
     """Whether a clip's motion is visible even if its mean flow is low: a small object moves, or a slow pan goes far."""
     motion = _motion(row)
-    return motion is not None and (motion.drifts_far or not (motion.is_slow or motion.is_spread))
+    if motion is None:
+        return False
+    has_moving_object = not motion.is_slow and not motion.is_spread
+    return motion.drifts_far or has_moving_object
 
 
 def _motion(row: Mapping[str, str]) -> _Motion | None:
-    """None for a sample without optical flow, such as an image."""
+    """Return a clip's motion, from its row of items.csv. Return None for a sample without flow, such as an image."""
     try:
-        flow = float(row.get(FLOW) or row[FLOW + DIS])
-        scores = [float(score) for score in row["pair_scores"].split()]
-        fastest, frames_apart = max(scores), int(row["interval"])
+        flow = float(row.get(FLOW) or row[FLOW + DIS])  # the column's name depends on the estimator
+        pair_scores = [float(score) for score in row["pair_scores"].split()]
+        highest_score = max(pair_scores)
+        frames_apart = int(row["interval"])
         height, width = int(row["height"]), int(row["width"])
-        limit = THRESHOLD_SHARE * still_threshold(height, width)
+        score_limit = THRESHOLD_SHARE * still_threshold(height, width)
         drifts_far = flow * int(row["frames"]) > MAX_DRIFT * min(height, width)
     except (KeyError, ValueError, OverflowError):
         return None
-    is_spread = sum(scores) / len(scores) < MAX_CONCENTRATION * flow * frames_apart
-    return _Motion(flow, flow < MAX_SLOW_DRIFT and fastest < limit, is_spread, drifts_far)
+    mean_score = sum(pair_scores) / len(pair_scores)
+    return _Motion(
+        flow=flow,
+        is_slow=flow < MAX_SLOW_DRIFT and highest_score < score_limit,
+        is_spread=mean_score < MAX_CONCENTRATION * flow * frames_apart,
+        drifts_far=drifts_far,
+    )
