@@ -1,14 +1,22 @@
-"""Visible artefacts, such as flicker or a clip that stands still.
+"""Finds visible artefacts in samples, such as flicker or a clip that stands still. Nothing here needs a network.
 
-faults.py is the table of all faults, with their names, words and advice.
+Open faults.py first. It is the table of everything that pdmd can find wrong with a sample, with the words and the
+advice for each fault. The faults are found in two ways.
 
-clip_statistics.py and frame_statistics.py compute the statistics of a sample, and detectors.py finds artefacts in them.
-noise.py tells noise of any grain from a picture, and slow_drift.py finds motion that is too slow to see.
+A detector knows one fault, and finds it in statistics that were computed when the sample was scored:
 
-Those detectors know one fault each. The general measurement holds a sample against a reference:
+detectors.py         the detectors
+clip_statistics.py   the statistics of a clip, collected while the clip is decoded
+frame_statistics.py  the statistics of a single frame
+noise.py             tells noise of any grain from a picture
+slow_drift.py        finds motion that is too slow to see
 
-same_sample.py   the rule for a sample and its partner from the same seed; start here
-differences.py   what that rule judges, from the frames' cells (cells.py) and their alignment (alignment.py)
-signature.py     what a result keeps of a sample for that rule
-decay.py         a clip against its own beginning
+The general measurement needs no list of faults, because it compares a sample with a reference:
+
+same_sample.py       decides whether a sample still matches its reference from the same seed; start here
+differences.py       measures the differences that same_sample.py judges
+cells.py             reduces a frame to a coarse grid of cells, on which those differences are measured
+alignment.py         tells whether two frames show the same scene, and how far the scene has moved
+signature.py         what a result keeps of a sample, so that it can be compared without its file
+decay.py             compares a clip with its own beginning
 """

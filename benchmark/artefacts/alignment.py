@@ -1,4 +1,9 @@
-"""Do two frames show one scene, and how far has it moved? Both are given by the luma of their cells."""
+"""Tells whether two frames show the same scene, and how far that scene has moved between them.
+
+differences.py calls `align` with a frame of a new sample and the same frame of its reference, which came from the same
+seed. A frame is given as the luma of its cells: a grey picture of about 30 cells on the short side (cells.py). Only a
+frame's structure is compared, which is its luma without the local mean.
+"""
 
 from __future__ import annotations
 
@@ -12,21 +17,25 @@ from .cells import median
 WINDOW = 7, 7  # cells over which structure is compared
 FLAT = 1.0  # squared grey levels: a window with less variance has no structure
 FLOW_SIDE = 60  # pixels on the short side of the pictures between which the flow is estimated
-CLOSE = 0.97  # frames with this similarity have not moved, which saves the flow
+CLOSE = 0.97  # frames with a higher similarity have not moved, so no flow is estimated
 #: A frame counts as flipped if flipping it back gives more than this similarity, and also halves the dissimilarity.
 MIN_FLIPPED_SIMILARITY = 0.75
 NEIGHBOURHOOD = 4  # cells that move together in a rigid scene
 PARALLAX = 0.15  # near things move against far things by this share of the camera's move
 LEFT_RIGHT = "mirrored"
+#: The words for each way of flipping a frame, and the index that flips it back.
 FLIPS = {LEFT_RIGHT: np.s_[:, ::-1], "upside down": np.s_[::-1, :], "turned upside down": np.s_[::-1, ::-1]}
 
 
 @dataclass(frozen=True)
 class Alignment:
-    """`similarity` is that of the two frames as they are, and `aligned` is that once the new frame is moved back.
+    """How a new frame fits its reference.
 
-    `shift` is how far a typical point has moved, as a share of the short side. `bend` is the part of that which no
-    move of the camera explains. `flip` is a key of FLIPS, or empty.
+    similarity  the similarity of the two frames as they are: 1 for the same scene, and about 0 for different scenes
+    aligned     their similarity once the new frame is moved back, or flipped back
+    shift       how far a typical point has moved, as a share of the short side
+    bend        the part of that shift which no move of the camera explains, as when shapes melt
+    flip        how the new frame is flipped, as a key of FLIPS; empty if it is not flipped
     """
 
     similarity: float
@@ -38,7 +47,8 @@ class Alignment:
 
 @dataclass(frozen=True)
 class _Structure:
-    """A frame's luma without its local mean, and the variance of that in each window: float32 (rows, columns)."""
+    """A frame's luma without its local mean (`detail`), and the variance of that detail in the window around each cell.
+    Both are float32 (rows, columns)."""
 
     detail: np.ndarray
     variance: np.ndarray
@@ -74,18 +84,22 @@ def align(reference: np.ndarray, new: np.ndarray) -> Alignment:
 
 
 def similarity(reference: np.ndarray, new: np.ndarray) -> float:
-    """The median correlation of the windows in which the reference has structure: 1 for one scene, and about 0 for
-    two. Neither a change of tone nor a ruined region lowers it, so it measures how much was redrawn."""
+    """Return the similarity of two frames as they are: 1 for the same scene, and about 0 for different scenes.
+
+    It is the median correlation of small windows. Neither a change of tone nor a single ruined region lowers it, so it
+    measures how much of the scene was drawn differently.
+    """
     return _correlation(_structure(reference), _structure(new))
 
 
 def _correlation(reference: _Structure, new: _Structure) -> float:
+    """Return the median correlation of the windows in which the reference has structure, or 1 if it has none."""
     has_structure = reference.variance > FLAT
     if not has_structure.any():
         return 1.0
     covariance = cv2.blur(reference.detail * new.detail, WINDOW)
     correlations = covariance / np.sqrt(np.maximum(reference.variance * new.variance, 1e-3))
-    return abs(float(median(correlations[has_structure])))  # a negative shows the same scene
+    return abs(float(median(correlations[has_structure])))  # an inverted picture shows the same scene
 
 
 def _deformation(positions: np.ndarray, moves: np.ndarray) -> float:
@@ -113,7 +127,7 @@ def _structure(luma: np.ndarray) -> _Structure:
 
 
 def _flow(reference: np.ndarray, new: np.ndarray) -> np.ndarray:
-    """Where each cell of the reference went, float32 (rows, columns, 2) in cells."""
+    """Return the optical flow from the reference to the new frame, float32 (rows, columns, 2), in cells."""
     scale = FLOW_SIDE / min(new.shape)
     pictures = [cv2.resize(luma, None, fx=scale, fy=scale, interpolation=cv2.INTER_CUBIC) for luma in (reference, new)]
     estimator = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_ULTRAFAST)

@@ -1,7 +1,10 @@
-"""A frame as a grid of cells, each with its colour and its amount of detail.
+"""Reduces a frame to a coarse grid of cells, each with its mean colour and its amount of detail.
 
-The check of one pair (same_sample.py) compares the cells of two samples, and decay.py those of one clip at several
-times. If you change them, raise STATISTICS_VERSION in scoring/cache.py, and rename the file in results/signatures.py.
+Cells are cheap to compare, and small enough to store with a result. same_sample.py judges the cells of two samples from
+the same seed, and decay.py compares the cells of one clip at several times.
+
+If you change how cells are computed, raise STATISTICS_VERSION in scoring/cache.py, and rename the file in
+results/signatures.py, since both hold cells that were computed earlier.
 """
 
 from __future__ import annotations
@@ -12,13 +15,14 @@ import cv2
 import numpy as np
 from numpy.typing import ArrayLike
 
-#: The channels of a cell. DETAIL is what a viewer sees of the whole frame, and FINE_DETAIL is that of single pixels.
+#: The channels of a cell. The first three are its mean colour in YCrCb. DETAIL is measured in a reduced frame, as a
+#: viewer of the whole frame sees it. FINE_DETAIL is measured in the frame's own pixels.
 LUMA, RED, BLUE, DETAIL, FINE_DETAIL = range(5)
 CHANNELS = 5
 TONE = slice(LUMA, BLUE + 1)  # Y, Cr and Cb
 CHROMA = slice(RED, BLUE + 1)  # Cr and Cb
 GRID = 30  # cells along the short side
-CELL_SIDES = 8, 4, 2  # pixels of a cell in the reduced frame; the smaller ones are for small frames
+CELL_SIDES = 8, 4, 2  # pixels along a cell's side in the reduced frame; the smaller sides are for small frames
 DOUBLING = 32  # detail is logarithmic, and rises by this much if it doubles
 DETAIL_FLOOR = 1.0  # grey levels; rounding and compression add or remove this much in flat areas
 
@@ -60,19 +64,26 @@ def _lost_by_blurring(picture: np.ndarray, kernel_side: int) -> np.ndarray:
 
 
 def sorted_cells(cells: np.ndarray) -> np.ndarray:
-    """Each channel's values in rising order, float32 (CHANNELS, cells). They do not change if things only move."""
+    """Return each channel's values in rising order, float32 (CHANNELS, cells).
+
+    Sorting discards where things are, so the result stays the same if things only move within the frame.
+    """
     return np.sort(np.ascontiguousarray(cells.reshape(-1, cells.shape[-1]).T, np.float32))
 
 
 def median(values: ArrayLike) -> np.floating:
-    """np.median of finite floats. It is several times as fast for a frame's cells, and a pair needs dozens."""
+    """Return the median of finite floats.
+
+    For a frame's cells this is several times as fast as np.median, and comparing two samples needs dozens of medians.
+    """
     ordered = np.sort(values, axis=None)
     middle = len(ordered) // 2
     return ordered[middle] if len(ordered) % 2 else (ordered[middle - 1] + ordered[middle]) / 2
 
 
 def _resized(picture: np.ndarray, width: int, height: int) -> np.ndarray:
-    """Halving is several times as fast as averaging over any other area, so it does most of the work."""
+    """Return a picture at this size. Halving is several times as fast as averaging over any other area, so the picture
+    is first halved as often as possible."""
     while picture.shape[0] >= 2 * height and picture.shape[1] >= 2 * width:
         rows, columns = picture.shape[0] // 2, picture.shape[1] // 2
         picture = cv2.resize(picture[: 2 * rows, : 2 * columns], (columns, rows), interpolation=cv2.INTER_AREA)
@@ -82,7 +93,7 @@ def _resized(picture: np.ndarray, width: int, height: int) -> np.ndarray:
 
 
 def _log_means(detail: np.ndarray, columns: int, rows: int) -> np.ndarray:
-    """The logarithm of each cell's mean, uint8 (rows, columns)."""
+    """Return each cell's mean of the pixels' `detail` (H, W), on a logarithmic scale: uint8 (rows, columns)."""
     corners, areas = _corners_and_areas(*detail.shape, rows, columns)
     # The integral image may wrap around in a huge frame, which the differences undo.
     at_corners = cv2.integral(detail).take(corners)
@@ -94,7 +105,7 @@ def _log_means(detail: np.ndarray, columns: int, rows: int) -> np.ndarray:
 
 @lru_cache
 def _corners_and_areas(height: int, width: int, rows: int, columns: int) -> tuple[np.ndarray, np.ndarray]:
-    """The flat indices of the cells' corners in an integral image, and the number of pixels in each cell."""
+    """Return the flat indices of the cells' corners in an integral image, and the number of pixels in each cell."""
     tops = np.arange(rows + 1) * height // rows
     lefts = np.arange(columns + 1) * width // columns
     corners = tops[:, None] * (width + 1) + lefts

@@ -1,9 +1,20 @@
-"""Statistics of a clip that need no network: does it stop, jerk, jump or flicker? Do its colours drift, does it run
-backward, does only the camera move? frame_statistics.py has the statistics of single frames.
+"""Computes the statistics of a clip in which detectors.py finds artefacts. They need no network.
 
-These statistics only serve to detect artefacts (detectors.py). A number that is averaged over prompts, and can be
-better or worse, is a metric and belongs in metrics/. If you change or add a statistic, raise STATISTICS_VERSION in
-scoring/cache.py.
+score.py passes each sample's frames through a `ClipStatistics`, and stores the values as columns of items.csv, the
+table with a row for each sample. Every sample has the statistics of frame_statistics.py, and a tiny thumbnail in the
+column `look`. A clip also has the curves of decay.py, and these columns:
+
+stopped     the share of the clip that comes after its last visible change
+repeated    the share of frames that repeat the frame before
+own_change  the share of the change that no move of the camera explains
+cuts        the number of cuts to another scene
+flicker     the share by which a typical frame is brighter or darker than its neighbours
+unrest      how much the picture oscillates, relative to how much it moves forward
+drift       how much the colour of the light changes from start to end
+again       how far the clip is from looping or running backward: 0 if it does
+
+These statistics only serve to detect artefacts. A number that is averaged over prompts, and can be better or worse, is
+a metric and belongs in metrics/. If you change or add a statistic, raise STATISTICS_VERSION in scoring/cache.py.
 """
 
 from __future__ import annotations
@@ -205,7 +216,8 @@ class ClipStatistics:
 
 
 def small_grey(frame: np.ndarray) -> np.ndarray:
-    """A frame in greyscale, at the size at which DIS sees it. Large frames are subsampled first, for speed."""
+    """Return a frame in greyscale, at the small size at which DIS estimates optical flow. For speed, a large frame is
+    subsampled first."""
     step = max(1, min(frame.shape[:2]) // MIN_ROWS)
     grey = cv2.cvtColor(frame[::step], cv2.COLOR_RGB2GRAY)
     if step > 1:
@@ -214,7 +226,7 @@ def small_grey(frame: np.ndarray) -> np.ndarray:
 
 
 def image_statistics(image: np.ndarray) -> ClipStatistics:
-    """The statistics of an image, uint8 (H, W, 3)."""
+    """Return the finished statistics of an image, uint8 (H, W, 3)."""
     collector = ClipStatistics([image])
     for _ in collector:
         pass
@@ -282,7 +294,7 @@ def unrest(oscillation: np.ndarray, progress: np.ndarray) -> float:
 
 
 def tiny_colours(frame: np.ndarray) -> np.ndarray:
-    """A frame as a tiny picture in colour, uint8 (rows, columns, 3)."""
+    """Return a frame as a colour picture of TINY_SIZE, uint8 (rows, columns, 3)."""
     step = max(1, min(frame.shape[:2]) // (8 * TINY_SIZE[1]))
     return cv2.resize(np.ascontiguousarray(frame[::step, ::step]), TINY_SIZE, interpolation=cv2.INTER_AREA)
 
@@ -321,8 +333,12 @@ def loop_mismatch(pictures: np.ndarray) -> float:
 
 
 def change_and_remainder(before: np.ndarray, after: np.ndarray) -> tuple[float, float]:
-    """By how many grey levels two pictures differ, and by how many once the camera's move is undone: the affine map by
-    which they correlate best (Evangelidis and Psarakis, 2008)."""
+    """Return by how many grey levels two pictures differ, and how much of that remains once the camera's move is
+    undone.
+
+    The camera's move is the affine map by which the pictures correlate best (Evangelidis and Psarakis, 2008). If no
+    such map is found, the whole change remains.
+    """
     start, end = (cv2.GaussianBlur(picture.astype(np.float32), (0, 0), 1) for picture in (before, after))
     change = float(abs(end - start).mean())
     criteria = cv2.TERM_CRITERIA_COUNT | cv2.TERM_CRITERIA_EPS, ECC_ITERATIONS, ECC_TOLERANCE
@@ -340,8 +356,10 @@ def change_and_remainder(before: np.ndarray, after: np.ndarray) -> tuple[float, 
 
 
 def thumbnail_text(picture: np.ndarray) -> str:
-    """A thumbnail as hexadecimal digits, one per pixel, from 0 for the darkest to f for the lightest. It is all zeros
-    if the picture is blank."""
+    """Return an 8 x 8 thumbnail as hexadecimal digits, one per pixel, from 0 for the darkest to f for the lightest.
+
+    A blank picture gives only zeros.
+    """
     tiny = cv2.resize(picture.astype(np.float32), (THUMBNAIL_SIDE, THUMBNAIL_SIDE), interpolation=cv2.INTER_AREA)
     contrast = float(np.ptp(tiny))
     scale = 15 / contrast if contrast > THUMBNAIL_MIN_CONTRAST else 0
@@ -350,7 +368,11 @@ def thumbnail_text(picture: np.ndarray) -> str:
 
 
 def thumbnails(looks: Sequence[str]) -> np.ndarray:
-    """Decode thumbnails from hexadecimal digits: float32 (n, 64) of mean 0 and length 1, or zeros for a blank one."""
+    """Decode the results of `thumbnail_text` into float32 (n, 64).
+
+    Each row has mean 0 and length 1, so the dot product of two rows is their correlation. A blank thumbnail is all
+    zeros.
+    """
     rows = []
     for text in looks:
         rows.append([int(digit, 16) for digit in text])

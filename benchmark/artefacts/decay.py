@@ -1,8 +1,13 @@
-"""Decay: a clip burns, discolours or melts as it goes on, as those of students that generate chunk by chunk often do.
+"""Measures decay: a clip burns, discolours or melts as it goes on. Students that generate chunk by chunk often decay.
 
-Each clip is compared with its own first frame, by its sorted cells, and that change is compared with its partner's.
-Motion changes colours too, so some sound clips exceed the limits. Only a model with mostly such clips fails. A
-change that a prompt asks for, such as a sunrise, has the same pixels as decay, so it counts too.
+When a clip is scored, `decay_curves` compares some of its frames with its first frame. This gives one curve for colour
+and one for detail, which are stored in the clip's row of items.csv. A frame is given by its cells, a coarse grid of
+colour and detail (cells.py). The cells are sorted, so it does not matter where things are.
+
+When two models are compared, judging/decaying_clips.py holds each curve against that of the clip's partner, the other
+model's clip for the same prompt. Motion changes colours too, so some sound clips exceed the limits, and a model only
+fails if most of its clips do. A change that a prompt asks for, such as a sunrise, has the same pixels as decay, so it
+counts too.
 """
 
 from __future__ import annotations
@@ -26,8 +31,14 @@ QUARTERS = 4
 
 @dataclass(frozen=True)
 class Decay:
-    """One kind of decay. `column` of items.csv has its curve, whose mean from the share `start` of the clip on may
-    exceed the partner's by `limit`."""
+    """One kind of decay, with the rule that judges it.
+
+    column  the column of items.csv that has each clip's curve
+    says    completes the sentence "5 of 20 clips ..."
+    unit    what the curve's values mean, in words
+    start   the share of the clip's length from which on the curve is averaged
+    limit   by how much that average may exceed the partner's
+    """
 
     column: str
     says: str
@@ -36,7 +47,7 @@ class Decay:
     limit: float
 
     def curve(self, row: Mapping[str, str]) -> np.ndarray | None:
-        """A clip's values at MAX_TIMES evenly spaced times; None if its row of items.csv has none."""
+        """Return a clip's curve at TIMES, from its row of items.csv. Return None if the row has no usable curve."""
         try:
             values = np.array(row.get(self.column, "").split(), float)
         except ValueError:
@@ -46,15 +57,17 @@ class Decay:
         return np.interp(TIMES, np.arange(len(values)) / (len(values) - 1), values)
 
     def excess(self, row: Mapping[str, str], partner: Mapping[str, str]) -> np.ndarray:
-        """How much more a clip has decayed than its partner, in limits (MAX_TIMES,). A partner that gains detail does
-        not make the clip worse."""
+        """Return how much more a clip has decayed than its partner at each of TIMES, as multiples of the limit.
+
+        A partner that gains detail does not make the clip worse. If either clip has no curve, the result is all zeros.
+        """
         curve, partner_curve = self.curve(row), self.curve(partner)
         if curve is None or partner_curve is None:
             return np.zeros(MAX_TIMES)
         return (curve - np.maximum(partner_curve, 0)) / self.limit
 
     def at_the_end(self, curves: np.ndarray) -> np.ndarray:
-        """The means that decide (n,), of curves (n, MAX_TIMES)."""
+        """Return the value that is judged for each of the curves (n, MAX_TIMES): its mean from `start` on (n,)."""
         return curves[:, self.start <= TIMES].mean(axis=1)
 
 
@@ -73,7 +86,10 @@ TONE_WORDS = (
 
 
 def decay_frame_indices(length: int) -> list[int]:
-    """The evenly spaced frames of a clip at which decay is measured. They include its key frames."""
+    """Return the indices of the evenly spaced frames at which a clip's decay is measured.
+
+    The number of intervals is even, so the first, the middle and the last frame are among them.
+    """
     intervals = min(2 * max(1, length // (2 * FRAMES_APART)), MAX_TIMES - 1)
     return sorted({round(i * (length - 1) / intervals) for i in range(intervals + 1)})
 
@@ -101,8 +117,11 @@ def decay_curves(cells: Sequence[np.ndarray]) -> dict[str, str]:
 
 
 def colour_changes(rows: Sequence[Mapping[str, str]]) -> list[str]:
-    """The ways in which the colours of all these clips change, such as "darken", the largest first. Empty if the clips
-    share none, or if their result is too old to have their tones."""
+    """Return words for the ways in which the colours of all these clips change, such as ["darken", "lose contrast"].
+
+    The largest change comes first. The list is empty if the clips share no change, or if their rows of items.csv are
+    too old to have the tones.
+    """
     try:
         changes = np.array([_aspects(row[END_TONES]) - _aspects(row[START_TONES]) for row in rows])
     except (KeyError, ValueError):
@@ -118,14 +137,14 @@ def colour_changes(rows: Sequence[Mapping[str, str]]) -> list[str]:
 
 
 def _aspects(tones_text: str) -> np.ndarray:
-    """Brightness, contrast and saturation (3,) in the unit of COLOUR's limit, from a column of tones."""
+    """Return brightness, contrast and saturation (3,) in the unit of COLOUR's limit, from a result of `_tones_text`."""
     tones = np.array(tones_text.split(), float).reshape(3, QUARTERS)
     luma, red, blue = TONE_WEIGHTS * (tones - 128)
     return np.array([luma.mean(), luma.std(), np.hypot(red, blue).mean()])
 
 
 def _tones_text(tones: np.ndarray) -> str:
-    """A column of tones, from sorted cells (3, cells)."""
+    """Return the value of START_TONES or END_TONES: the twelve means of the quarters of sorted cells (3, cells)."""
     # Each cell is repeated four times, so that any number of cells divides into quarters.
     quarters = np.repeat(tones, QUARTERS, axis=1).reshape(3 * QUARTERS, -1)
     return " ".join(f"{value:.1f}" for value in quarters.mean(axis=1))

@@ -1,10 +1,28 @@
-"""Detectors of visible artefacts, such as a clip that stands still. They work on the statistics in items.csv.
+"""Detectors of visible artefacts, such as a clip that stands still. Each returns which samples have it, as bool (n,).
 
-faults.py has a row for each. If a detector needs a new statistic, compute that in clip_statistics.py or
-frame_statistics.py, raise STATISTICS_VERSION in scoring/cache.py, and name the statistic in `needs`, since older
-results lack it.
+A detector reads no pixels. It works on the statistics in items.csv, a result's table with a row for each sample. Many
+detectors compare a sample with its partner, which is the other result's sample for the same prompt. faults.py has a row
+for each detector, and runs them all.
 
-reports/artefacts/README.md in the repository says how the thresholds were chosen.
+frame_statistics.py and clip_statistics.py define the statistics. These are the ones with the least obvious names:
+
+look                a thumbnail of 8 x 8 pixels
+stopped             the share of a clip that comes after its last visible change
+own_change          the share of a clip's change that no move of the camera explains
+fineness, softness  both rise with blur; `fineness` looks at distances of 1 to 2 pixels, and `softness` at 2 to 4
+sudden              how hard the edges are
+coarse_...          the same statistic in a reduced copy of a large picture
+line, grid          how long the longest straight edge is, and how strongly a grid of blocks shows
+dark, light         the grey levels of the darkest and of the lightest hundredth of the pixels
+colour, hues        how strong the colours are, and how much they differ between pixels
+lost, burnt         the shares of pixels that are black or white, and that have a strong but clipped colour
+
+A missing statistic is NaN, and fails every comparison. So `~(x > limit)` is true without a value, while `x <= limit` is
+not.
+
+If a detector needs a new statistic, compute it in one of those two files, and raise STATISTICS_VERSION in
+scoring/cache.py. Name the statistic in the detector's `needs`, since older results lack it. reports/artefacts/README.md
+in the repository says how the thresholds were chosen.
 """
 
 from __future__ import annotations
@@ -24,7 +42,7 @@ from .slow_drift import only_drift_slowly
 
 SAME_LOOK = 0.97  # correlation of thumbnails that show the same
 OTHER_LOOK = 0.9  # correlation of thumbnails below which they may show different things
-DIM_SHARE = 0.6  # of the other sample's `light`
+DIM_SHARE = 0.6  # a sample is dim if its `light` is below this share of the other sample's
 SOFTNESS_STEP, FINENESS_STEP = 0.12, 0.05  # textures differ if `softness` or `fineness` differ by more than this
 PURE_NOISE = 25  # `noise` of a sample that shows nothing else
 VIVID = 55  # `hues` of a film with very strong colours
@@ -34,29 +52,32 @@ NEARLY_ALL, MIN_SAMPLES = 0.8, 4
 THUMBNAIL = re.compile("[0-9a-f]{64}")
 NUMBER = re.compile(r"-?\d+(\.\d+)?(e[-+]\d+)?")
 
-ItemRow = Mapping[str, str]  # of items.csv
+ItemRow = Mapping[str, str]  # a row of items.csv, by the names of its columns
 
 
 @dataclass(frozen=True)
 class Samples:
-    """One result's samples, and for each of them a partner: the other result's sample for the same prompt. The columns
-    of their rows become arrays (n,), with NaN where there is no value."""
+    """The `rows` of one result's samples, and in the same order the rows of their `partners` in the other result."""
 
     rows: Sequence[ItemRow]
     partners: Sequence[ItemRow]
     _columns: dict[tuple[bool, str], np.ndarray] = field(default_factory=dict, repr=False, compare=False)
 
     def own(self, column: str) -> np.ndarray:
+        """Return a column's numbers for the samples themselves (n,), with NaN where a row has no value."""
         return self._column(column, of_partners=False)
 
     def partner(self, column: str) -> np.ndarray:
+        """Return a column's numbers for the samples' partners (n,), with NaN where a row has no value."""
         return self._column(column, of_partners=True)
 
     def has(self, column: str) -> bool:
+        """Return whether any of the samples has a value in this column."""
         return any(row.get(column) or row.get(column + DIS) for row in self.rows)
 
     @cached_property
     def prompts(self) -> np.ndarray:
+        """The id of each sample's prompt (n,)."""
         return np.array([row["id"] for row in self.rows])
 
     @cached_property
@@ -66,11 +87,12 @@ class Samples:
 
     @cached_property
     def looks(self) -> np.ndarray:
+        """The samples' thumbnails (n, 64). The dot product of two thumbnails is their correlation."""
         return looks(self.rows)
 
     @cached_property
     def nearly_still(self) -> np.ndarray:
-        """Which samples drift slowly or stand still, as their partners do (n,)."""
+        """Whether each sample and its partner both move too slowly for anybody to see (n,)."""
         pairs = zip(self.rows, self.partners, strict=False)
         return np.array([only_drift_slowly(row, partner) for row, partner in pairs], bool)
 
@@ -89,21 +111,24 @@ def _number_in(row: ItemRow, column: str) -> float:
 
 
 def looks(rows: Sequence[ItemRow]) -> np.ndarray:
-    """Thumbnails (n, 64) of mean 0 and length 1; zeros for a sample that shows nothing."""
+    """Return the thumbnails (n, 64) of these rows, each of mean 0 and length 1. A sample that shows nothing, or has no
+    thumbnail, gets zeros."""
     texts = [row.get("look", "") for row in rows]
     return thumbnails([text if THUMBNAIL.fullmatch(text) else "0" * 64 for text in texts])
 
 
 @dataclass(frozen=True)
 class Detector:
-    """Finds a visible artefact: `find` returns which samples have it (n,).
+    """How one visible artefact is found, and how much its count proves. The base is the model that the student is
+    compared with.
 
-    paired         it is detected relative to the partner, so two good samples may differ in this way too
-    in_base        the detector for the base's samples, if that is not `find`
-    unambiguous    no good sample looks like this, so it needs no statistical test if most samples have it
-    rare           good samples hardly ever have it, so two cases are reported if the base has none
-    in_twos        samples have it in pairs, so two of them are only one piece of evidence
-    needs          a column that older results lack. Unless both results have it, the artefact is not counted
+    find         returns which samples have the artefact, bool (n,)
+    paired       the artefact is detected relative to the partner, so two good samples may differ in this way too
+    in_base      replaces `find` for the base's samples; None if `find` suits both models
+    unambiguous  no good sample looks like this, so no statistical test is needed if most samples have the artefact
+    rare         good samples hardly ever have the artefact, so two cases are reported if the base has none
+    in_twos      samples have the artefact in pairs, so two of them are only one piece of evidence
+    needs        a column that older results lack. Unless both results have it, the artefact is not counted
     """
 
     find: Callable[[Samples], np.ndarray]
@@ -116,52 +141,60 @@ class Detector:
 
 
 def blank(samples: Samples) -> np.ndarray:
+    """Find samples whose thumbnail shows nothing. Noise averages out to such a thumbnail too, and is left to
+    `static`."""
     return (np.abs(samples.looks).max(axis=1) == 0) & ~static(samples)
 
 
 def still(samples: Samples) -> np.ndarray:
+    """Find clips that stand still for nearly their whole length."""
     return samples.own("stopped") > STANDS_STILL
 
 
 def halted(samples: Samples) -> np.ndarray:
+    """Find clips that move at first, but stop well before their end."""
     return (samples.own("stopped") > STOPS_EARLY) & ~still(samples)
 
 
 def dead(samples: Samples) -> np.ndarray:
-    """Clips in which the camera explains nearly all change."""
+    """Find clips of a still scene, in which the camera's motion explains nearly all change."""
     return (samples.own("own_change") < 0.35) & (samples.own("stopped") <= STANDS_STILL)
 
 
 def noisy(samples: Samples) -> np.ndarray:
-    """Samples with grain, or with blotches: the grain of a large picture once it is reduced. Rich detail looks like
-    that too, unless its softness is low."""
+    """Find samples with much more grain than their partners, or with blotches.
+
+    Blotches are the grain that a large picture has once it is reduced. Rich detail looks like that too, so blotches
+    only count if the softness is low.
+    """
     has_grain = samples.own("noise") > np.maximum(2, 2 * samples.partner("noise"))
     has_coarse_grain = samples.own("coarse_noise") > np.maximum(2, 2 * samples.partner("coarse_noise"))
     return has_grain | (has_coarse_grain & (samples.own("coarse_softness") < 0.5))
 
 
 def seamed(samples: Samples) -> np.ndarray:
-    """Samples with a long straight edge that their partners lack, unless it is a part of a grid."""
+    """Find samples with a long straight edge that their partners lack, unless that edge is a part of a grid."""
     has_line = samples.own("line") > np.maximum(0.65, samples.partner("line") + 0.2)
     return has_line & (samples.own("grid") <= 2)
 
 
 def harsh(samples: Samples) -> np.ndarray:
+    """Find samples in which many more pixels are pure black or white than in their partners."""
     return samples.own("lost") > samples.partner("lost") + 0.2
 
 
 def static(samples: Samples) -> np.ndarray:
-    """Samples that are nothing but noise, in single pixels or at any grain (noise.py)."""
+    """Find samples that are nothing but noise, like the static of a television: in single pixels, or at any grain."""
     return (samples.own("noise") > PURE_NOISE) | _is_coarse_noise(samples)
 
 
 def newly_static(samples: Samples) -> np.ndarray:
-    """Samples that are nothing but noise, although their partners are not."""
+    """Find samples that are nothing but noise, although their partners are not."""
     return static(samples) & (samples.partner("noise") <= PURE_NOISE)
 
 
 def judged_by_thumbnail(samples: Samples) -> np.ndarray:
-    """Samples that may be coarse noise, and whose partners come from an older result, which has no `picture_score`."""
+    """Find samples that may be coarse noise, and whose partners have no `picture_score` since their result is older."""
     return (picture_score(samples.own) < MAX_NOISE_SCORE) & np.isnan(picture_score(samples.partner))
 
 
@@ -184,8 +217,10 @@ def _is_coarse_noise(samples: Samples) -> np.ndarray:
 
 
 def unsteady(samples: Samples) -> np.ndarray:
-    """Samples that go back and forth more than their partners, and more than quick motion does, and neither noise,
-    flicker, cuts nor changing light explain it."""
+    """Find clips that shake or boil: they go back and forth more than their partners, and more than quick motion does.
+
+    Noise, flicker, cuts and changing light have the same effect, so clips with any of those do not count.
+    """
     is_clean = (samples.own("noise") < 2) & (samples.own("flicker") < 0.01)
     has_no_other_cause = is_clean & (samples.own("cuts") == 0) & ~(samples.own("drift") > 0.1)
     oscillates = samples.own("unrest") > np.maximum(0.9, samples.partner("unrest") + 0.25)
@@ -193,8 +228,10 @@ def unsteady(samples: Samples) -> np.ndarray:
 
 
 def soft(samples: Samples) -> np.ndarray:
-    """Samples without a sharp edge that are softer than their partners. A decoder adds fine texture to a large blurred
-    picture, so its blur only shows once it is reduced."""
+    """Find blurred samples: they are softer than their partners, and have no sharp edge.
+
+    A decoder adds fine texture to a large blurred picture, so its blur only shows once the picture is reduced.
+    """
     softer = samples.own("softness") > samples.partner("softness") + SOFTNESS_STEP
     less_detail = samples.own("fineness") > samples.partner("fineness") + FINENESS_STEP
     has_sharp_edges = samples.own("sudden") > 0.6
@@ -206,52 +243,61 @@ def soft(samples: Samples) -> np.ndarray:
 
 
 def hard(samples: Samples) -> np.ndarray:
-    """Samples with harder edges than their partners, unless the partners are blurred."""
+    """Find samples with harder edges than their partners, unless that is because the partners are blurred."""
     hardness, partner_hardness = samples.own("sudden"), samples.partner("sudden")
     return (hardness > partner_hardness + 0.25) & (hardness + partner_hardness > 1.95)
 
 
 def plastic(samples: Samples) -> np.ndarray:
-    """Samples with hard edges, but without more small detail or noise. A title has hard edges, and is small detail."""
+    """Find samples that look like plastic: they have hard edges, but no more small detail or noise than their partners.
+
+    Lettering has hard edges too, but does not count, because it is small detail.
+    """
     smooth = samples.own("noise") < np.maximum(0.15, 0.9 * samples.partner("noise"))
     return hard(samples) & smooth & (samples.own("softness") > samples.partner("softness") - 0.2)
 
 
 def sharpened(samples: Samples) -> np.ndarray:
-    """Samples with hard edges, more small detail and more noise, but not so much that they are only noisy."""
+    """Find oversharpened samples: they have hard edges, more small detail and more noise than their partners. A sample
+    with very much noise is only noisy."""
     noisier = (samples.own("noise") > 1.5 * samples.partner("noise") + 0.1) & (samples.own("noise") < 3)
     return hard(samples) & noisier & (samples.own("softness") < samples.partner("softness") - 0.25)
 
 
 def garish(samples: Samples) -> np.ndarray:
-    """Samples with stronger colours than their partners and than most films, and with more clipped pixels. Strong
-    colour alone is no artefact."""
+    """Find samples with stronger colours than their partners and than most films, and with more clipped pixels.
+
+    Strong colour alone is no artefact.
+    """
     strong = samples.own("hues") > np.maximum(VIVID, 1.45 * samples.partner("hues"))
     return strong & (samples.own("burnt") > samples.partner("burnt") + 0.07)
 
 
 def hazy(samples: Samples) -> np.ndarray:
-    """Samples without the dark tones of their partners, and with less contrast."""
+    """Find samples that lack the dark tones of their partners, and have less contrast."""
     contrast = samples.own("light") - samples.own("dark")
     partner_contrast = samples.partner("light") - samples.partner("dark")
     return (contrast < 0.65 * partner_contrast) & (samples.own("dark") > samples.partner("dark") + 30)
 
 
 def dim(samples: Samples) -> np.ndarray:
+    """Find samples whose lightest pixels are much darker than those of their partners."""
     return samples.own("light") < DIM_SHARE * samples.partner("light")
 
 
 def bright(samples: Samples) -> np.ndarray:
+    """Find samples whose lightest pixels are much lighter than those of their partners."""
     return samples.partner("light") < DIM_SHARE * samples.own("light")
 
 
 def tinted(samples: Samples) -> np.ndarray:
-    """Samples in which grey is green or purple. Daylight and lamps only make it blue or orange."""
+    """Find samples in which grey is green or purple, unlike in their partners. Daylight and lamps only make grey blue
+    or orange."""
     return (abs(samples.own("green") - samples.partner("green")) > 0.45) & (abs(samples.own("green")) > 0.35)
 
 
 def pale(samples: Samples) -> np.ndarray:
-    """Samples with less than half of their partners' colour, or a quarter if those are garish."""
+    """Find samples with less than half of their partners' colour. If a partner is garish, the limit is a quarter."""
     colour, partner_colour = samples.own("colour"), samples.partner("colour")
     fewer_hues = (2 * samples.own("hues") < samples.partner("hues")) & (samples.partner("hues") < VIVID)
     lost_half = (2 * colour < partner_colour) & fewer_hues
@@ -260,7 +306,7 @@ def pale(samples: Samples) -> np.ndarray:
 
 
 def twins(samples: Samples) -> np.ndarray:
-    """Samples that look like a sample of another prompt."""
+    """Find samples that look like a sample of another prompt in the same result."""
     prompts = samples.prompt_numbers
 
     def has_twin(rows: np.ndarray, cosines: np.ndarray) -> np.ndarray:
@@ -271,7 +317,7 @@ def twins(samples: Samples) -> np.ndarray:
 
 
 def repeats(samples: Samples) -> np.ndarray:
-    """Samples that look like another sample of their own prompt."""
+    """Find samples that look like another sample of the same prompt."""
     prompts = samples.prompt_numbers
     by_prompt = np.argsort(prompts)
     prompt_starts = np.flatnonzero(np.diff(prompts[by_prompt])) + 1
@@ -284,7 +330,8 @@ def repeats(samples: Samples) -> np.ndarray:
 
 
 def strangers(samples: Samples) -> np.ndarray:
-    """Samples that look like the other result's sample for another prompt, and not like those for their own."""
+    """Find samples that look like the other result's sample for another prompt, and unlike its samples for the same
+    prompt."""
     prompts = samples.prompt_numbers
 
     def is_stranger(rows: np.ndarray, cosines: np.ndarray) -> np.ndarray:
@@ -297,16 +344,21 @@ def strangers(samples: Samples) -> np.ndarray:
 
 
 def above(statistic: str, limit: float) -> Callable[[Samples], np.ndarray]:
+    """Return a function that finds the samples whose statistic is above a fixed limit."""
     return lambda samples: samples.own(statistic) > limit
 
 
 def below(statistic: str, limit: float) -> Callable[[Samples], np.ndarray]:
+    """Return a function that finds the samples whose statistic is below a fixed limit."""
     return lambda samples: samples.own(statistic) < limit
 
 
 def of_nearly_all(in_base: np.ndarray, in_student: np.ndarray) -> bool:
-    """Whether nearly all of the student's samples (n,) have an artefact that the base's lack. This counts samples and
-    not prompts, so it does not depend on how the files' names were read."""
+    """Return whether nearly all of the student's samples have an artefact that the base's samples lack.
+
+    Each argument says which samples have the artefact, bool (n,). This counts samples and not prompts, so it does not
+    depend on how the files' names were read.
+    """
     if len(in_student) < MIN_SAMPLES:
         return False
     rise = float(in_student.mean() - in_base.mean())

@@ -1,4 +1,13 @@
-"""How a sample differs from its reference, frame by frame. same_sample.py says which differences are damage."""
+"""Measures how a new sample differs from its reference, which came from the same seed.
+
+This module only measures. same_sample.py decides which differences are damage, and which are harmless drift, as another
+kernel or precision causes: things move a little, and details are drawn differently ("redrawn").
+
+`differences_of` compares all frames of two samples. `differences_of_signatures` compares what two results have stored
+of them, which is mainly their key frames: the first, the middle and the last. Both work on cells (cells.py). A frame is
+reduced to about 30 cells on its short side, each with its tone (Y, Cr and Cb) and its amount of detail. Detail is
+logarithmic, so its changes are given in doublings.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +31,8 @@ from .signature import Signature, Timeline, key_frame_indices
 REACH = 2  # cells by which drift may move a thing
 NEARBY = np.ones((2 * REACH + 1, 2 * REACH + 1), np.uint8)
 REGION = 4  # cells on each side of the smallest region that is judged
-#: What a region is compared with if the rest of the frame does not differ at all, in the unit of each channel.
+#: A region's change is divided by the whole frame's change plus this floor, since the rest of the frame may not differ
+#: at all. Each floor is in the unit of its channel.
 TONE_FLOOR, DETAIL_FLOOR = 10, 9
 FINE_STRIDE = 8  # fine detail is measured anew in every eighth frame
 ORDER_FRAMES = 16  # the number of new frames that are searched for in the reference
@@ -31,38 +41,40 @@ ORDER_FRAMES = 16  # the number of new frames that are searched for in the refer
 #:   luma, chroma         how far they have changed, in grey levels
 #:   brightness           the change of the mean luma, and `contrast` that of its standard deviation
 #:   detail, fine_detail  how far they have changed, in doublings; negative if detail is lost
-#:   region_tone          the worst region that nothing nearby explains, relative to how the whole frame differs
+#:   region_tone          the largest change of a region's tone that no small move explains, relative to the frame's
 #:   region_detail        the same for detail
-#:   x, y                 the middle of that region, as shares of the width and the height
-#:   distance             the mean difference of the cells' tone, in grey levels
+#:   x, y                 the middle of the worst region, as shares of the width and the height
+#:   distance             the mean difference of the cells' tone, in grey levels, summed over the three channels
 MEASURES = "luma chroma brightness contrast detail fine_detail region_tone region_detail x y distance".split()
-#: What is measured cell by cell in key frames whose similarity is above UNMOVED.
+#: What is measured cell by cell in key frames that have stayed in place, which means a similarity above UNMOVED.
 #:
 #:   shading       how unevenly the light has changed, in grey levels
 #:   blotches      how unevenly the colour has changed, relative to the light; redrawn things change both
 #:   lost, added   the largest change of fine detail in a region that was not redrawn, in doublings
 IN_PLACE = "shading", "blotches", "lost", "added"
 UNMOVED = 0.85
-REDRAWN_LEVELS = 3  # of luma, by which a redrawn cell has changed against its surroundings
+REDRAWN_LEVELS = 3  # a cell was redrawn if its luma has changed by this many grey levels against its surroundings
 
 
 @dataclass(frozen=True)
 class Differences:
-    """The differences of a pair. Where a field has two values, the reference's comes first.
+    """How a new sample differs from its reference. Where a field has two values, the reference's comes first.
 
-    frames      the frames that were compared: all that both samples have, or only the key frames
-    by_frame    each of MEASURES in these frames (n,)
-    alignments  those of the key frames
-    in_place    the medians of IN_PLACE over the key frames; a frame that has moved counts as 0
-    timelines   as in a Signature, with all frames of each sample
-    spread      the range of the new sample's luma in its key frames
-    rates       the frame rates, if they differ
+    frames      the indices of the frames that were compared: all that both samples have, or only the key frames
+    by_frame    for each name in MEASURES, its values in these frames (n,)
+    alignments  for each key frame, whether it shows the same scene, and how far that has moved
+    in_place    for each name in IN_PLACE, its median over the key frames; a frame that has moved counts as 0
+    timelines   the mean colour and the step of every frame of each sample, as in a Signature
+    spread      the largest range of the new sample's luma in a key frame, which is near 0 for a blank sample
+
+    The remaining fields keep their defaults if only signatures were compared.
+
+    sizes       the width and height of each sample
+    rates       the frame rates, if they differ; the caller fills them in
     patterns    by how much `grid` and `line` of frame_statistics.py have risen; a line may be one of colour alone
-    noisy       the key frames that show nothing but noise, where the reference shows a picture
-    misplaced   for some frames, how many times as close they are to another frame of the reference as to their own
+    noisy       the indices of the key frames that are nothing but noise, where the reference shows a picture
+    misplaced   the result of `_misplaced`, which shows frames that come at the wrong time
     rearranged  the median `distance` that no change of light or colour explains, in grey levels of one channel
-
-    Signatures give none of the last six.
     """
 
     frames: Sequence[int]
@@ -137,8 +149,10 @@ def differences_of(reference: Frames, new: Frames) -> Differences:
 
 
 def differences_of_signatures(reference: Signature, new: Signature) -> Differences:
-    """Compare what two results have kept of samples of one size. Clips of different lengths share only their first key
-    frame, so nothing else is compared."""
+    """Compare the signatures of two samples of the same size.
+
+    Clips of different lengths share only their first key frame, so then only that frame is compared.
+    """
     if len(reference) != len(new):
         reference, new = reference.first_frame, new.first_frame
     frames = key_frame_indices(len(new))
@@ -174,7 +188,7 @@ def _from_cells(
 
 
 def at_size_of(reference: np.ndarray, frame: np.ndarray) -> np.ndarray:
-    """A frame, resized to the size of its reference if it has another."""
+    """Return a frame at the size of its reference."""
     if frame.shape == reference.shape:
         return frame
     method = cv2.INTER_AREA if frame.size > reference.size else cv2.INTER_CUBIC
@@ -216,7 +230,7 @@ def _local_measures(reference: np.ndarray, new: np.ndarray) -> list[float]:
 
 
 def _tone(cells: np.ndarray) -> np.ndarray:
-    """A contiguous copy of the cells' tone, which OpenCV makes faster than numpy."""
+    """Return a contiguous copy of the cells' Y, Cr and Cb. OpenCV makes that copy faster than numpy does."""
     return cv2.merge([cells[..., LUMA], cells[..., RED], cells[..., BLUE]])
 
 
@@ -262,7 +276,8 @@ def _unexplained_tone(reference: np.ndarray, change: np.ndarray) -> np.ndarray:
 
 
 def _unexplained_detail(reference: np.ndarray, new: np.ndarray) -> np.ndarray:
-    """How far each cell's detail lies outside the range that the reference has nearby, float32 (rows, columns)."""
+    """Return how far each cell's detail lies outside the range that the reference has nearby, float32 (rows,
+    columns)."""
     lowest_nearby, highest_nearby = cv2.erode(reference, NEARBY), cv2.dilate(reference, NEARBY)
     explained = cv2.min(cv2.max(new, lowest_nearby), highest_nearby)
     return cv2.subtract(new, explained, dtype=cv2.CV_32F)
@@ -292,6 +307,7 @@ def _in_place(reference: np.ndarray, new: np.ndarray) -> list[float]:
 
 
 def _patterns(reference: np.ndarray, new: np.ndarray) -> dict[str, float]:
+    """Return how much more a new frame shows a grid of blocks, and a straight line, than its reference does."""
     before = neighbour_steps(cv2.cvtColor(reference, cv2.COLOR_RGB2GRAY))
     after = neighbour_steps(cv2.cvtColor(new, cv2.COLOR_RGB2GRAY))
     in_luma = longest_line(after) - longest_line(before)
@@ -303,15 +319,20 @@ def _patterns(reference: np.ndarray, new: np.ndarray) -> dict[str, float]:
 
 
 def _chroma_lines(frame: np.ndarray) -> np.ndarray:
-    """`line` of a frame's Cr and Cb (2,). They are halved first, since codecs keep them at half the size."""
+    """Return `longest_line` of a frame's Cr and Cb (2,). The frame is halved first, since codecs store both channels at
+    half the size."""
     halved = reduced(frame, max(1, min(frame.shape[:2]) // 2))
     _, *chroma = cv2.split(cv2.cvtColor(halved, cv2.COLOR_RGB2YCrCb))
     return np.array([longest_line(neighbour_steps(plane)) for plane in chroma])
 
 
 def _misplaced(reference: Sequence[np.ndarray], new: Sequence[np.ndarray]) -> list[float]:
-    """`Differences.misplaced`, from grey previews. One grey level is added to each distance, for clips that hardly
-    move."""
+    """Return, for some evenly spaced new frames, how much better they would fit at another time of the reference.
+
+    Both arguments are grey previews of all frames. A ratio is a frame's distance from the reference's frame at the same
+    time, divided by its distance from the closest frame of the reference. So it is 1 for a frame in the right place.
+    One grey level is added to each distance, for clips that hardly move.
+    """
     ratios = []
     for index in evenly(range(min(len(reference), len(new))), ORDER_FRAMES):
         distances = [1 + cv2.norm(new[index], preview, cv2.NORM_L1) / preview.size for preview in reference]

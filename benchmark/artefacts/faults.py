@@ -1,7 +1,15 @@
-"""The table of faults: all that pdmd can find wrong with a sample, by counting it in a model or by checking one pair.
+"""The table of faults: everything that pdmd can find wrong with a sample, with the words and the advice for it.
 
-To add a count, write its detector in detectors.py and add a row to FAULTS and TITLES. Gates files, the verdict and
-every format take it from there. Code tells faults apart by their rows, and never by their words.
+pdmd looks for faults in two ways, and some rows of the table serve both:
+
+- It counts the samples of a student that have a fault, and compares that count with the base model's. Most counts are
+  of artefacts, which a function in detectors.py finds. A gates file sets the rules by which a comparison passes, and
+  can allow or forbid each count.
+- It checks one pair: a new sample against its reference from the same seed (same_sample.py). There the user can accept
+  a fault with --allow.
+
+To add a count, write its detector in detectors.py, and add a row to FAULTS and TITLES. Gates files, the verdict and
+every report take it from there. Code tells faults apart by their rows, and never by their words.
 """
 
 from __future__ import annotations
@@ -16,13 +24,13 @@ from ..samples.black import is_black
 from . import detectors as find
 from .detectors import Detector, Samples, above, below
 
-#: The names that rules refer to. compare/judge/ counts these against a reference.
+#: Faults that other code refers to by name. These have rules in judging/, which count them against a reference.
 MISSING, DAMAGED, WRONG_START, DRIFTING, INFLATED = "missing", "damaged", "wrong_start", "drifting", "inflated"
-#: Artefacts that rules refer to.
+#: Artefacts that other code refers to by name. STATIC is pure noise, like the static of a television.
 BLANK, STATIC, SOFT, NOISY, BRIGHT = "blank", "static", "soft", "noisy", "bright"
 #: A sample with one of these artefacts is ruined: it no longer shows the others, or those of motion.
 TOTAL_FAILURES = BLANK, STATIC, "still"
-#: Faults of one pair that rules refer to.
+#: Faults of one pair that other code refers to by name.
 SIZE, LENGTH, SCENE, MIRRORED, SHIFTED, UNREADABLE = "size", "length", "scene", "mirrored", "shifted", "unreadable"
 REDRAWN = "redrawn"  # stands for a pair's other faults if redrawn objects explain them
 #: Nobody can see these artefacts in a clip that only drifts slowly.
@@ -36,28 +44,33 @@ FORMAT_ADVICE = "check the size, the number of frames and the frame rate"
 
 @dataclass(frozen=True)
 class Fault:
-    """Something that can be wrong with a sample. A fault that is counted in a model has these fields:
+    """Something that can be wrong with a sample. `name` is its key in FAULTS.
 
-    says             completes "5 of 20 clips ..."
-    diagnosis        what it says about a student (metrics/common/diagnoses.py), from which the advice follows
-    detector         finds it in items.csv; a fault without one is counted by a rule in compare/judge/
-    advice           what to do, in place of a diagnosis; more prompts would not decide such a count
-    opt_in           a gates file may be older than this count, so it only decides if the file's `forbid` names it
-    is_root_cause    it brings about other failures, so its advice comes first
-    is_catch_all     it is only named if no detector has a better name for the same samples
-    is_suspicion     it cannot fail, but holds up the verdict
-    is_from_training no cache or kernel causes it
+    These fields describe a fault that is counted among a model's samples:
 
-    A fault that same_sample.py or compare/same_seed/ finds in one pair has these:
+    says              completes the sentence "5 of 20 clips ..."; empty for a fault that is not counted
+    diagnosis         what the fault says about a student (metrics/common/diagnoses.py), from which the advice follows
+    detector          finds the fault in the samples' statistics; without a detector, a rule in judging/ counts it
+    advice            what to do, in place of a diagnosis; more prompts would not decide such a count
+    opt_in            the count only decides the verdict if the gates file names it in `forbid`, because that file may
+                      be older than the count
+    is_root_cause     the fault brings about other failures, so its advice comes first
+    is_catch_all      the fault is only named if no detector has a better name for the same samples
+    is_suspicion      the count cannot fail, but it holds up the verdict
+    is_from_training  no cache or kernel causes the fault
 
-    cause            its name in the JSON and for --allow, which several faults may share. An artefact has the cause
-                     under which a pair would show it
-    has_synonym      its name and its cause mean the same, so either works in a gates file and in --allow
-    rank             the order in which a pair's faults are named, since earlier ones bring about later ones
-    pair_advice      what to do
-    is_damage        a pair's line calls it "damaged"
-    may_be_intended  the advice also says how to accept it
-    can_be_allowed   --allow takes its cause
+    These fields describe a fault that same_sample.py or same_seed/ finds in one pair:
+
+    cause             the fault's name in the JSON and for --allow, which several faults may share. For an artefact, it
+                      is the cause under which a pair would show that artefact
+    has_synonym       `name` and `cause` mean the same, such as "soft" and "blur", so either works in a gates file and
+                      in --allow
+    rank              a pair's faults are named by rising rank, since earlier faults bring about later ones. With None,
+                      `same_sample.rank_of` chooses the rank
+    pair_advice       what to do about such a pair
+    is_damage         the line about the pair calls it "damaged"
+    may_be_intended   the advice also says how to accept the fault
+    can_be_allowed    --allow takes the fault's cause
     """
 
     name: str
@@ -80,7 +93,7 @@ class Fault:
 
 
 _ROWS = (
-    # Artefacts, the most serious first
+    # Artefacts, the most serious first. The first four arguments are `name`, `says`, `diagnosis` and `detector`.
     Fault(BLANK, "show nothing", UNSTABLE, Detector(find.blank, unambiguous=True, rare=True), cause=SCENE, rank=1),
     Fault(
         STATIC, "are pure noise", UNFINISHED, Detector(find.static, unambiguous=True, rare=True), cause=SCENE, rank=1
@@ -161,7 +174,7 @@ _ROWS = (
         cause="colour",
     ),
     Fault("pale", "have lost their colour", UNFINISHED, Detector(find.pale, paired=True), cause="colour"),
-    # Counts against a reference
+    # Faults that a rule in judging/ counts against a reference
     Fault(
         WRONG_START,
         "do not start from their input image",
@@ -226,7 +239,7 @@ _ROWS = (
         may_be_intended=False,
         can_be_allowed=False,
     ),
-    *(
+    *(  # a pair whose PSNR, SSIM or LPIPS is beyond the user's limit
         Fault(
             metric,
             cause=metric,
@@ -276,19 +289,19 @@ TITLES = {
 
 
 def detectors() -> dict[str, Detector]:
-    """The detector of each artefact, by the artefact's name."""
+    """Return the detector of each artefact, by the artefact's name."""
     return {name: fault.detector for name, fault in FAULTS.items() if fault.detector}
 
 
 def names_of_counts() -> dict[str, str]:
-    """The name of each count, by every name that a gates file may use for it."""
+    """Map every name that a gates file may use for a count to that count's name in FAULTS, such as "blur" to "soft"."""
     names = {name: name for name, fault in FAULTS.items() if fault.says}
     synonyms = {fault.cause: fault.name for fault in FAULTS.values() if fault.has_synonym}
     return names | synonyms
 
 
 def names_of_causes() -> dict[str, str]:
-    """Each cause that can be allowed in a pair, by every name that --allow takes for it."""
+    """Map every name that --allow takes to the cause that it allows in a pair, such as "soft" to "blur"."""
     names = {fault.cause: fault.cause for fault in FAULTS.values() if fault.cause and fault.can_be_allowed}
     synonyms = {fault.name: fault.cause for fault in FAULTS.values() if fault.has_synonym}
     return names | synonyms

@@ -1,7 +1,10 @@
-"""Statistics of a single frame: its tone, its texture, its structure, and lines that no camera makes.
+"""Computes the statistics of a single frame: its tone, its texture, its structure, and lines that no camera makes.
 
-They serve to detect artefacts (detectors.py), and to say how the tone has changed. If you change or add a statistic,
-raise STATISTICS_VERSION in scoring/cache.py.
+clip_statistics.py calls `frame_statistics` for a sample's first, middle and last frame, and the values are stored with
+the result. They serve to detect artefacts (detectors.py), and to say how a student's tone differs from its base
+model's. A grey level is one step of the 256 that a pixel can have.
+
+If you change or add a statistic, raise STATISTICS_VERSION in scoring/cache.py.
 """
 
 from __future__ import annotations
@@ -68,14 +71,17 @@ def frame_statistics(frame: np.ndarray) -> dict[str, float]:
 
 
 def reduced(picture: np.ndarray, side: int) -> np.ndarray:
-    """A picture, reduced by the whole factor that brings its short side closest to `side`."""
+    """Return a picture reduced by the whole factor that brings its short side closest to `side`."""
     factor = max(1, round(min(picture.shape[:2]) / side))
     rows, columns = (length // factor for length in picture.shape[:2])
     return cv2.resize(picture[: rows * factor, : columns * factor], (columns, rows), interpolation=cv2.INTER_AREA)
 
 
 def between_bars(frame: np.ndarray) -> tuple[slice, slice]:
-    """The rows and columns of a frame between its black bars; all of them if that is less than half of it."""
+    """Return the slices of rows and columns that cut off a frame's black bars.
+
+    If no more than half of the frame would remain, the slices keep the whole frame.
+    """
     step = max(1, min(frame.shape[:2]) // TONE_SAMPLES)
     lit_rows = np.flatnonzero(frame[:, ::step].reshape(len(frame), -1).max(axis=1) > BAR_LEVEL)
     lit_columns = np.flatnonzero(frame[::step].max(axis=0).max(axis=1) > BAR_LEVEL)
@@ -127,7 +133,7 @@ def _edge_hardness(grey: np.ndarray) -> float:
 
 
 def _block_means(picture: np.ndarray) -> np.ndarray:
-    """The means of a picture's blocks."""
+    """Return the mean of each block of a picture. A block has about BLOCK pixels a side."""
     rows, columns = (max(1, side // BLOCK) for side in picture.shape)
     cut = picture[: picture.shape[0] // rows * rows, : picture.shape[1] // columns * columns]
     bands = cut.reshape(rows, cut.shape[0] // rows, columns, -1).sum(axis=1)  # faster than both axes at once
@@ -135,13 +141,13 @@ def _block_means(picture: np.ndarray) -> np.ndarray:
 
 
 def structure(frame: np.ndarray) -> dict[str, float]:
-    """What tells a picture from noise of any grain. A frame that is too small for it has none of these statistics.
+    """Return the statistics that tell a picture from noise of any grain (noise.py). A tiny frame has none of them.
 
-    layout_correlation    that of distant points, across or down: about 0.5 in a photograph, and 0 in noise
-    step_ratio            the root mean square of the steps between pixels over their mean size: 1.25 in Gaussian
+    layout_correlation    the correlation of distant points, across or down: about 0.5 in a photograph, and 0 in noise
+    step_ratio            the root mean square of the steps between pixels, divided by their mean size: 1.25 in Gaussian
                           noise, and about 1.8 in a photograph, which has calm areas and outlines
-    channel_independence  the shortest axis of those steps in RGB over the longest: 1 in coloured noise, and about 0.1
-                          in a photograph, where light and shade change all channels together
+    channel_independence  the shortest axis of those steps in RGB, divided by the longest: 1 in coloured noise, and
+                          about 0.1 in a photograph, where light and shade change all channels together
     """
     picture = reduced(frame, STRUCTURE_SIDE).astype(np.float32)
     distance = min(picture.shape[:2]) // LAYOUT_PARTS
@@ -216,7 +222,8 @@ def neighbour_steps(grey: np.ndarray) -> list[np.ndarray]:
 
 
 def _column_sums(picture: np.ndarray) -> np.ndarray:
-    return picture.sum(axis=0, dtype=np.uint16).astype(np.float32)  # there are fewer than 2 * SCAN_LINES small values
+    """Return the sum of each column. 16 bits are enough, since a column has fewer than 2 * SCAN_LINES small values."""
+    return picture.sum(axis=0, dtype=np.uint16).astype(np.float32)
 
 
 def grid_strength(steps: Sequence[np.ndarray]) -> float:

@@ -1,8 +1,10 @@
-"""Noise of any grain. A latent model that fails draws blobs of 8 or 16 pixels, which single pixels do not show.
+"""Tells noise of any grain from a picture. detectors.py and differences.py use it to find samples that are only noise.
 
-Such noise has neither a layout nor outlines, and its colours are often random. Gravel and foliage come close to that,
-so a sample only counts as noise if its partner clearly shows a picture. Grey blobs are missed if fewer than about 16
-of them span the short side.
+A latent model that fails draws blobs of 8 or 16 pixels, which a measure of single pixels does not show. Such noise has
+neither a layout nor outlines, and its colours are often random. `picture_score` combines these three signs.
+
+Gravel and foliage come close to noise. So a sample only counts as noise if its partner, the other model's sample for
+the same prompt, clearly shows a picture. Grey blobs are missed if fewer than about 16 of them span the short side.
 """
 
 from __future__ import annotations
@@ -23,8 +25,11 @@ MAX_NOISE_SCORE, MIN_PICTURE_SCORE = 0.12, 0.35
 
 
 def picture_score(statistic: Callable[[str], Any]) -> np.ndarray:
-    """How far samples are from noise: about 0 for grey noise, less for coloured noise, and about 1 for a photograph.
-    `statistic` returns the values of a name in `structure`, with NaN where there is none."""
+    """Return how far samples are from noise: about 0 for grey noise, less for coloured noise, about 1 for a photograph.
+
+    `statistic(name)` returns a statistic of `frame_statistics.structure`, for one sample or as an array for many. It
+    returns NaN for a sample without that statistic, whose score is then NaN too.
+    """
     layout = abs(statistic("layout_correlation"))  # it is negative in a regular pattern
     outlines = np.maximum(statistic("step_ratio") - GAUSSIAN_STEP_RATIO, 0)  # a blank picture has no steps
     hard_outlines = np.maximum(statistic("step_ratio") - MAX_NOISE_STEP_RATIO, 0)  # confetti has random colours too
@@ -37,7 +42,10 @@ def is_noise(score: np.ndarray, partner_score: np.ndarray) -> np.ndarray:
 
 
 def layout_of_thumbnail(thumbnail: np.ndarray) -> float:
-    """The mean correlation of neighbours in a square thumbnail (pixels,) of mean 0 and length 1."""
+    """Return the mean correlation of neighbouring pixels in a square thumbnail (pixels,) of mean 0 and length 1.
+
+    It stands in for the `picture_score` of a sample from an older result, which lacks the statistics of structure.
+    """
     square = thumbnail.reshape(math.isqrt(len(thumbnail)), -1)
     down = square[1:] * square[:-1]
     across = square[:, 1:] * square[:, :-1]
@@ -46,7 +54,7 @@ def layout_of_thumbnail(thumbnail: np.ndarray) -> float:
 
 
 def has_become_noise(reference: np.ndarray, new: np.ndarray) -> bool:
-    """Whether a new frame is noise, and its reference a picture. Both are uint8 (H, W, 3)."""
+    """Return whether a new frame is noise while its reference shows a picture. Both frames are uint8 (H, W, 3)."""
     score = _score_of_frame(new)
     if score < MAX_NOISE_SCORE:  # only then does the reference need to be measured
         return bool(is_noise(score, _score_of_frame(reference)))

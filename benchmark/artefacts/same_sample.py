@@ -1,15 +1,19 @@
-"""The rule that says whether a new sample is still its reference, which came from the same seed.
+"""Decides whether a new sample still matches its reference, which came from the same seed.
 
-Another kernel or precision makes a sample drift: things move a little, and details are redrawn. Drift keeps
+This is the rule behind `--same-seed`. differences.py measures how the two samples differ, and `damage_of` holds each
+difference against its limit. A difference divided by its limit is called its excess, and an excess above 1 fails.
+
+Another kernel or precision makes a sample drift: things move a little, and details are drawn differently ("redrawn").
+Drift is harmless, and keeps
 
 1. the scene, and where it lies in the frame;
 2. the amounts of light, colour and detail in each frame, and on whatever stays in place;
 3. in each region, colours and detail that the reference has nearby;
 4. the pace and the order of the frames; and it grows gradually.
 
-Whatever breaks one of these fails, whichever bug has caused it. Each difference (differences.py) is divided by its
-limit, and a quotient above 1 fails. "Drift reaches" below means the worst of the 62 harmless tuning pairs in
-reports/pairs. A failure is called damage, unless redrawn objects explain it.
+Whatever breaks one of these four rules fails, whichever bug has caused it. A failure is called damage, unless redrawn
+objects explain it. In the comments on the limits, "drift reaches" gives the worst value among the 62 harmless pairs in
+reports/pairs, with which the limits were tuned.
 """
 
 from __future__ import annotations
@@ -26,10 +30,10 @@ from .differences import Differences
 from .faults import BLANK, FAULTS, LENGTH, MIRRORED, NOISY, SCENE, SHIFTED, SIZE, SOFT, STATIC, Fault
 from .signature import MEAN_COLOUR, STEP, key_frame_indices
 
-CERTAIN = 100.0  # the quotient of a difference that has no degrees, such as another size
+CERTAIN = 100.0  # the excess of a difference that has no degrees, such as another size
 
 # 1. The scene
-MAX_REDRAWN = 0.45  # drift reaches 0.2, and other scenes begin at 0.75
+MAX_REDRAWN = 0.45  # share of the scene; drift reaches 0.2, and other scenes begin at 0.75
 #: The samples of a network with random weights share much structure, whatever their seed. So a scene is another one too
 #: if it is redrawn a little and lies far from its reference. Drift reaches 13 grey levels, and such seeds begin at 16.
 SLIGHTLY_REDRAWN, MAX_REARRANGED = 0.1, 15.0
@@ -52,7 +56,7 @@ MAX_GRID, MAX_LINE = 1.0, 0.45  # JPEG at quality 90 reaches 0.4, and a redrawn 
 SLACK = 1.5
 # 3. Regions
 MAX_REGION_TONE, MAX_REGION_DETAIL = 1.4, 1.1  # drift reaches 1.0 and 0.65, and a black tile has a tone of 1.7
-#: A region that differs in less than half of a clip may reach this multiple of these limits, plus the clip's median. A
+#: If a region differs in less than half of a clip, its excess may reach this value plus the clip's median excess. A
 #: limb that moves differently reaches 1.8.
 BRIEF_REGION = 2.2
 # 4. Time
@@ -63,16 +67,22 @@ MAX_FLASH = 3.0  # grey levels by which a channel's mean jumps; drift reaches 1.
 MAX_SUDDEN, DISTANCE_FLOOR = 0.9, 2.0  # doublings of the distance in one step; drift reaches 0.35
 MAX_MISPLACED = 1.6  # in a quarter of the frames; drift reaches 1.05
 
-#: What redrawn objects bring about, and up to which multiple of its limit. Clean redraws reach 1.7, and 2.2 with a
-#: lighter wall. The black tiles of the tuning pairs begin at 1.9.
+#: The faults that redrawn objects can bring about, each with the largest excess that they explain. Clean redraws reach
+#: 1.7, and 2.2 with a lighter wall. The black tiles of the tuning pairs begin at 1.9.
 REDRAWING_REACHES = {SHIFTED: 1.8, "warp": 1.8, "region": 1.8, "shading": 1.8, "brightness": 2.5, "contrast": 1.8}
 
 
 @dataclass(frozen=True)
 class Damage:
-    """One way in which a sample differs. `excess` is the difference over its limit. `frames` are those above the limit,
-    and are empty if the whole sample is meant. Frames count from 0. `place` is the middle of a
-    damaged region, as shares of the width and the height."""
+    """The outcome of one check of a sample. It only means damage if it `fails`.
+
+    fault        what is wrong if the check fails, as a row of faults.py
+    words        how to say that to the user, such as "too dark"
+    excess       the difference divided by its limit
+    frames       the frames above the limit, counted from 0; empty for a check of the whole sample
+    worst_frame  the frame with the largest excess; None for a check of the whole sample
+    place        for the check of regions, the middle of the worst region, as shares of the width and the height
+    """
 
     fault: Fault
     words: str
@@ -92,8 +102,11 @@ class Damage:
 
 @dataclass(frozen=True)
 class _Check:
-    """A difference over its limit, in each of these `frames`, or as one value for the whole sample. `fault` is
-    a name in FAULTS."""
+    """A difference divided by its limit, before the tolerance is applied. The fields are those of `Damage`.
+
+    `fault` is a name in FAULTS. `excess` is either one value for the whole sample, or an array with a value for each of
+    the `frames`.
+    """
 
     fault: str
     words: str
@@ -120,14 +133,17 @@ def damage_of(differences: Differences, tolerance: float = 1.0) -> list[Damage]:
 
 
 def rank_of(damage: Damage) -> int:
-    """A fault without a rank of its own is the more telling if it names its frames."""
+    """Return the rank by which failures are sorted; the lowest is named first.
+
+    Among the faults that have no rank in FAULTS, a failure that names its frames tells more, and so comes earlier.
+    """
     if damage.fault.rank is not None:
         return damage.fault.rank
     return 3 if damage.frames else 4
 
 
 def redrawn(alignments: Sequence[Alignment]) -> float:
-    """How much of the scene was redrawn, from 0 to about 1. What has only moved does not count."""
+    """Return how much of the scene was redrawn, from 0 to about 1. A scene that has only moved is not redrawn."""
     similarities = []
     for alignment in alignments:
         has_only_moved = alignment.aligned > MIN_ALIGNED or alignment.flip
@@ -136,7 +152,10 @@ def redrawn(alignments: Sequence[Alignment]) -> float:
 
 
 def is_clean_redraw(differences: Differences, failed: Sequence[Damage], tolerance: float) -> bool:
-    """Whether redrawn objects explain all that has `failed` at this `tolerance`. That changes only a failure's name."""
+    """Return whether redrawn objects explain all checks that have `failed` at this `tolerance`.
+
+    The pair fails either way. The answer only decides whether it is called redrawn or damaged.
+    """
     similarity = median([alignment.similarity for alignment in differences.alignments])
     if not failed or similarity > CLOSE:
         return False
@@ -220,7 +239,10 @@ def _geometry_checks(differences: Differences) -> Iterator[_Check]:
 
 
 def _scene_excess(share: float) -> float:
-    """A redrawn share over its limit. Both are odds, so that a high tolerance still tells unrelated scenes apart."""
+    """Return the excess of a scene of which this share was redrawn.
+
+    The share and its limit are both turned into odds, so that even a high tolerance still tells unrelated scenes apart.
+    """
     odds = share / max(1 - share, 1 / CERTAIN)
     return odds * (1 - MAX_REDRAWN) / MAX_REDRAWN
 
@@ -253,6 +275,7 @@ def _name_of_luma_change(brightness: float, contrast: float) -> tuple[str, str]:
 
 
 def _in_place_checks(differences: Differences) -> Iterator[_Check]:
+    """Check that whatever stays in place keeps its light, its colour and its detail (rule 2)."""
     values = differences.in_place
     yield _Check("shading", "uneven brightness, in tiles or patches", values["shading"] / MAX_SHADING)
     yield _Check("colour", "blotches or fringes of colour", values["blotches"] / MAX_BLOTCHES)

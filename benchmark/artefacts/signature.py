@@ -1,4 +1,9 @@
-"""What a result keeps of a sample, so that it can be held against its partner even if its file is gone."""
+"""A signature is what a result keeps of a sample, so that the sample can be compared even after its file is gone.
+
+It has two parts. The key frames, which are the first, the middle and the last frame, are kept as coarse grids of cells
+(cells.py). Every frame adds four numbers to a timeline. clip_statistics.py makes a signature while a sample is scored,
+and differences.py compares the signatures of two samples from the same seed.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +24,10 @@ MEAN_COLOUR, STEP = slice(0, 3), 3
 
 
 class Timeline:
-    """Follows a clip frame by frame, at almost no cost."""
+    """Records the mean colour of each frame of a clip, and how much the frame differs from the frame before.
+
+    Both are measured in a tiny preview of the frame, so they cost almost nothing.
+    """
 
     def __init__(self) -> None:
         self.rows: list[tuple[float, ...]] = []
@@ -40,13 +48,18 @@ class Timeline:
         return preview
 
     def values(self) -> np.ndarray:
-        """Each frame's mean red, green and blue, and its step from the frame before: (frames, 4) in grey levels."""
+        """Return float32 (frames, 4) in grey levels: each frame's mean red, green and blue, and its step, which is its
+        mean difference from the frame before."""
         return np.array(self.rows, np.float32)
 
 
 @dataclass(frozen=True)
 class Signature:
-    """The `cells` of a sample's key frames, uint8 (key frames, rows, columns, CHANNELS), and its `timeline`."""
+    """What a result keeps of one sample. Its length is the sample's number of frames.
+
+    cells     the cells of the key frames, uint8 (key frames, rows, columns, CHANNELS)
+    timeline  the result of `Timeline.values`, float32 (frames, 4)
+    """
 
     cells: np.ndarray
     timeline: np.ndarray
@@ -56,16 +69,18 @@ class Signature:
 
     @property
     def first_frame(self) -> Signature:
+        """The signature that the first frame would have as an image."""
         return Signature(self.cells[:1], self.timeline[:1])
 
     def as_text(self) -> str:
+        """Return the signature in base64: the HEADER, then the timeline, and then the cells channel by channel."""
         header = np.array([len(self), *self.cells.shape[:3]], HEADER.base)
         planes = np.moveaxis(self.cells, -1, 1)  # they compress better than whole cells
         return base64.b64encode(header.tobytes() + self.timeline.astype("<f4").tobytes() + planes.tobytes()).decode()
 
     @staticmethod
     def from_bytes(content: bytes) -> Signature:
-        """The inverse of `as_text`, once base64 is decoded. Raises ValueError for anything else."""
+        """Read what `as_text` wrote, after its base64 has been decoded. Raises ValueError for any other content."""
         length, key_frames, rows, columns = np.frombuffer(content, HEADER, 1)[0].tolist()
         timeline = np.frombuffer(content, "<f4", 4 * length, HEADER.itemsize).reshape(length, 4)
         planes = np.frombuffer(content, np.uint8, offset=HEADER.itemsize + timeline.nbytes)
@@ -75,5 +90,5 @@ class Signature:
 
 
 def key_frame_indices(length: int) -> list[int]:
-    """The first, the middle and the last frame of a clip, each once."""
+    """Return the indices of a clip's first, middle and last frame, each once: [0, 4, 8] for 9 frames, and [0] for 1."""
     return sorted({0, round((length - 1) / 2), length - 1})

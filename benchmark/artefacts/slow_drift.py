@@ -1,4 +1,11 @@
-"""Slow drift: a still shot that moves too slowly for anybody to see. Its loss is not a loss of motion."""
+"""Recognises slow drift: a still shot that moves too slowly for anybody to see.
+
+A student that loses such drift has not lost any motion, so comparisons must not count it as frozen.
+
+The functions read a clip's row of items.csv, the table with a row for each sample. They use the clip's mean optical
+flow, and the `pair_scores` of metrics/dynamic_degree.py. A pair's score is how many pixels the fastest 5 % of the
+picture move between two frames that are `interval` frames apart.
+"""
 
 from __future__ import annotations
 
@@ -19,6 +26,14 @@ MAX_DRIFT = 0.05
 
 @dataclass(frozen=True)
 class _Motion:
+    """What the optical flow says about one clip.
+
+    flow        the mean flow, in pixels a frame
+    is_slow     neither the mean flow nor the fastest pixels are fast enough to be seen
+    is_spread   the motion fills the frame, and is not that of a small object
+    drifts_far  over the whole clip, the motion adds up to a visible pan
+    """
+
     flow: float
     is_slow: bool
     is_spread: bool
@@ -26,7 +41,7 @@ class _Motion:
 
 
 def only_drift_slowly(row: Mapping[str, str], partner: Mapping[str, str]) -> bool:
-    """Whether one of two clips drifts slowly, and the other moves even less. The rows are those of items.csv."""
+    """Return whether the faster of two clips only drifts slowly, so that neither clip has motion that anybody sees."""
     first, second = _motion(row), _motion(partner)
     if first is None or second is None:
         return False
@@ -35,7 +50,8 @@ def only_drift_slowly(row: Mapping[str, str], partner: Mapping[str, str]) -> boo
 
 
 def moves_visibly(row: Mapping[str, str]) -> bool:
-    """Whether a clip's motion is visible even if its mean flow is low: a small object moves, or a slow pan goes far."""
+    """Return whether a clip's motion is visible even if its mean flow is low. That is so if a small object moves, or if
+    a slow pan goes far."""
     motion = _motion(row)
     if motion is None:
         return False
