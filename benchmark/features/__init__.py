@@ -15,8 +15,7 @@ weights_file.py    reads a file of weights
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
-from functools import partial
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from pkgutil import resolve_name
 from typing import Any
@@ -27,9 +26,11 @@ from . import weights
 def load(name: str, paths: Mapping[str, Path], device: str = "cpu", fetch: bool = False) -> Any:
     """One of the networks in weights.SOURCES, on a device; None if its weights are neither in `paths` nor cached. With
     `fetch`, they are downloaded. Raises UserError for bad weights."""
-    if path := weights.find(name, paths, fetch):
-        return resolve_name(f"{__name__}.{weights.SOURCES[name].network}")(path, device)  # slow to import
-    return None
+    path = weights.find(name, paths, fetch)
+    if not path:
+        return None
+    network_class = resolve_name(f"{__name__}.{weights.SOURCES[name].network}")  # slow to import, so it waits until now
+    return network_class(path, device)
 
 
 def load_shipped(names: Collection[str | None], device: str) -> dict[str, Any]:
@@ -37,5 +38,9 @@ def load_shipped(names: Collection[str | None], device: str) -> dict[str, Any]:
     from .ocr import Ocr
     from .sprites import SpritesEncoder
 
-    shipped: dict[str, Callable[[], Any]] = {"ocr": Ocr, "sprites": partial(SpritesEncoder, device)}
-    return {name: make() for name, make in shipped.items() if name in names}
+    networks: dict[str, Any] = {}
+    if "ocr" in names:
+        networks["ocr"] = Ocr()
+    if "sprites" in names:
+        networks["sprites"] = SpritesEncoder(device)
+    return networks

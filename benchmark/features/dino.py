@@ -27,7 +27,8 @@ if TYPE_CHECKING:
 
 #: Raise the version with every change to `preprocess`.
 PREPROCESSING = "prep-1: whole frame to {0}x{0}, bilinear, antialiased"
-SIDE2, SIDE3 = 224, 256  # pixels; for DINOv3 as in Meta's README
+SIDE2 = 224  # pixels a side of DINOv2's input
+SIDE3 = 256  # pixels a side of DINOv3's input, as in Meta's README
 MEAN, STD = (0.485, 0.456, 0.406), (0.229, 0.224, 0.225)  # ImageNet's
 BATCH = 8  # images
 POSITIONS = "embeddings.position_embeddings"  # their shape tells the sizes of DINOv2 apart
@@ -139,7 +140,7 @@ class Dinov3(Network):
         self.net = net.to(device)
 
     def label(self, height: int, width: int) -> str:
-        training = "LVD-1689M" if self._released() else f"weights {self.digest[:8]}"
+        training = "LVD-1689M" if self._has_released_weights() else f"weights {self.digest[:8]}"
         return f"DINOv3 ViT-{self.size[0].upper()}/16 {training}, CLS token, {PREPROCESSING.format(SIDE3)}"
 
     def provenance(self) -> dict[str, Any]:
@@ -149,7 +150,7 @@ class Dinov3(Network):
     def try_on(self, frames: np.ndarray) -> None:
         self.embed(frames)
 
-    def _released(self) -> bool:
+    def _has_released_weights(self) -> bool:
         return RELEASED.get(self.digest[:8]) == self.size
 
     def embed(self, images: np.ndarray) -> np.ndarray:
@@ -163,13 +164,11 @@ class Dinov3(Network):
 
 
 def to_timm(tensors: Mapping[str, torch.Tensor]) -> dict[str, torch.Tensor]:
-    """A state dict of DINOv3 in any of the three formats, renamed to timm's names, float32.
+    """Convert a state dict of DINOv3 from Meta's, transformers' or timm's format to timm's, in float32.
 
-    Keys have no bias: Meta's file masks it. Biases of queries and values are optional. In the released weights they are
-    zero, and timm's files leave them out.
+    timm has one weight for the attention's queries, keys and values together, but separate biases for the queries and
+    the values. Those biases are optional: they are zero in the released weights, and timm's files leave them out.
     """
-    import torch
-
     state: dict[str, torch.Tensor] = {}
     for name, tensor in tensors.items():
         if _UNUSED.search(name):
@@ -177,16 +176,31 @@ def to_timm(tensors: Mapping[str, torch.Tensor]) -> dict[str, torch.Tensor]:
         for pattern, replacement in _RENAMES:
             name = re.sub(pattern, replacement, name)
         state[name] = tensor.float()
-    for name in [name for name in state if name.endswith("attn.qkv.bias")]:
-        q, _, v = state.pop(name).chunk(3)
-        state[name.replace("qkv.bias", "q_bias")], state[name.replace("qkv.bias", "v_bias")] = q, v
-    for name in [name for name in state if name.endswith("attn.q_proj.weight")]:
-        block = name.removesuffix("q_proj.weight")
+    _split_joint_biases(state)
+    _join_projections(state)
+    return state
+
+
+def _split_joint_biases(state: dict[str, torch.Tensor]) -> None:
+    """Replace each joint bias of Meta's format by the biases of queries and values. Meta's file masks the keys'
+    bias."""
+    joint_biases = [name for name in state if name.endswith("attn.qkv.bias")]
+    for name in joint_biases:
+        query_bias, _, value_bias = state.pop(name).chunk(3)
+        state[name.replace("qkv.bias", "q_bias")] = query_bias
+        state[name.replace("qkv.bias", "v_bias")] = value_bias
+
+
+def _join_projections(state: dict[str, torch.Tensor]) -> None:
+    """Replace the three projections of transformers' format by one weight in each block, and rename their biases."""
+    import torch
+
+    blocks = [name.removesuffix("q_proj.weight") for name in state if name.endswith("attn.q_proj.weight")]
+    for block in blocks:
         state[block + "qkv.weight"] = torch.cat([state.pop(f"{block}{part}_proj.weight") for part in "qkv"])
         for part in "qv":
             if f"{block}{part}_proj.bias" in state:
                 state[f"{block}{part}_bias"] = state.pop(f"{block}{part}_proj.bias")
-    return state
 
 
 def load_dinov3(state: Mapping[str, torch.Tensor]) -> tuple[torch.nn.Module, str]:
@@ -199,10 +213,12 @@ def load_dinov3(state: Mapping[str, torch.Tensor]) -> tuple[torch.nn.Module, str
     if (width, depth) not in SIZES:
         raise ValueError(f"{depth} blocks of width {width} are not a ViT-S, B or L")
     size = SIZES[width, depth]
-    name = f"vit_{size}_patch16_dinov3" + ("_qkvb" if "blocks.0.attn.q_bias" in state else "")
+    model_name = f"vit_{size}_patch16_dinov3"
+    if "blocks.0.attn.q_bias" in state:
+        model_name += "_qkvb"  # timm's variant with biases in its attention
     with torch.device("meta"):
-        check(state, timm.create_model(name, num_classes=0, global_pool="token").state_dict())
+        check(state, timm.create_model(model_name, num_classes=0, global_pool="token").state_dict())
     with torch.random.fork_rng(devices=[]):  # timm draws random weights, which are replaced below
-        net = timm.create_model(name, num_classes=0, global_pool="token")
+        net = timm.create_model(model_name, num_classes=0, global_pool="token")
     net.load_state_dict(state)
     return net.eval().requires_grad_(False), size

@@ -19,13 +19,15 @@ from ..metrics.common.inputs import PairFlow
 from .estimators import MIN_SIDE, Estimator, FlowEstimator, upscale, upscale_factor, upscale_label, warp, with_size
 
 PATCH_SIZE, PATCH_STRIDE = 8, 5  # pixels
-#: Of dis-1.
+
+# The settings of dis-1
 NOISE_FLOOR = 0.5  # of 255 levels: the effect of rounding to 8 bits
-AGREEMENT = 0.5  # share of the flow's length
+AGREEMENT = 0.5  # the backward flow must reverse a flow to within this share of its length
 MAJORITY = 5  # of 3 x 3 pixels
 LUMA = np.array([0.299, 0.587, 0.114], np.float32)  # Rec. 601
-#: Of dis-2.
-SIZE = 240  # pixels: the short side is less
+
+# The settings of dis-2. The "error of moving" is the squared difference of two frames once the flow is undone.
+SIZE = 240  # pixels: frames are halved until their short side is less
 WINDOW = 3  # pixels a side: where the squared errors of moving and of standing still are compared
 ERROR_RATIO = 1.2  # how much smaller the error of moving has to be. With 2, half of a slow motion is lost
 ROUNDING = 0.5  # squared grey levels: the error of moving that is always allowed
@@ -35,7 +37,8 @@ COMPRESSION = 1  # squared grey levels: the error of moving in a clip without gr
 FLAT_GRAIN = 16  # times the grain: a region with a smaller mean squared slope is flat, and its flow is unknown
 SLACK = 2  # times the grain: by how much the error of moving may be larger on such a region
 EPSILON = 1e-3  # keeps a division finite
-#: Of dis-3.
+
+# The settings of dis-3
 SMALLEST_SIDE = 12  # pixels: OpenCV refuses smaller frames
 UNEXPLAINED = 0.5  # the largest share of the squared change that a flow may leave. On noise, DIS leaves 0.6 to 0.7
 
@@ -58,7 +61,9 @@ class Dis(Estimator):
     suffix = "_dis"
 
     def label(self, height: int, width: int) -> str:
-        return Dis1().label(height, width) if min(height, width) < MIN_SIDE else "OpenCV DIS at a small size (dis-2)"
+        if min(height, width) < MIN_SIDE:
+            return Dis1().label(height, width)
+        return "OpenCV DIS at a small size (dis-2)"
 
     def provenance(self) -> dict[str, Any]:
         return {
@@ -78,30 +83,40 @@ class Dis(Estimator):
         }
 
     def pairs(self, frames: Iterable[np.ndarray], interval: int = 1) -> Iterator[PairFlow]:
-        """The flow between consecutive frames, and between every `interval`-th frame. The flow over several frames
-        follows each point through the flows between them."""
+        """Yield the flow between consecutive frames, and between every `interval`-th frame.
+
+        The flow over several frames is not estimated anew. Each point is followed through the flows between them.
+        """
         height, width, frames = with_size(frames)
         if min(height, width) < MIN_SIDE:
             yield from Dis1().pairs(frames, interval)
             return
-        dis = inverse_search()
+        dis = create_dis()
         before: np.ndarray | None = None
-        path: np.ndarray | None = None
+        accumulated: np.ndarray | None = None  # the flow since the last interval-th frame
         for number, frame in enumerate(frames):
             after = halved(cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY))
             if before is not None:
-                step = supported(dis.calc(before, after, None), before, after)
-                path = step if path is None else path + warp(step, path, cv2.INTER_LINEAR)
-                scale = np.divide(frame.shape[1::-1], after.shape[::-1], dtype=np.float32)  # in pixels of the frame
-                scale = np.tile(scale, (after.shape[1], 1))  # NumPy is slow on short last axes
+                step = corrected_flow(dis.calc(before, after, None), before, after)
+                if accumulated is None:
+                    accumulated = step
+                else:
+                    accumulated = accumulated + warp(step, accumulated, cv2.INTER_LINEAR)
+                scale = _scale_to_frame(frame, after)
                 flow = step * scale
                 yield PairFlow(flow, flow)
                 if number % interval == 0:
                     if interval > 1:
-                        flow = path * scale
+                        flow = accumulated * scale
                         yield PairFlow(flow, flow, interval)
-                    path = None
+                    accumulated = None
             before = after
+
+
+def _scale_to_frame(frame: np.ndarray, small: np.ndarray) -> np.ndarray:
+    """Return the factors (w, 2) that convert a flow from pixels of a `small` picture (h, w) to pixels of its frame."""
+    x_and_y = np.divide(frame.shape[1::-1], small.shape[::-1], dtype=np.float32)
+    return np.tile(x_and_y, (small.shape[1], 1))  # NumPy is slow on short last axes
 
 
 def halved(grey: np.ndarray) -> np.ndarray:
@@ -111,30 +126,41 @@ def halved(grey: np.ndarray) -> np.ndarray:
     return grey
 
 
-def supported(flow: np.ndarray, before: np.ndarray, after: np.ndarray) -> np.ndarray:
-    """Correct the flow (H, W, 2) between two pictures: flat regions get the flow of their surroundings, and flow that
-    explains the picture no better than standing still becomes zero."""
+def corrected_flow(flow: np.ndarray, before: np.ndarray, after: np.ndarray) -> np.ndarray:
+    """Return the flow (H, W, 2) between two grey pictures, after steps 3 and 4 of `Dis`."""
     start, end = before.astype(np.float32), after.astype(np.float32)
-    still = squared(end - start, WINDOW)
-    residual = difference(flow, start, end)
-    grain_error = squared(
-        residual - cv2.blur(residual, (WINDOW, WINDOW)), WINDOW
-    )  # without flicker, which is smoother than grain
-    noisy = (
-        2 * np.count_nonzero(grain_error > COMPRESSION) >= grain_error.size
-    )  # else the median is less, and takes time
-    grain = max(0.0, median(grain_error) - COMPRESSION) if noisy else 0.0
-    across, down = (squared(cv2.Scharr(start, -1, x, 1 - x, scale=1 / 32), SLOPE_WINDOW) for x in (1, 0))
-    slope = across + down
-    below_grain = slope < FLAT_GRAIN * grain
-    known = ~below_grain & ((slope > FLAT) | (magnitude(flow) < 1))
-    if not known.all():
-        flow = filled(flow, known)
-        residual = difference(flow, start, end)
-    allowed = still + ROUNDING
+    residual = residual_after(flow, start, end)
+    grain = _grain(residual)
+
+    # Give flat regions the flow of their surroundings.
+    slope = _squared_slope(start)
+    is_flatter_than_grain = slope < FLAT_GRAIN * grain
+    is_known = ~is_flatter_than_grain & ((slope > FLAT) | (magnitude(flow) < 1))
+    if not is_known.all():
+        flow = filled(flow, is_known)
+        residual = residual_after(flow, start, end)
+
+    # Keep the flow only where it explains the picture better than standing still.
+    allowed_error = mean_square(end - start, WINDOW) + ROUNDING
     if grain:
-        allowed = allowed + SLACK * grain * below_grain
-    return flow * two_channels(ERROR_RATIO * squared(residual, WINDOW) <= allowed)
+        allowed_error = allowed_error + SLACK * grain * is_flatter_than_grain
+    return flow * two_channels(ERROR_RATIO * mean_square(residual, WINDOW) <= allowed_error)
+
+
+def _grain(residual: np.ndarray) -> float:
+    """Return a clip's grain in squared grey levels: the median error of moving, beyond what compression causes."""
+    without_flicker = residual - cv2.blur(residual, (WINDOW, WINDOW))  # flicker is smoother than grain
+    error = mean_square(without_flicker, WINDOW)
+    if 2 * np.count_nonzero(error > COMPRESSION) < error.size:  # this shows a low median without a slow sort
+        return 0.0
+    return max(0.0, median(error) - COMPRESSION)
+
+
+def _squared_slope(picture: np.ndarray) -> np.ndarray:
+    """Return the mean squared slope of a picture around each pixel (H, W). It is near 0 in flat regions."""
+    across = mean_square(cv2.Scharr(picture, -1, 1, 0, scale=1 / 32), SLOPE_WINDOW)
+    down = mean_square(cv2.Scharr(picture, -1, 0, 1, scale=1 / 32), SLOPE_WINDOW)
+    return across + down
 
 
 def two_channels(share: np.ndarray) -> np.ndarray:
@@ -148,26 +174,31 @@ def median(picture: np.ndarray) -> float:
     return float(ordered[(count - 1) // 2 : count // 2 + 1].mean())
 
 
-def difference(flow: np.ndarray, start: np.ndarray, end: np.ndarray) -> np.ndarray:
+def residual_after(flow: np.ndarray, start: np.ndarray, end: np.ndarray) -> np.ndarray:
     """By how many grey levels the end differs from the start if every point moves with the flow (H, W, 2)."""
     return warp(end, flow, cv2.INTER_CUBIC) - start
 
 
-def squared(picture: np.ndarray, window: int) -> np.ndarray:
+def mean_square(picture: np.ndarray, window: int) -> np.ndarray:
     """The mean square around each point, in a window of this many pixels a side."""
     return cv2.blur(picture**2, (window, window))
 
 
-def filled(flow: np.ndarray, known: np.ndarray) -> np.ndarray:
-    """The flow (H, W, 2), interpolated where it is not `known`: by the push-pull algorithm of Gortler et al. (The
-    Lumigraph, 1996), from ever smaller pictures."""
-    shares: list[Any] = [known.astype(np.float32)]
-    sums: list[Any] = [flow * two_channels(known)]
+def filled(flow: np.ndarray, is_known: np.ndarray) -> np.ndarray:
+    """Return the flow (H, W, 2), interpolated from its surroundings wherever it is not known.
+
+    This is the push-pull algorithm of Gortler et al. (The Lumigraph, 1996).
+    """
+    # Build a pyramid of ever smaller pictures: the share of known pixels, and the flow weighted by that share.
+    shares: list[Any] = [is_known.astype(np.float32)]
+    weighted_flows: list[Any] = [flow * two_channels(is_known)]
     while min(shares[-1].shape) > 4:
         shares.append(cv2.pyrDown(shares[-1]))
-        sums.append(cv2.pyrDown(sums[-1]))
-    estimate = sums[-1] / two_channels(np.maximum(shares[-1], EPSILON))
-    for share, weighted_flow in zip(shares[-2::-1], sums[-2::-1], strict=True):
+        weighted_flows.append(cv2.pyrDown(weighted_flows[-1]))
+
+    # Go back from the smallest picture. On each level, the coarser estimate fills the share that is unknown.
+    estimate = weighted_flows.pop() / two_channels(np.maximum(shares.pop(), EPSILON))
+    for share, weighted_flow in zip(reversed(shares), reversed(weighted_flows), strict=True):
         estimate = cv2.resize(estimate, share.shape[::-1], interpolation=cv2.INTER_LINEAR)
         estimate *= two_channels(1 - share)
         estimate += weighted_flow
@@ -220,9 +251,9 @@ class Dis1(Estimator):
         }
 
     def pairs(self, frames: Iterable[np.ndarray], interval: int = 1) -> Iterator[PairFlow]:
-        dis = inverse_search()
+        dis = create_dis()
         for before, after, stride in frame_pairs(map(GreyFrame, frames), interval):
-            flow = between(before, after, dis)
+            flow = dis1_flow(before, after, dis)
             yield PairFlow(flow, flow, stride)
 
 
@@ -247,12 +278,12 @@ class PlainDis(Estimator):
         height, width, frames = with_size(frames)
         if min(height, width) < SMALLEST_SIDE:
             raise ValueError(f"dis-3 needs frames of at least {SMALLEST_SIDE} pixels a side; use --flow dis-2")
-        dis = inverse_search()
+        dis = create_dis()
         greys = (cv2.cvtColor(frame, cv2.COLOR_RGB2GRAY) for frame in frames)
         for before, after, stride in frame_pairs(greys, interval):
             flow = dis.calc(before, after, None)
             start, end = before.astype(np.float32), after.astype(np.float32)
-            if np.square(difference(flow, start, end)).mean() > UNEXPLAINED * np.square(end - start).mean():
+            if np.square(residual_after(flow, start, end)).mean() > UNEXPLAINED * np.square(end - start).mean():
                 flow = np.zeros_like(flow)
             yield PairFlow(flow, flow, stride)
 
@@ -268,7 +299,7 @@ def frame_pairs(frames: Iterable[Frame], interval: int) -> Iterator[tuple[Frame,
                 before[stride] = frame
 
 
-def inverse_search() -> Any:
+def create_dis() -> Any:
     """OpenCV's estimator. It has buffers of its own, so each thread needs another."""
     dis = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_FAST)
     dis.setFinestScale(0)
@@ -278,7 +309,7 @@ def inverse_search() -> Any:
     return dis
 
 
-def between(before: GreyFrame, after: GreyFrame, dis: Any) -> np.ndarray:
+def dis1_flow(before: GreyFrame, after: GreyFrame, dis: Any) -> np.ndarray:
     """The flow (H, W, 2) from one frame to another, in pixels."""
     forward = shrink(dis.calc(before.upscaled, after.upscaled, None), before.factor)
     backward = shrink(dis.calc(after.upscaled, before.upscaled, None), before.factor)
@@ -298,17 +329,17 @@ def consistent_flow(forward: np.ndarray, backward: np.ndarray, luma0: np.ndarray
     `forward` and `backward` are the flows from frame 0 to 1 and from 1 to 0, (H, W, 2) in pixels. The lumas are float32
     (H, W).
     """
-    forward = forward * two_channels(evident(forward, luma0, luma1))
-    backward = backward * two_channels(evident(backward, luma1, luma0))
+    forward = forward * two_channels(has_evidence(forward, luma0, luma1))
+    backward = backward * two_channels(has_evidence(backward, luma1, luma0))
     error = magnitude(forward + warp(backward, forward, cv2.INTER_LINEAR))
     return forward * two_channels(error < AGREEMENT * magnitude(forward))
 
 
-def evident(flow: np.ndarray, luma0: np.ndarray, luma1: np.ndarray) -> np.ndarray:
+def has_evidence(flow: np.ndarray, luma0: np.ndarray, luma1: np.ndarray) -> np.ndarray:
     """Boolean (H, W): where moving explains a pixel better than standing still, by 3 x 3 majority:
     |I1(x+u) - I0(x)| + NOISE_FLOOR < |I1(x) - I0(x)|."""
-    moved = abs(warp(luma1, flow, cv2.INTER_CUBIC) - luma0)
-    better = moved + NOISE_FLOOR < abs(luma1 - luma0)
+    error_if_moved = abs(warp(luma1, flow, cv2.INTER_CUBIC) - luma0)
+    better = error_if_moved + NOISE_FLOOR < abs(luma1 - luma0)
     votes = cv2.boxFilter(better.astype(np.uint8), -1, (3, 3), normalize=False, borderType=cv2.BORDER_REPLICATE)
     return votes >= MAJORITY
 

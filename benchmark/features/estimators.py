@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from itertools import chain
@@ -96,7 +97,7 @@ def with_size(frames: Iterable[np.ndarray]) -> tuple[int, int, Iterator[np.ndarr
 
 def upscale_factor(height: int, width: int) -> int:
     """The smallest integer factor that brings both sides to at least MIN_SIDE."""
-    return max(1, -(-MIN_SIDE // min(height, width)))
+    return max(1, math.ceil(MIN_SIDE / min(height, width)))
 
 
 def upscale(frame: np.ndarray, factor: int) -> np.ndarray:
@@ -122,4 +123,5 @@ def warp(image: np.ndarray, flow: np.ndarray, interpolation: int) -> np.ndarray:
 @lru_cache(4)
 def places(height: int, width: int) -> np.ndarray:
     """x and y of each pixel, float32 (H, W, 2)."""
-    return np.stack(np.meshgrid(*(np.arange(side, dtype=np.float32) for side in (width, height))), axis=-1)
+    x, y = np.meshgrid(np.arange(width, dtype=np.float32), np.arange(height, dtype=np.float32))
+    return np.stack([x, y], axis=-1)

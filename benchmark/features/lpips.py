@@ -12,7 +12,7 @@ import warnings
 from collections.abc import Mapping
 from importlib.metadata import version
 from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO
 
 import lpips
 import numpy as np
@@ -30,18 +30,33 @@ MIN_IMAGE_SIDE = 32  # pixels; AlexNet's last layers are empty for a shorter sid
 
 
 def read_heads(file: Path) -> dict[str, torch.Tensor]:
-    """The package's linear heads. torch 2.16 refuses their old format under `weights_only`, so nothing is unpickled."""
+    """Return the package's linear heads by name, each float32 (1, channels, 1, 1).
+
+    Their file has torch's legacy format, which torch 2.16 refuses under `weights_only`. So it is parsed here, and
+    nothing is unpickled. The file consists of five pickles, followed by the tensors' storages.
+    """
     heads = {}
     with file.open("rb") as stream:
         for _ in range(3):  # the format's header
-            list(pickletools.genops(stream))
-        texts = [value for _, value, _ in pickletools.genops(stream) if isinstance(value, str)]
-        names = dict(zip(filter(str.isdigit, texts), (text for text in texts if text.endswith(".weight")), strict=True))
-        keys = [value for _, value, _ in pickletools.genops(stream) if isinstance(value, str)]
-        for key in keys:  # each storage is its length, and then its float32 values
-            values = bytearray(stream.read(4 * int.from_bytes(stream.read(8), "little")))
-            heads[names[key]] = torch.frombuffer(values, dtype=torch.float32).reshape(1, -1, 1, 1)
+            _strings_of_next_pickle(stream)
+
+        # The state dict gives each tensor's name, and the key of its storage, which is a number.
+        strings = _strings_of_next_pickle(stream)
+        keys = [string for string in strings if string.isdigit()]
+        names = [string for string in strings if string.endswith(".weight")]
+        name_by_key = dict(zip(keys, names, strict=True))
+
+        # The last pickle lists the keys in the order of the storages. Each storage is its length, then its values.
+        for key in _strings_of_next_pickle(stream):
+            length = int.from_bytes(stream.read(8), "little")
+            values = bytearray(stream.read(4 * length))
+            heads[name_by_key[key]] = torch.frombuffer(values, dtype=torch.float32).reshape(1, -1, 1, 1)
     return heads
+
+
+def _strings_of_next_pickle(stream: BinaryIO) -> list[str]:
+    """Read one pickle from a stream without running it, and return the strings in it."""
+    return [value for _, value, _ in pickletools.genops(stream) if isinstance(value, str)]
 
 
 def load_network(trunk: str, tensors: Mapping[str, torch.Tensor]) -> lpips.LPIPS:
@@ -52,15 +67,24 @@ def load_network(trunk: str, tensors: Mapping[str, torch.Tensor]) -> lpips.LPIPS
     with warnings.catch_warnings(), torch.device("meta"):
         warnings.simplefilter("ignore")  # the package calls torchvision in an old way
         net = lpips.LPIPS(net=trunk, version=VERSION, pretrained=False, pnet_rand=True, verbose=False)
-    heads = Path(lpips.__file__).parent / "weights" / f"v{VERSION}" / f"{trunk}.pth"
-    net.load_state_dict(read_heads(heads), strict=False, assign=True)
-    names = {f"features.{name.split('.', 1)[1]}": name for name in net.net.state_dict()}  # slice1.0.bias: features.0
-    convolutions = {name: t for name, t in tensors.items() if not name.startswith(CLASSIFIER)}
-    check(convolutions, {name: net.net.state_dict()[package_name] for name, package_name in names.items()})
-    net.net.load_state_dict(
-        {package_name: convolutions[name].float() for name, package_name in names.items()}, assign=True
-    )
+    heads_file = Path(lpips.__file__).parent / "weights" / f"v{VERSION}" / f"{trunk}.pth"
+    net.load_state_dict(read_heads(heads_file), strict=False, assign=True)
+    _load_trunk(net.net, tensors)
     return net.eval().requires_grad_(False)
+
+
+def _load_trunk(trunk: torch.nn.Module, tensors: Mapping[str, torch.Tensor]) -> None:
+    """Load a file's convolutions into the package's trunk. Raises ValueError if they do not fit."""
+    expected = trunk.state_dict()
+    convolutions = {name: tensor for name, tensor in tensors.items() if not name.startswith(CLASSIFIER)}
+    check(convolutions, {_name_in_file(name): tensor for name, tensor in expected.items()})
+    trunk.load_state_dict({name: convolutions[_name_in_file(name)].float() for name in expected}, assign=True)
+
+
+def _name_in_file(name_in_package: str) -> str:
+    """Return torchvision's name for a tensor of the package's trunk: "slice1.0.bias" gives "features.0.bias"."""
+    _, layer_and_parameter = name_in_package.split(".", 1)
+    return f"features.{layer_and_parameter}"
 
 
 class Lpips(Network):
@@ -69,14 +93,14 @@ class Lpips(Network):
     def __init__(self, trunk_weights: Path, device: str = "cpu") -> None:
         weights = read(trunk_weights, "lpips_trunk")
         self.path, self.digest, self.device = weights.path, weights.sha256, device
-        first = weights.tensors.get("features.0.weight")
-        self.trunk = "vgg" if first is not None and first.shape[-1] == 3 else "alex"
+        first_kernel = weights.tensors.get("features.0.weight")  # 3 x 3 in VGG-16, and 11 x 11 in AlexNet
+        self.trunk = "vgg" if first_kernel is not None and first_kernel.shape[-1] == 3 else "alex"
         with weights_errors("lpips_trunk", weights.path):
             net = load_network(self.trunk, weights.tensors)
         self.net = net.to(device)
 
     def label(self, height: int, width: int) -> str:
-        trunk = "ImageNet" if self._released() else f"weights {self.digest[:8]}"
+        trunk = "ImageNet" if self._has_released_weights() else f"weights {self.digest[:8]}"
         return f"LPIPS {VERSION}, {TRUNKS[self.trunk]} ({trunk}), at {width}x{height}"
 
     def provenance(self) -> dict[str, Any]:
@@ -91,7 +115,7 @@ class Lpips(Network):
         if self.takes(frames[0]):
             self.distances(frames)
 
-    def _released(self) -> bool:
+    def _has_released_weights(self) -> bool:
         return RELEASED_TRUNKS.get(self.digest[:8]) == self.trunk
 
     @torch.no_grad()
@@ -116,7 +140,7 @@ class Lpips(Network):
                 layer = getattr(self.net.net, f"slice{k}")
                 h = torch.cat([layer(image) for image in h.split(1)])  # one image at a time, to save memory
                 y = lpips.normalize_tensor(h)
-                for i in range(len(y) - 1):
+                for i in range(len(y) - 1):  # image i against all later images
                     scores = head((y[i] - y[i + 1 :]) ** 2).mean((1, 2, 3)).cpu().double()
                     total[i, i + 1 :] += scores
                     total[i + 1 :, i] += scores

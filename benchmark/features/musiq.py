@@ -23,7 +23,8 @@ from .estimators import NETWORK_LOCK, Network, check_images
 from .weights_file import check, read, weights_errors
 
 PREFIX = "opt/target/"  # of the network's tensors in the file; others belong to the optimiser
-PATCH, GRID = 32, 10  # pixels of a patch's side; positions along a side that have an embedding of their own
+PATCH = 32  # pixels of a patch's side
+GRID = 10  # the embeddings of position form a grid with this many cells a side, whatever the image's size
 SIZES = 224, 384  # pixels of the longer side; the third size is the image's own
 LONGEST = 512  # pixels: VBench first shrinks larger frames
 WIDTH, HEADS, BLOCKS, HIDDEN = 384, 6, 14, 1152
@@ -65,7 +66,7 @@ SHAPES = OUTER_SHAPES | {
 }
 
 
-def prepared(tensors: Mapping[str, Tensor]) -> dict[str, Tensor]:
+def from_flax(tensors: Mapping[str, Tensor]) -> dict[str, Tensor]:
     """The network's tensors by name, with convolutions standardised and in torch's order. Raises ValueError if they are
     not MUSIQ's."""
     state = {name.removeprefix(PREFIX): t.float() for name, t in tensors.items() if name.startswith(PREFIX)}
@@ -74,7 +75,8 @@ def prepared(tensors: Mapping[str, Tensor]) -> dict[str, Tensor]:
             state[name] = state[name].flatten()
     with torch.device("meta"):
         check(state, {name: torch.empty(shape) for name, shape in SHAPES.items()})
-    for name in [name for name in state if "conv" in name]:
+    convolutions = [name for name in state if "conv" in name]
+    for name in convolutions:
         kernel = state[name].permute(3, 2, 0, 1)
         centred = kernel - kernel.mean((1, 2, 3), keepdim=True)
         state[name] = centred / (centred.std((1, 2, 3), keepdim=True) + 1e-5)
@@ -91,23 +93,36 @@ def shrunk(pixels: Tensor) -> Tensor:
 
 
 def patches(images: Tensor) -> tuple[Tensor, Tensor, Tensor]:
-    """Patches (n, t, 3, PATCH, PATCH) of images (n, 3, H, W) at all sizes, with the position (t,) and the size (t,)
-    that each comes from. Images are padded with zeros on all sides."""
+    """Cut images (n, 3, H, W) into patches at all three sizes. Each patch becomes one of the transformer's t tokens.
+
+    Returns the patches (n, t, 3, PATCH, PATCH), each patch's cell in the grid of positions (t,), and the index of the
+    size that it comes from (t,).
+    """
     height, width = images.shape[2:]
-    by_size, positions, sizes = [], [], []
-    for k, longer in enumerate((*SIZES, max(height, width))):
-        ratio = longer / max(height, width)
-        h, w = round(height * ratio), round(width * ratio)
-        scaled = images if longer == max(height, width) else F.interpolate(images, (h, w), mode="bicubic")
-        rows, columns = -(-h // PATCH), -(-w // PATCH)
-        down, right = rows * PATCH - h, columns * PATCH - w
-        padded = F.pad(scaled, (right // 2, right - right // 2, down // 2, down - down // 2))
-        cut = padded.unfold(2, PATCH, PATCH).unfold(3, PATCH, PATCH)  # (n, 3, rows, columns, PATCH, PATCH)
-        by_size.append(cut.permute(0, 2, 3, 1, 4, 5).flatten(1, 2))
-        y, x = (torch.arange(count) * GRID // count for count in (rows, columns))
-        positions.append((y[:, None] * GRID + x).flatten())
-        sizes.append(torch.full((rows * columns,), k))
-    return torch.cat(by_size, 1), torch.cat(positions), torch.cat(sizes)
+    own_size = max(height, width)
+    by_size, positions, size_indices = [], [], []
+    for size_index, longer_side in enumerate((*SIZES, own_size)):
+        if longer_side == own_size:
+            scaled = images
+        else:
+            ratio = longer_side / own_size
+            scaled = F.interpolate(images, (round(height * ratio), round(width * ratio)), mode="bicubic")
+        cut = _cut_into_patches(scaled)
+        rows, columns = cut.shape[1:3]
+        by_size.append(cut.flatten(1, 2))
+        grid_rows = torch.arange(rows) * GRID // rows
+        grid_columns = torch.arange(columns) * GRID // columns
+        positions.append((grid_rows[:, None] * GRID + grid_columns).flatten())
+        size_indices.append(torch.full((rows * columns,), size_index))
+    return torch.cat(by_size, 1), torch.cat(positions), torch.cat(size_indices)
+
+
+def _cut_into_patches(images: Tensor) -> Tensor:
+    """Return the patches (n, rows, columns, 3, PATCH, PATCH) of images (n, 3, H, W), padded with zeros on all sides."""
+    height, width = images.shape[2:]
+    down, across = -height % PATCH, -width % PATCH  # the pixels that are missing from a multiple of PATCH
+    padded = F.pad(images, (across // 2, across - across // 2, down // 2, down - down // 2))
+    return padded.unfold(2, PATCH, PATCH).unfold(3, PATCH, PATCH).permute(0, 2, 3, 1, 4, 5)
 
 
 class Musiq(Network):
@@ -117,7 +132,7 @@ class Musiq(Network):
         file = read(weights, "musiq", PREFIX)
         self.path, self.digest, self.device = file.path, file.sha256, device
         with weights_errors("musiq", file.path):
-            tensors = prepared(file.tensors)
+            tensors = from_flax(file.tensors)
         self.tensors = {name: tensor.to(device) for name, tensor in tensors.items()}
 
     def label(self, height: int, width: int) -> str:
@@ -133,8 +148,9 @@ class Musiq(Network):
     def quality(self, frames: Frames) -> float:
         """The mean quality of frames by VBench's scale: mostly between 0 and 1. They are read once, BATCH at a time.
         Raises ValueError if it is not finite."""
-        scores, iterator = [], iter(frames)
-        while batch := [*islice(iterator, BATCH)]:
+        scores = []
+        remaining_frames = iter(frames)
+        while batch := list(islice(remaining_frames, BATCH)):
             pixels = torch.from_numpy(check_images(np.stack(batch))).permute(0, 3, 1, 2)
             with NETWORK_LOCK:
                 scores.append(self.scores(shrunk(pixels.to(self.device).float()) / 127.5 - 1))
@@ -144,48 +160,57 @@ class Musiq(Network):
         return mean
 
     def scores(self, images: Tensor) -> Tensor:
-        """Opinion scores (n,), from 0 to 100, of images (n, 3, H, W) in [-1, 1]."""
-        w = self.tensors
-        all_patches, positions, sizes = patches(images)
-        x = self._linear(self._embed(all_patches.flatten(0, 1)), "embedding").unflatten(0, all_patches.shape[:2])
-        x = x + w["Transformer/posembed_input/pos_embedding"][0, positions]
-        x = x + w["Transformer/scaleembed_input/scale_embedding"][0, sizes]
-        x = torch.cat([w["Transformer/cls"].expand(len(x), 1, -1), x], dim=1)
+        """Run the network on images (n, 3, H, W) in [-1, 1], and return their opinion scores (n,), from 0 to 100."""
+        weights = self.tensors
+        all_patches, positions, size_indices = patches(images)
+        x = self._linear(self._patch_features(all_patches.flatten(0, 1)), "embedding")
+        x = x.unflatten(0, all_patches.shape[:2])  # (n, tokens, WIDTH)
+        x = x + weights["Transformer/posembed_input/pos_embedding"][0, positions]
+        x = x + weights["Transformer/scaleembed_input/scale_embedding"][0, size_indices]
+        x = torch.cat([weights["Transformer/cls"].expand(len(x), 1, -1), x], dim=1)
         for i in range(BLOCKS):
-            x = self._block(x, f"Transformer/encoderblock_{i}")
-        return self._linear(self._norm(x[:, 0], "Transformer/encoder_norm"), "head")[:, 0]
+            x = self._transformer_block(x, f"Transformer/encoderblock_{i}")
+        cls_token = self._layer_norm(x[:, 0], "Transformer/encoder_norm")
+        return self._linear(cls_token, "head")[:, 0]
 
-    def _embed(self, x: Tensor) -> Tensor:
-        """What a residual unit makes of patches (n, 3, PATCH, PATCH): (n, 8 * 8 * 256)."""
-        w, unit = self.tensors, "block1/unit1"
-        x = F.conv2d(F.pad(x, (2, 3, 2, 3)), w["conv_root/kernel"], stride=2)
-        x = F.relu(self._group(x, "gn_root", 1e-6))
+    def _patch_features(self, x: Tensor) -> Tensor:
+        """Return the features (n, 8 * 8 * 256) of patches (n, 3, PATCH, PATCH), from a ResNet's stem and one unit."""
+        x = F.conv2d(F.pad(x, (2, 3, 2, 3)), self.tensors["conv_root/kernel"], stride=2)
+        x = F.relu(self._group_norm(x, "gn_root", 1e-6))
         x = F.max_pool2d(F.pad(x, (0, 1, 0, 1)), 3, 2)
-        shortcut = self._group(F.conv2d(x, w[f"{unit}/conv_proj/kernel"]), f"{unit}/gn_proj")
-        for k in (1, 2, 3):
-            x = self._group(F.conv2d(x, w[f"{unit}/conv{k}/kernel"], padding=int(k == 2)), f"{unit}/gn{k}")
-            x = F.relu(x if k < 3 else x + shortcut)
+
+        shortcut = self._unit_layer(x, "conv_proj", "gn_proj")
+        x = F.relu(self._unit_layer(x, "conv1", "gn1"))
+        x = F.relu(self._unit_layer(x, "conv2", "gn2", padding=1))
+        x = F.relu(self._unit_layer(x, "conv3", "gn3") + shortcut)
         return x.permute(0, 2, 3, 1).flatten(1)
 
-    def _block(self, x: Tensor, name: str) -> Tensor:
-        """One block of the transformer: attention, then two layers."""
-        w, y = self.tensors, self._norm(x, f"{name}/LayerNorm_0")
-        q, k, v = (
-            torch.einsum("ntc,chd->nhtd", y, w[f"{name}/{ATTENTION}/{part}/kernel"])
-            + w[f"{name}/{ATTENTION}/{part}/bias"][:, None]
-            for part in ("query", "key", "value")
-        )
+    def _unit_layer(self, x: Tensor, convolution: str, norm: str, padding: int = 0) -> Tensor:
+        """Apply one convolution of the residual unit, and its group norm."""
+        x = F.conv2d(x, self.tensors[f"block1/unit1/{convolution}/kernel"], padding=padding)
+        return self._group_norm(x, f"block1/unit1/{norm}")
+
+    def _transformer_block(self, x: Tensor, name: str) -> Tensor:
+        """Apply self-attention and then an MLP to tokens (n, t, WIDTH). `name` begins the names of their weights."""
+        attention, mlp = f"{name}/{ATTENTION}", f"{name}/{MLP}"
+        y = self._layer_norm(x, f"{name}/LayerNorm_0")
+        q, k, v = (self._to_heads(y, f"{attention}/{part}") for part in ("query", "key", "value"))
         attended = F.scaled_dot_product_attention(q, k, v)
-        out = torch.einsum("nhtd,hdc->ntc", attended, w[f"{name}/{ATTENTION}/out/kernel"])
-        x = x + out + w[f"{name}/{ATTENTION}/out/bias"]
-        y = self._norm(x, f"{name}/LayerNorm_2")
-        return x + self._linear(F.gelu(self._linear(y, f"{name}/{MLP}/Dense_0")), f"{name}/{MLP}/Dense_1")
+        out = torch.einsum("nhtd,hdc->ntc", attended, self.tensors[f"{attention}/out/kernel"])
+        x = x + out + self.tensors[f"{attention}/out/bias"]
+
+        y = self._layer_norm(x, f"{name}/LayerNorm_2")
+        return x + self._linear(F.gelu(self._linear(y, f"{mlp}/Dense_0")), f"{mlp}/Dense_1")
+
+    def _to_heads(self, x: Tensor, name: str) -> Tensor:
+        """Project tokens (n, t, WIDTH) to queries, keys or values (n, HEADS, t, WIDTH / HEADS)."""
+        return torch.einsum("ntc,chd->nhtd", x, self.tensors[f"{name}/kernel"]) + self.tensors[f"{name}/bias"][:, None]
 
     def _linear(self, x: Tensor, name: str) -> Tensor:
         return x @ self.tensors[f"{name}/kernel"] + self.tensors[f"{name}/bias"]
 
-    def _norm(self, x: Tensor, name: str) -> Tensor:
+    def _layer_norm(self, x: Tensor, name: str) -> Tensor:
         return F.layer_norm(x, (WIDTH,), self.tensors[f"{name}/scale"], self.tensors[f"{name}/bias"], 1e-6)
 
-    def _group(self, x: Tensor, name: str, eps: float = 1e-4) -> Tensor:
+    def _group_norm(self, x: Tensor, name: str, eps: float = 1e-4) -> Tensor:
         return F.group_norm(x, 32, self.tensors[f"{name}/scale"], self.tensors[f"{name}/bias"], eps)

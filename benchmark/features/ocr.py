@@ -36,10 +36,9 @@ class Ocr(Estimator):
     @cached_property
     def characters(self) -> frozenset[str]:
         """All characters that the model can read."""
-        word = cv2.putText(
-            np.full((64, 256, 3), 255, np.uint8), "word", (60, 44), cv2.FONT_HERSHEY_DUPLEX, 1.5, (0,) * 3
-        )
-        self.engine(word)  # loads the recogniser, which lists them
+        # The engine's recogniser lists them, but is only loaded once there is some text to read.
+        white = np.full((64, 256, 3), 255, np.uint8)
+        self.engine(cv2.putText(white, "word", (60, 44), cv2.FONT_HERSHEY_DUPLEX, 1.5, (0, 0, 0)))
         return frozenset(self.engine.text_rec.postprocess_op.character)
 
     def label(self, height: int, width: int) -> str:
@@ -53,12 +52,14 @@ class Ocr(Estimator):
 
     def read(self, image: np.ndarray) -> list[str]:
         """The text in an image, uint8 (H, W, 3): a line for each box that it finds."""
-        return list(self.engine(np.ascontiguousarray(image[..., ::-1])).txts or ())
+        bgr = np.ascontiguousarray(image[..., ::-1])
+        return list(self.engine(bgr).txts or ())
 
     def words_right(self, prompt: str, image: np.ndarray, facts: dict[str, Any]) -> float:
         """The share of the words that a prompt asks for, in quotation marks, which can be read in an image. `facts` get
         what was `read`. Raises ValueError if it asks for none, or for letters that the reader does not know."""
-        facts["read"], words = "", asked_words(prompt)
+        facts["read"] = ""
+        words = asked_words(prompt)
         if not words:
             raise ValueError("its prompt has no words in quotation marks")
         with NETWORK_LOCK:

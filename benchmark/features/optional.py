@@ -43,11 +43,12 @@ def failures_in(networks: Mapping[str, object]) -> dict[str, NetworkError]:
 
 
 @contextmanager
-def guarded(name: str | None, *passing: type[Exception]) -> Iterator[None]:
-    """If this network is optional, turn any error in the block into a NetworkError, except those that are `passing`."""
+def guarded(name: str | None, *unchanged: type[Exception]) -> Iterator[None]:
+    """If this network is optional, turn any error in the block into a NetworkError, except those that are
+    `unchanged`."""
     try:
         yield
-    except passing:
+    except unchanged:
         raise
     except Exception as error:  # each library raises its own
         if name is None or not is_optional(name):

@@ -35,8 +35,8 @@ ANSWER = "Yes"  # as the first word of an answer; " Yes" is another token
 #: Raise the version with every change to what the model sees or is asked.
 VERSION = "vqa-1"
 FPS = 8  # frames a second that the model sees of a clip
-FRAMES = 4, 768  # the minimum and maximum
-FRAME_PIXELS = 128 * 28 * 28, 360 * 420  # the minimum and maximum for a clip's frame
+MIN_FRAMES, MAX_FRAMES = 4, 768  # that the model sees of a clip
+MIN_PIXELS, MAX_PIXELS = 128 * 28 * 28, 360 * 420  # of each of those frames
 #: (model_type, width of the language model) -> name. Others are named by both.
 MODELS = {
     ("qwen2_5_vl", 3584): "Qwen2.5-VL-7B",
@@ -50,7 +50,7 @@ def moments(frames: int, fps: float | Fraction | None) -> np.ndarray:
     """Which frames of a clip the model sees: an even number, FPS a second. A clip without a frame rate counts as one of
     FPS."""
     wanted = frames * FPS / float(fps or FPS)
-    count = int(min(max(wanted, FRAMES[0]), FRAMES[1], frames)) // 2 * 2
+    count = int(min(max(wanted, MIN_FRAMES), MAX_FRAMES, frames)) // 2 * 2
     return np.linspace(0, frames - 1, count).round().astype(int)
 
 
@@ -62,7 +62,7 @@ class QwenVL(Network):
         self.path, self.device = folder, device
         with weights_errors("qwen_vl", folder):
             self.name = model_name(folder)
-            self.processor, self.yes = load_processor(folder)
+            self.processor, self.answer_token = load_processor(folder)
             self.digest, self.earlier_digest = folder_digests(folder)
         self.problem = ""  # why it cannot be loaded
 
@@ -117,49 +117,51 @@ class QwenVL(Network):
         with NETWORK_LOCK:
             net = self.net
         if net is None:
-            raise (
-                ValueError(self.problem)
-                if self.problem
-                else DeviceMemoryError(f"{self.device} {LACK_OF_MEMORY} for {self.name}")
-            )
+            if self.problem:
+                raise ValueError(self.problem)
+            raise DeviceMemoryError(f"{self.device} {LACK_OF_MEMORY} for {self.name}")
         inputs = self.inputs(text, frames, fps).to(self.device)
         try:
             with NETWORK_LOCK:
                 logits = net(**inputs, logits_to_keep=1, use_cache=False).logits[0, -1].float()
         except torch.OutOfMemoryError:
             raise DeviceMemoryError(f"{self.device} {LACK_OF_MEMORY} for {self.name} to see this sample") from None
-        probability = float(logits.softmax(-1)[self.yes])
+        probability = float(logits.softmax(-1)[self.answer_token])
         if not math.isfinite(probability):
             raise ValueError(f"the answer of {self.name} is {probability}")
         return probability
 
     def inputs(self, text: str, frames: Frames, fps: float | Fraction | None = None) -> Any:
-        """The model's inputs: the question, with the image or with some frames of the clip. Only these frames are kept
-        in memory, at the size that the model sees."""
-        kind = "image" if len(frames) < 2 else "video"
-        text = re.sub(r"<(?=\|)", "< ", text)  # so that a prompt cannot hold a control token
-        content = [{"type": kind}, {"type": "text", "text": QUESTION.format(text)}]
-        question = self.processor.apply_chat_template(
-            [{"role": "user", "content": content}], add_generation_prompt=True
-        )
-        if kind == "image":
+        """Return the model's inputs: the question about `text`, with the image or with some frames of the clip.
+
+        Only those frames are kept in memory, at the size that the model sees.
+        """
+        if len(frames) < 2:
+            question = self._question(text, "image")
             (image,) = frames
             return self.processor(text=[question], images=[image.copy()], return_tensors="pt")
+
+        question = self._question(text, "video")
         indices = moments(len(frames), fps).tolist()
-        record = {"total_num_frames": len(frames), "fps": float(fps or FPS), "frames_indices": indices}
-        settings = {"do_resize": False, "do_sample_frames": False, "video_metadata": [record]}
+        metadata = {"total_num_frames": len(frames), "fps": float(fps or FPS), "frames_indices": indices}
+        settings = {"do_resize": False, "do_sample_frames": False, "video_metadata": [metadata]}
         wanted = set(indices)
-        videos = [torch.stack([self._resized(frame) for i, frame in enumerate(frames) if i in wanted])]
-        return self.processor(text=[question], videos=videos, videos_kwargs=settings, return_tensors="pt")
+        video = torch.stack([self._resized(frame) for i, frame in enumerate(frames) if i in wanted])
+        return self.processor(text=[question], videos=[video], videos_kwargs=settings, return_tensors="pt")
+
+    def _question(self, text: str, kind: str) -> str:
+        """Return QUESTION in the model's chat template, for a sample of this `kind`: "image" or "video"."""
+        text = re.sub(r"<(?=\|)", "< ", text)  # so that a prompt cannot hold a control token
+        content = [{"type": kind}, {"type": "text", "text": QUESTION.format(text)}]
+        return self.processor.apply_chat_template([{"role": "user", "content": content}], add_generation_prompt=True)
 
     def _resized(self, frame: np.ndarray) -> torch.Tensor:
         """A frame uint8 (H, W, 3) at the size that the model sees, uint8 (3, h, w)."""
         from transformers.models.qwen2_vl.image_processing_qwen2_vl import smart_resize
 
-        video, (min_pixels, max_pixels) = self.processor.video_processor, FRAME_PIXELS
-        size = smart_resize(
-            *frame.shape[:2], video.patch_size * video.merge_size, min_pixels=min_pixels, max_pixels=max_pixels
-        )
+        video_processor = self.processor.video_processor
+        token_side = video_processor.patch_size * video_processor.merge_size  # in pixels
+        size = smart_resize(*frame.shape[:2], token_side, min_pixels=MIN_PIXELS, max_pixels=MAX_PIXELS)
         pixels = torch.from_numpy(frame.copy()).permute(2, 0, 1)
         return tvf.resize(pixels, list(size), interpolation=InterpolationMode.BICUBIC, antialias=True)
 
@@ -167,7 +169,8 @@ class QwenVL(Network):
 def model_name(folder: Path) -> str:
     """Which model a folder holds, from its config. Raises ValueError if it is neither Qwen2.5-VL nor Qwen3-VL."""
     config = parse_json((folder / "config.json").read_bytes())
-    kind, width = config["model_type"], config.get("text_config", config).get("hidden_size")
+    kind = config["model_type"]
+    width = config.get("text_config", config).get("hidden_size")
     if kind not in {known for known, _ in MODELS}:
         raise ValueError(f"it is of type {kind!r}")
     return MODELS.get((kind, width), f"{kind} of width {width}")
@@ -197,7 +200,9 @@ def folder_digests(folder: Path) -> tuple[str, str]:
     for file in files:
         with safe_open(file, "pt"):  # checks the file's length
             pass
-        checksum, target = cached_sha256(file), file.resolve().name
+        checksum = cached_sha256(file)
         digest.update(bytes.fromhex(checksum))
-        earlier.update(bytes.fromhex(target if re.fullmatch(r"[0-9a-f]{64}", target) else checksum))
+        target_name = file.resolve().name
+        is_named_by_hash = re.fullmatch(r"[0-9a-f]{64}", target_name)
+        earlier.update(bytes.fromhex(target_name if is_named_by_hash else checksum))
     return digest.hexdigest(), earlier.hexdigest()

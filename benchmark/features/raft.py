@@ -14,6 +14,7 @@ It stays in float32. In bfloat16, the flow of a pixel would be off by 1 % (rando
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -43,12 +44,20 @@ CELL_BYTES = 40_000  # of activations per pair and 8 x 8 cell, without the corre
 CUDNN_BATCH = 2**16  # cuDNN's grid_sample refuses a batch of this size (pytorch/pytorch#88380)
 RAFT_THINGS_SHA256 = "fcfa4125d6418f4de95d84aec20a3c5f4e205101715a79f193243c186ac9a7e1"
 
+
+def _residual_layer_name(match: re.Match[str]) -> str:
+    """Return torchvision's name for a convolution or a norm of a residual block. It keeps both in one Sequential."""
+    block, kind, number = match.groups()
+    position = 0 if kind == "conv" else 1
+    return f"{block}.convnormrelu{number}.{position}."
+
+
 #: RAFT's own module names -> torchvision's, applied in this order.
 _RENAMES = (
     (r"^module\.", ""),
     (r"^fnet\.", "feature_encoder."),
     (r"^cnet\.", "context_encoder."),
-    (r"(encoder\.layer\d\.\d)\.(conv|norm)([12])\.", lambda m: f"{m[1]}.convnormrelu{m[3]}.{int(m[2] == 'norm')}."),
+    (r"(encoder\.layer\d\.\d)\.(conv|norm)([12])\.", _residual_layer_name),
     (r"encoder\.conv1\.", "encoder.convnormrelu.0."),
     (r"encoder\.norm1\.", "encoder.convnormrelu.1."),
     (r"encoder\.conv2\.", "encoder.conv."),
@@ -77,27 +86,39 @@ def from_raft_names(state: Mapping[str, torch.Tensor]) -> dict[str, torch.Tensor
 
 
 def load_weights(path: Path) -> tuple[WeightsFile, str]:
-    """The weights with torchvision's names, and the name of their training: "C_T_V1" or "unrecognised".
+    """Return the weights under torchvision's names, and the name of their training: "C_T_V1" or "unrecognised".
 
-    Fills in the batch counters that old files lack. Raises UserError if the file is not RAFT-large, is damaged, or is
-    known to be from another training.
+    Raises UserError if the file is not RAFT-large, is damaged, or is known to be from another training.
     """
     weights = read(path, "raft")
-    known = {re.sub(r".*-([0-9a-f]{8})\.pth$", r"\1", w.url): w.name for w in Raft_Large_Weights}
-    training = "C_T_V1" if weights.sha256 == RAFT_THINGS_SHA256 else known.get(weights.sha256[:8], "unrecognised")
+    training = _training_of(weights.sha256)
     if training not in ("C_T_V1", "unrecognised"):
         advice = f"use {SOURCES['raft'].accepted}"
         raise UserError(f"RAFT-large weights: {weights.path} is from another training ({training}); {advice}")
+
     tensors = weights.tensors
-    if any(name.removeprefix("module.").startswith("fnet.") for name in tensors):
+    has_raft_names = any(name.removeprefix("module.").startswith("fnet.") for name in tensors)
+    if has_raft_names:
         tensors = from_raft_names(tensors)
     with torch.device("meta"):
         expected = raft_large(weights=None).state_dict()
-    counters = {n: torch.zeros((), dtype=torch.int64) for n in expected if n.endswith("num_batches_tracked")}
-    tensors = counters | tensors
+    counters = {name: torch.zeros((), dtype=torch.int64) for name in expected if name.endswith("num_batches_tracked")}
+    tensors = counters | tensors  # old files lack the batch counters
     with weights_errors("raft", weights.path):
         check(tensors, expected)
-    return replace(weights, tensors={name: t.to(expected[name].dtype) for name, t in tensors.items()}), training
+    converted = {name: tensor.to(expected[name].dtype) for name, tensor in tensors.items()}
+    return replace(weights, tensors=converted), training
+
+
+def _training_of(sha256: str) -> str:
+    """Return torchvision's name for the training of the weights with this checksum, or "unrecognised"."""
+    if sha256 == RAFT_THINGS_SHA256:
+        return "C_T_V1"
+    trainings = {}
+    for published in Raft_Large_Weights:  # the name of each file ends in the start of its sha256
+        hash_start = re.sub(r".*-([0-9a-f]{8})\.pth$", r"\1", published.url)
+        trainings[hash_start] = published.name
+    return trainings.get(sha256[:8], "unrecognised")
 
 
 @dataclass(frozen=True)
@@ -116,18 +137,24 @@ class Gru:
         convs = gru.convz, gru.convr, gru.convq
         weight = torch.cat([conv.weight for conv in convs])
         bias = torch.cat([conv.bias for conv in convs])
-        c = len(convs[0].weight)
-        rest = torch.cat([weight[:, :c], weight[:, c + CONTEXT :]], dim=1)
-        return Gru(weight[:, c : c + CONTEXT].contiguous(), bias, rest[: 2 * c], rest[2 * c :], convs[0].padding)
+        c = len(convs[0].weight)  # channels of the hidden state; the input is [hidden state, context, motion]
+        without_context = torch.cat([weight[:, :c], weight[:, c + CONTEXT :]], dim=1)
+        return Gru(
+            context=weight[:, c : c + CONTEXT].contiguous(),
+            bias=bias,
+            zr=without_context[: 2 * c],
+            q=without_context[2 * c :],
+            padding=convs[0].padding,
+        )
 
-    def step(self, h: torch.Tensor, motion: torch.Tensor, fixed: torch.Tensor) -> torch.Tensor:
+    def step(self, h: torch.Tensor, motion: torch.Tensor, context_term: torch.Tensor) -> torch.Tensor:
         """The next hidden state: ConvGRU.forward(h, [context, motion]), summed in another order. `fixed` is what the
         context adds to the three gates in every iteration, (n, 3 c, h, w)."""
         c = h.shape[1]
-        gates = F.conv2d(torch.cat([h, motion], dim=1), self.zr, padding=self.padding) + fixed[:, : 2 * c]
+        gates = F.conv2d(torch.cat([h, motion], dim=1), self.zr, padding=self.padding) + context_term[:, : 2 * c]
         z, r = torch.sigmoid(gates).chunk(2, dim=1)
-        new = F.conv2d(torch.cat([r * h, motion], dim=1), self.q, padding=self.padding) + fixed[:, 2 * c :]
-        return (1 - z) * h + z * torch.tanh(new)
+        q = F.conv2d(torch.cat([r * h, motion], dim=1), self.q, padding=self.padding) + context_term[:, 2 * c :]
+        return (1 - z) * h + z * torch.tanh(q)
 
 
 @dataclass(frozen=True)
@@ -171,55 +198,66 @@ class Raft(Network):
         next(self.pairs(frames))
 
     def pairs(self, frames: Iterable[np.ndarray], interval: int = 1, max_batch: int = 0) -> Iterator[PairFlow]:
-        """The flow between consecutive frames, and between every `interval`-th frame. Pairs run in batches of about
-        BATCH_BYTES, ordered by their later frame and then by their earlier frame. A caller that may stop early can
-        limit the pairs in a batch with `max_batch`."""
-        frame_buffer, on_device = dict[int, np.ndarray](), OnDevice()
-        pending, batch = list[tuple[int, int]](), 0
-        for j, frame in enumerate(frames):
-            if not batch:
-                height, width = frame.shape[:2]
-                batch = batch_size(height, width, GPU_BATCH_FACTOR if self.device.startswith("cuda") else 1)
-                batch = min(batch, max_batch or batch)
-            frame_buffer[j] = frame
-            if j:
-                pending += sorted({(j - 1, j)} | ({(j - interval, j)} if j % interval == 0 else set()))
-            while len(pending) >= batch:
-                yield from self._flows(pending[:batch], frame_buffer, on_device)
-                pending = pending[batch:]
-                for i in frame_buffer.keys() - {i for pair in pending for i in pair} - {j, j // interval * interval}:
-                    del frame_buffer[i]
-                    on_device.drop(i)
+        """Yield the flow between consecutive frames, and between every `interval`-th frame.
+
+        The pairs are ordered by their later frame, and then by their earlier frame. They run in batches of about
+        BATCH_BYTES. A caller that may stop early can limit the pairs in a batch with `max_batch`; 0 sets no limit.
+        """
+        frame_buffer: dict[int, np.ndarray] = {}
+        on_device = OnDevice()
+        pending: list[tuple[int, int]] = []  # the pairs that wait for a full batch, as the numbers of their frames
+        for number, frame in enumerate(frames):
+            frame_buffer[number] = frame
+            if number == 0:
+                pairs_per_batch = self._pairs_per_batch(frame, max_batch)
+                continue
+            pending += _pairs_ending_at(number, interval)
+            while len(pending) >= pairs_per_batch:
+                yield from self._flows(pending[:pairs_per_batch], frame_buffer, on_device)
+                pending = pending[pairs_per_batch:]
+                for unneeded in frame_buffer.keys() - _needed_frames(pending, number, interval):
+                    del frame_buffer[unneeded]
+                    on_device.drop(unneeded)
         if pending:
             yield from self._flows(pending, frame_buffer, on_device)
+
+    def _pairs_per_batch(self, frame: np.ndarray, max_batch: int) -> int:
+        height, width = frame.shape[:2]
+        memory_factor = GPU_BATCH_FACTOR if self.device.startswith("cuda") else 1
+        fitting = batch_size(height, width, memory_factor)
+        return min(fitting, max_batch) if max_batch else fitting
 
     def _flows(
         self, pairs: Sequence[tuple[int, int]], frame_buffer: Mapping[int, np.ndarray], on_device: OnDevice
     ) -> list[PairFlow]:
-        """The flow of these pairs, which run together. Each frame goes to the device once, as uint8, and passes each
-        encoder once. The CPU does its part outside the lock, so that a GPU does not wait for it."""
+        """Return the flow of one batch of pairs, which are given by the numbers of their frames.
+
+        Each frame goes to the device once, as uint8. The CPU does its part outside the lock, so that a GPU does not
+        wait for it.
+        """
         firsts, seconds = zip(*pairs, strict=True)
         height, width = frame_buffer[firsts[0]].shape[:2]
         factor = upscale_factor(height, width)
-        left, right, top, bottom = padding(height * factor, width * factor)
         arriving = sorted({*firsts, *seconds} - on_device.pixels.keys())
         upscaled = [torch.from_numpy(np.array(upscale(frame_buffer[i], factor), order="C")) for i in arriving]
-        features, contexts = on_device.features, on_device.contexts
-        encoders = (self.net.feature_encoder, features, firsts + seconds), (self.net.context_encoder, contexts, firsts)
+
         with NETWORK_LOCK:
             for i, frame in zip(arriving, upscaled, strict=True):
                 on_device.pixels[i] = frame.to(self.device)
-            for encoder, encoded, numbers in encoders:
-                if new := sorted(set(numbers) - set(encoded)):
-                    x = prepared(torch.stack([on_device.pixels[i] for i in new]))
-                    encoded.update(zip(new, map(torch.clone, encoder(x)), strict=True))
-            first_features = torch.stack([features[i] for i in firsts])
-            second_features = torch.stack([features[i] for i in seconds])
-            flows = self.flow(first_features, second_features, torch.stack([contexts[i] for i in firsts])).cpu()
-        padded = flows.permute(0, 2, 3, 1).contiguous().numpy() / factor  # else OpenCV copies it for each use
+            _encode_once(self.net.feature_encoder, firsts + seconds, on_device.pixels, on_device.features)
+            _encode_once(self.net.context_encoder, firsts, on_device.pixels, on_device.contexts)
+            first_features = torch.stack([on_device.features[i] for i in firsts])
+            second_features = torch.stack([on_device.features[i] for i in seconds])
+            first_contexts = torch.stack([on_device.contexts[i] for i in firsts])
+            flows = self.flow(first_features, second_features, first_contexts).cpu()
+
+        # The flows are made contiguous, or OpenCV would copy them for each use.
+        padded = flows.permute(0, 2, 3, 1).contiguous().numpy() / factor
+        left, right, top, bottom = padding(height * factor, width * factor)
         inner = padded[:, top : padded.shape[1] - bottom, left : padded.shape[2] - right]
         return [
-            PairFlow(flow, padded_flow, j - i) for flow, padded_flow, (i, j) in zip(inner, padded, pairs, strict=True)
+            PairFlow(flow, padded_flow, stride=second - first)
+            for flow, padded_flow, (first, second) in zip(inner, padded, pairs, strict=True)
         ]
 
     def flow(self, features0: torch.Tensor, features1: torch.Tensor, contexts: torch.Tensor) -> torch.Tensor:
@@ -232,18 +270,49 @@ class Raft(Network):
         net.corr_block.build_pyramid(features0, features1)
         hidden, context = contexts.split(net.update_block.hidden_state_size, dim=1)
         hidden, context = torch.tanh(hidden), torch.relu(context)
-        fixed = [F.conv2d(context, gru.context, gru.bias, padding=gru.padding) for gru in self.grus]
+        context_terms = [F.conv2d(context, gru.context, gru.bias, padding=gru.padding) for gru in self.grus]
         n, _, h, w = hidden.shape
         grid = make_coords_grid(n, h, w, device=str(hidden.device))
-        x = grid
+        x = grid  # where each cell is estimated to end up, so that the flow is x - grid
         for _ in range(ITERATIONS):
             with _cudnn_only_if(n * h * w < CUDNN_BATCH):  # each cell of each pair is a row of grid_sample's batch
                 correlation = net.corr_block.index_pyramid(centroids_coords=x)
             motion = net.update_block.motion_encoder(x - grid, correlation)
-            for gru, context_term in zip(self.grus, fixed, strict=True):
+            for gru, context_term in zip(self.grus, context_terms, strict=True):
                 hidden = gru.step(hidden, motion, context_term)
             x = x + net.update_block.flow_head(hidden)
         return upsample_flow(flow=x - grid, up_mask=net.mask_predictor(hidden))
+
+
+def _pairs_ending_at(number: int, interval: int) -> list[tuple[int, int]]:
+    """Return the pairs whose later frame has this number: [(2, 4), (3, 4)] for frame 4 and an interval of 2."""
+    pairs = {(number - 1, number)}
+    if number % interval == 0:
+        pairs.add((number - interval, number))
+    return sorted(pairs)
+
+
+def _needed_frames(pending: Iterable[tuple[int, int]], latest: int, interval: int) -> set[int]:
+    """Return the numbers of the frames in the `pending` pairs, and of the frames at which future pairs will start."""
+    needed = {latest, latest // interval * interval}
+    for pair in pending:
+        needed.update(pair)
+    return needed
+
+
+def _encode_once(
+    encoder: torch.nn.Module,
+    numbers: Iterable[int],
+    pixels: Mapping[int, torch.Tensor],
+    encoded: dict[int, torch.Tensor],
+) -> None:
+    """Add the encoder's output to `encoded`, for those frames with these `numbers` that it does not have yet."""
+    missing = sorted(set(numbers) - set(encoded))
+    if not missing:
+        return
+    outputs = encoder(prepared(torch.stack([pixels[number] for number in missing])))
+    for number, output in zip(missing, outputs, strict=True):
+        encoded[number] = output.clone()  # a view would keep the whole batch in memory
 
 
 @contextmanager
@@ -260,8 +329,11 @@ def _cudnn_only_if(fits: bool) -> Iterator[None]:
 def batch_size(height: int, width: int, memory_factor: int = 1) -> int:
     """How many pairs of such frames fit into `memory_factor` times BATCH_BYTES."""
     factor = upscale_factor(height, width)
-    cells = -(-height * factor // 8) * -(-width * factor // 8)
-    return max(1, memory_factor * BATCH_BYTES // (cells * (CELL_BYTES + 4 * cells * 4 // 3)))
+    cells = math.ceil(height * factor / 8) * math.ceil(width * factor / 8)
+    # Each cell has a float32 correlation with every cell. The pyramid's coarser levels add a third.
+    correlation_bytes = 4 * cells * 4 // 3
+    pair_bytes = cells * (CELL_BYTES + correlation_bytes)
+    return max(1, memory_factor * BATCH_BYTES // pair_bytes)
 
 
 def prepared(frames: torch.Tensor) -> torch.Tensor:

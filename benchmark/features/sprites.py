@@ -74,9 +74,11 @@ class SpritesEncoder(Network):
         from pdmd.sprites.frame_encoder import PLACES
 
         indices = np.linspace(0, len(frames) - 1, EMBEDDED_FRAMES).round().astype(int)
-        distinct, inverse = np.unique(indices, return_inverse=True)
+        distinct, inverse = np.unique(indices, return_inverse=True)  # a short clip repeats frames; each is encoded once
         with NETWORK_LOCK:
-            z = self.net(self._pixels(frames[distinct]))
-            damages = self.net.read(z)[1][:, PLACES:]
-        y = np.concatenate([z.cpu().numpy(), damages.cpu().numpy()], axis=1)[inverse]
-        return np.concatenate([y.mean(0), y[4] - y[0], y[2] - (y[0] + y[4]) / 2])
+            embeddings = self.net(self._pixels(frames[distinct]))
+            _, places_and_damages = self.net.read(embeddings)
+            damages = places_and_damages[:, PLACES:]
+        vectors = np.concatenate([embeddings.cpu().numpy(), damages.cpu().numpy()], axis=1)[inverse]
+        first, middle, last = vectors[0], vectors[2], vectors[4]
+        return np.concatenate([vectors.mean(0), last - first, middle - (first + last) / 2])

@@ -14,6 +14,7 @@ VBench requires numpy < 2 and transformers 4.33, which conflicts with pdmd. INST
 from __future__ import annotations
 
 import io
+import math
 import tempfile
 import warnings
 from importlib.metadata import version
@@ -32,6 +33,12 @@ from .estimators import NETWORK_LOCK, Network
 from .raft import from_raft_names, load_weights
 
 INSTALL = "pip install --no-deps vbench==0.1.5 decord==0.6.0 easydict==1.14"
+
+
+def _torchvision_name(raft_name: str) -> str:
+    """Return torchvision's name for one of RAFT's tensors. RAFT's `norm3` is the same layer as its `downsample.1`."""
+    (name,) = from_raft_names({raft_name.replace(".norm3.", ".downsample.1."): torch.empty(0)})
+    return name
 
 
 class VBench(Network):
@@ -58,11 +65,10 @@ class VBench(Network):
         self.path, self.digest, self.device = file.path, file.sha256, device
         options = {"small": False, "mixed_precision": False, "alternate_corr": False}
         with torch.device("meta"):
-            names = list(RAFT(EasyDict(options)).state_dict())
+            raft_names = list(RAFT(EasyDict(options)).state_dict())
+        # VBench loads a file with RAFT's own names, but the tensors have torchvision's names here.
         buffer = io.BytesIO()
-        # From RAFT's own names to torchvision's, which the tensors have here.
-        ours = {name: from_raft_names({name.replace(".norm3.", ".downsample.1."): torch.empty(0)}) for name in names}
-        torch.save({name: file.tensors[next(iter(renamed))] for name, renamed in ours.items()}, buffer)
+        torch.save({name: file.tensors[_torchvision_name(name)] for name in raft_names}, buffer)
         buffer.seek(0)
         with torch.random.fork_rng(devices=[]):  # it draws random weights before it reads the file
             self.reference = Recording(EasyDict(options, model=buffer), torch.device(device))
@@ -91,6 +97,8 @@ class VBench(Network):
             except AssertionError:
                 raise ValueError(f"VBench reads no frame of {path}") from None
         scores, limits = self.reference.scores, self.reference.params
-        if any(score != score for score in scores):
+        if any(math.isnan(score) for score in scores):
             raise ValueError("VBench's dynamic degree is nan, as for every side of 120 pixels or less")
-        return Dynamic(dynamic, tuple(scores), limits["thres"], len(scores) + 1, limits["count_num"])
+        return Dynamic(
+            dynamic, tuple(scores), threshold=limits["thres"], kept_frames=len(scores) + 1, needed=limits["count_num"]
+        )

@@ -192,26 +192,30 @@ def local_weights(name: str, paths: Mapping[str, Path]) -> Path | None:
 
 
 def find(name: str, paths: Mapping[str, Path], fetch: bool = False) -> Path | None:
-    """A network's weights: the user's own from `paths`, else those in the caches. If there are none, None; with
-    `fetch`, they are downloaded.
+    """Return a network's weights: the user's own from `paths`, or else the cached weights.
 
-    If the network's libraries are missing or too old, cached weights are left out with a warning. Asking for the
-    network by `paths` or `fetch` then raises LibraryError. Raises UserError if `paths` names a repository that is not
-    in the cache, and there is no `fetch`.
+    If there are none, they are downloaded with `fetch`, and the result is None without it. The result is also None,
+    with a warning, if the weights are cached but the network's libraries are missing or too old.
+
+    A user who asks for the network, by `paths` or `fetch`, gets an error instead of None: LibraryError for the
+    libraries, and UserError if `paths` names a repository that has not been downloaded.
     """
     if name in paths or fetch:
         require(name)
-    source, path = source_of(name, paths), local_weights(name, paths)
-    if path is None and fetch:
+    source = source_of(name, paths)
+    path = local_weights(name, paths)
+    if path is not None:
+        if problem := problem_of(name):
+            warn_once(f"continuing without {metrics_of(name)}, since {source.what} {problem}")
+            return None
+        return path
+    if fetch:
         _announce(name, source)
         return download(name, source)
-    if path is None and name in paths:
+    if name in paths:
         problem = f"{paths[name]} is neither a folder here nor in the cache"
         raise UserError(f"{source.name} weights: {problem}; add --fetch to download it ({source.size})")
-    if path and (problem := problem_of(name)):
-        warn_once(f"continuing without {metrics_of(name)}, since {source.what} {problem}")
-        return None
-    return path
+    return None
 
 
 def find_each(names: Iterable[str], paths: Mapping[str, Path], fetch: bool) -> Iterator[tuple[str, Path | None]]:
@@ -239,16 +243,7 @@ def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str
     Their names and sizes are printed first. Raises UserError at once if a required network lacks a library. If a
     required network cannot be downloaded, the others are still downloaded before FetchError is raised.
     """
-    fetched: dict[str, Path | UserError] = {}
-    packages: dict[str, str] = {}
-    for name in names:
-        try:
-            require(name)
-        except LibraryError as error:
-            fetched[name] = error
-            packages |= unmet(name)
-    if any(SOURCES[name].required for name in fetched):
-        raise LibraryError(f"--fetch for {', '.join(FEATURES[name].title for name in fetched)} {advice_on(packages)}")
+    fetched: dict[str, Path | UserError] = {**_library_errors(names)}
     missing = [name for name in names if name not in fetched and local_weights(name, paths) is None]
     missing.sort(key=lambda name: not SOURCES[name].required)  # the paper's networks come before optional gigabytes
     for name in missing:
@@ -260,6 +255,25 @@ def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str
             fetched[name] = error
     _check_required(fetched, paths)
     return fetched
+
+
+def _library_errors(names: Iterable[str]) -> dict[str, LibraryError]:
+    """Return the errors of the optional networks that lack a library, by name.
+
+    If a required network lacks a library, raise one LibraryError for all these networks instead.
+    """
+    errors = {}
+    packages: dict[str, str] = {}
+    for name in names:
+        try:
+            require(name)
+        except LibraryError as error:
+            errors[name] = error
+            packages |= unmet(name)
+    if any(SOURCES[name].required for name in errors):
+        titles = ", ".join(FEATURES[name].title for name in errors)
+        raise LibraryError(f"--fetch for {titles} {advice_on(packages)}")
+    return errors
 
 
 def _check_required(fetched: Mapping[str, Path | UserError], paths: Mapping[str, Path]) -> None:
@@ -324,8 +338,9 @@ def download(name: str, source: WeightsSource | None = None) -> Path:
 
 def _download_by_address(url: str) -> Path:
     """Download a file into torch hub's cache. HF_HUB_OFFLINE does not stop that, since it concerns only the hub."""
-    path, promised = _torch_cache_path(url), HASH_IN_NAME.search(url)
-    download_file(url, path, promised[1] if promised else "")
+    path = _torch_cache_path(url)
+    hash_in_name = HASH_IN_NAME.search(url)
+    download_file(url, path, hash_in_name[1] if hash_in_name else "")
     return path
 
 
@@ -387,12 +402,20 @@ def _cached(source: WeightsSource) -> Path | None:
     if source.address:
         path = _torch_cache_path(source.address)
         return path if path.is_file() else None
-    for repository in source.repositories if version_of(HUB_PACKAGE) else ():
+    return _in_hub_cache(source) if version_of(HUB_PACKAGE) else None
+
+
+def _in_hub_cache(source: WeightsSource) -> Path | None:
+    """Return the weights from the first of a source's repositories that the hub's cache has, or None."""
+    for repository in source.repositories:
         snapshot = hub.in_cache(repository)
-        if snapshot and not source.whole and HUB_FILE in snapshot.files:
+        if not snapshot:
+            continue
+        if source.whole:
+            if _is_complete(snapshot):
+                return snapshot.folder
+        elif HUB_FILE in snapshot.files:
             return snapshot.folder / HUB_FILE
-        if snapshot and source.whole and _is_complete(snapshot):
-            return snapshot.folder
     return None
 
 
@@ -405,14 +428,14 @@ def _is_complete(snapshot: hub.Snapshot) -> bool:
 
 def file_of(path: Path, network: str) -> Path:
     """The file itself, or the only weights file in a folder."""
-    what, accepted = SOURCES[network].name, SOURCES[network].accepted
+    title, accepted = SOURCES[network].name, SOURCES[network].accepted
     if path.is_file():
         return path
     if not path.is_dir():
-        raise UserError(f"{what} weights: no file {path}; use {accepted}")
+        raise UserError(f"{title} weights: no file {path}; use {accepted}")
     if (path / HUB_FILE).is_file():
         return path / HUB_FILE
     files = sorted(p for p in path.iterdir() if p.suffix in (".safetensors", ".pth", ".bin", ".npz"))
     if len(files) != 1:
-        raise UserError(f"{what} weights: folder {path} holds {len(files)} weights files, not one; use {accepted}")
+        raise UserError(f"{title} weights: folder {path} holds {len(files)} weights files, not one; use {accepted}")
     return files[0]

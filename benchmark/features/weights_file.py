@@ -21,7 +21,8 @@ if TYPE_CHECKING:
     import torch
 
 #: The number that torch pickled at the start of a file before version 1.6, and the bytes within which it stands.
-LEGACY_MAGIC, LEGACY_HEADER_SIZE = (0x1950A86A20F9469CFC6C).to_bytes(10, "little"), 32
+LEGACY_MAGIC = (0x1950A86A20F9469CFC6C).to_bytes(10, "little")
+LEGACY_HEADER_SIZE = 32
 
 
 @dataclass(frozen=True)
@@ -64,8 +65,8 @@ def read(path: Path, network: str, prefix: str = "") -> WeightsFile:
 def _check_hash(file: Path, checksum: str, network: str) -> None:
     """Raise UserError if a file's `checksum` is not the sha256 that its name or the hub's cache promises."""
     in_name = HASH_IN_NAME.search(file.name)
-    promised = in_name[1] if in_name else hub_sha256(file) or ""
-    if checksum.startswith(promised):
+    promised = in_name[1] if in_name else hub_sha256(file)
+    if not promised or checksum.startswith(promised):
         return
     advice = _fetch_again(network, file)
     if advice is None:
