@@ -1,16 +1,20 @@
-"""The networks and estimators of optical flow, which turn frames into features. Nothing here knows about suites.
+"""The networks and the estimators of optical flow, which turn frames into the features that metrics are computed from.
 
-raft.py, dis.py    optical flow, with and without weights
-vbench.py          VBench's own dynamic degree, as a reference
-dino.py, lpips.py  embeddings and perceptual distances
-musiq.py           image quality
-qwen_vl.py         a vision-language model that checks the prompt
-ocr.py             reads text in images
-sprites.py         the built-in world's encoder
-estimators.py      the interfaces of all these
-optional.py        keeps the failure of an optional network from ending a benchmark
-weights.py         finds and downloads their weights
-weights_file.py    reads a file of weights
+Nothing here knows about suites. Open estimators.py first.
+
+estimators.py    the interfaces that all networks and estimators implement
+raft.py          optical flow by RAFT, which needs weights
+dis.py           optical flow by OpenCV's DIS, which needs none
+vbench.py        VBench's own dynamic degree, as a reference
+dino.py          embeddings by DINOv2 and DINOv3
+lpips.py         perceptual distances
+musiq.py         image quality
+qwen_vl.py       a vision-language model that checks whether a sample shows its prompt
+ocr.py           reads the text in an image
+sprites.py       the small encoder for the built-in test world `sprites`
+optional.py      keeps the failure of an optional network from ending a benchmark
+weights.py       finds and downloads the networks' weights
+weights_file.py  reads a file of weights
 """
 
 from __future__ import annotations
@@ -24,8 +28,11 @@ from . import weights
 
 
 def load(name: str, paths: Mapping[str, Path], device: str = "cpu", fetch: bool = False) -> Any:
-    """One of the networks in weights.SOURCES, on a device; None if its weights are neither in `paths` nor cached. With
-    `fetch`, they are downloaded. Raises UserError for bad weights."""
+    """Return the network with this name in weights.SOURCES, on a device. Return None if it has no weights here.
+
+    The weights come from the user's `paths`, or else from a cache. With `fetch`, missing weights are downloaded. Raises
+    UserError for bad weights.
+    """
     path = weights.find(name, paths, fetch)
     if not path:
         return None
@@ -34,7 +41,7 @@ def load(name: str, paths: Mapping[str, Path], device: str = "cpu", fetch: bool 
 
 
 def load_shipped(names: Collection[str | None], device: str) -> dict[str, Any]:
-    """The named networks whose weights come with a package, and so need no download."""
+    """Return, by name, those of the named networks whose weights come with a package and so need no download."""
     from .ocr import Ocr
     from .sprites import SpritesEncoder
 

@@ -1,7 +1,10 @@
-"""DINOv2 and DINOv3: what a picture shows, as one vector. They hardly see noise, blur or flicker.
+"""DINOv2 and DINOv3, which describe what a picture shows by one vector. They hardly see noise, blur or flicker.
+
+The metrics compare these embeddings by their cosines. DINOv3 serves the paper's metric of diversity. The much smaller
+DINOv2 serves the metrics of content, and the comparison of sets of images.
 
 An embedding is the CLS token after the final norm: `pooler_output` in transformers, `global_pool="token"` in timm. The
-libraries are slow to import, so that waits until a network is needed.
+libraries are slow to import, so they are imported when a network is needed.
 """
 
 from __future__ import annotations
@@ -25,13 +28,13 @@ from .weights_file import check, read, weights_errors
 if TYPE_CHECKING:
     import torch
 
-#: Raise the version with every change to `preprocess`.
+#: How results describe `preprocess`. Raise the version in this text with every change to that function.
 PREPROCESSING = "prep-1: whole frame to {0}x{0}, bilinear, antialiased"
 SIDE2 = 224  # pixels a side of DINOv2's input
 SIDE3 = 256  # pixels a side of DINOv3's input, as in Meta's README
 MEAN, STD = (0.485, 0.456, 0.406), (0.229, 0.224, 0.225)  # ImageNet's
 BATCH = 8  # images
-POSITIONS = "embeddings.position_embeddings"  # their shape tells the sizes of DINOv2 apart
+POSITIONS = "embeddings.position_embeddings"  # the shape of this tensor tells the sizes of DINOv2 apart
 #: (width, number of blocks) -> size of DINOv3.
 SIZES = {(384, 12): "small", (768, 12): "base", (1024, 24): "large"}
 #: Start of the sha256 -> size, for the released LVD-1689M weights. Meta's file names contain it (facebookresearch/
@@ -56,12 +59,12 @@ _RENAMES = (
     (r"\.mlp\.down_proj\.", ".mlp.fc2."),
     (r"\.layer_scale(\d)\.lambda1$|\.ls(\d)\.gamma$", lambda m: f".gamma_{m[1] or m[2]}"),
 )
-#: Used only in training, or computed by timm itself.
+#: The names of tensors that are only used in training, or that timm computes itself.
 _UNUSED = re.compile(r"mask_token$|^rope_embed\.periods$|\.bias_mask$")
 
 
 def preprocess(images: np.ndarray, side: int) -> torch.Tensor:
-    """uint8 (n, H, W, 3) -> normalised float32 (n, 3, side, side), see PREPROCESSING."""
+    """Resize images, uint8 (n, H, W, 3), to a square, and normalise them. Returns float32 (n, 3, side, side)."""
     import torch
     from torchvision.transforms.v2 import functional as tvf
 
@@ -92,8 +95,10 @@ class Dinov2(Network):
 
     @cached_property
     def net(self) -> torch.nn.Module:
-        """The network. It comes last, so it stays on the CPU if the others have filled the GPU. Raises UserError if the
-        file does not hold it."""
+        """The network, loaded on first use. Raises UserError if the file does not hold DINOv2 ViT-S/14.
+
+        It is loaded after the other networks, and stays on the CPU if they have filled the GPU.
+        """
         import torch
         from transformers import Dinov2Config, Dinov2Model
         from transformers.utils import logging
@@ -116,7 +121,7 @@ class Dinov2(Network):
         return net.to(self.device).eval().requires_grad_(False)
 
     def embed(self, images: np.ndarray) -> np.ndarray:
-        """Embeddings float32 (n, 384) of length 1, from images uint8 (n, H, W, 3)."""
+        """Return embeddings of length 1, float32 (n, 384), for images uint8 (n, H, W, 3)."""
         import torch
 
         with NETWORK_LOCK, torch.no_grad():
@@ -154,7 +159,7 @@ class Dinov3(Network):
         return RELEASED.get(self.digest[:8]) == self.size
 
     def embed(self, images: np.ndarray) -> np.ndarray:
-        """Embeddings float32 (n, d) of length 1, from images uint8 (n, H, W, 3)."""
+        """Return embeddings of length 1, float32 (n, d), for images uint8 (n, H, W, 3)."""
         import torch
 
         with NETWORK_LOCK, torch.no_grad():
@@ -204,7 +209,10 @@ def _join_projections(state: dict[str, torch.Tensor]) -> None:
 
 
 def load_dinov3(state: Mapping[str, torch.Tensor]) -> tuple[torch.nn.Module, str]:
-    """The network for a state dict with timm's names, and its size. Raises ValueError if it is not a ViT-S, B or L."""
+    """Return the network for a state dict with timm's names, and its size, such as "large".
+
+    Raises ValueError if the tensors are not those of a ViT-S, B or L.
+    """
     import timm
     import torch
 

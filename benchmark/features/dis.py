@@ -1,7 +1,13 @@
-"""OpenCV's dense inverse search flow (DIS; Kroeger et al., ECCV 2016), and the corrections that it needs.
+"""Estimates optical flow without a network, by OpenCV's dense inverse search (DIS; Kroeger et al., ECCV 2016).
 
-There are three versions: `Dis1` for small objects in small frames and for old results, `PlainDis` for small frames that
-move as a whole, and `Dis` for everything else. reports/speed/README.md has their errors.
+The metrics of motion use DIS if RAFT's weights are missing, or if the user asks for it with `--flow`. On its own, DIS
+finds motion where there is none, so each of the three versions here corrects it:
+
+dis-2  `Dis`       the usual version
+dis-1  `Dis1`      for small objects in small frames, and for comparing with old results
+dis-3  `PlainDis`  for small frames that move as a whole
+
+Each class is followed by the functions that it needs. reports/speed/README.md has the errors of the versions.
 """
 
 from __future__ import annotations
@@ -46,16 +52,17 @@ Frame = TypeVar("Frame")
 
 
 class Dis(Estimator):
-    """DIS at a small size, which is all that a clip's numbers need: dis-2.
+    """The version dis-2. It works at a small size, which is enough for a clip's metrics.
 
     1. Halve the frames until their short side is under SIZE pixels.
     2. Compute DIS from each frame to the next.
-    3. DIS cannot know the flow of a flat region: give it the flow of its surroundings. Otherwise a clear sky seems to
-       race, and so does film grain on whatever is flatter than the grain.
+    3. Give each flat region the flow of its surroundings, since DIS cannot know the flow there. Otherwise a clear sky
+       seems to race, and so does film grain on whatever is flatter than the grain.
     4. Set the flow to zero where moving explains the picture no better than standing still. Otherwise the ground around
        an object moves with it.
 
-    On frames with a short side under MIN_SIDE, objects are so small that their outlines count: Dis1 measures those.
+    Frames with a short side under MIN_SIDE are handed to `Dis1`, because their objects are so small that the outlines
+    count.
     """
 
     suffix = "_dis"
@@ -120,7 +127,7 @@ def _scale_to_frame(frame: np.ndarray, small: np.ndarray) -> np.ndarray:
 
 
 def halved(grey: np.ndarray) -> np.ndarray:
-    """A picture (H, W), halved until its short side is under SIZE pixels."""
+    """Return a picture (H, W), halved until its short side is under SIZE pixels."""
     while min(grey.shape) >= SIZE:
         grey = cv2.resize(grey, (grey.shape[1] // 2, grey.shape[0] // 2), interpolation=cv2.INTER_AREA)
     return grey
@@ -164,23 +171,25 @@ def _squared_slope(picture: np.ndarray) -> np.ndarray:
 
 
 def two_channels(share: np.ndarray) -> np.ndarray:
-    """A number or boolean for each pixel (H, W), as float32 for both components of a flow (H, W, 2)."""
+    """Repeat a number or a boolean for each pixel (H, W) as float32 (H, W, 2), so that a flow can be multiplied by
+    it."""
     return cv2.merge([share.astype(np.float32)] * 2)
 
 
 def median(picture: np.ndarray) -> float:
-    """np.median, which is slow on pictures."""
+    """Return the median of a picture's pixels, for which np.median is slow."""
     ordered, count = np.sort(picture, axis=None), picture.size
     return float(ordered[(count - 1) // 2 : count // 2 + 1].mean())
 
 
 def residual_after(flow: np.ndarray, start: np.ndarray, end: np.ndarray) -> np.ndarray:
-    """By how many grey levels the end differs from the start if every point moves with the flow (H, W, 2)."""
+    """Return by how many grey levels `end` differs from `start` (H, W), if every point moves with the flow (H, W,
+    2)."""
     return warp(end, flow, cv2.INTER_CUBIC) - start
 
 
 def mean_square(picture: np.ndarray, window: int) -> np.ndarray:
-    """The mean square around each point, in a window of this many pixels a side."""
+    """Return the mean square around each pixel, in a window of this many pixels a side."""
     return cv2.blur(picture**2, (window, window))
 
 
@@ -206,7 +215,10 @@ def filled(flow: np.ndarray, is_known: np.ndarray) -> np.ndarray:
 
 
 class GreyFrame:
-    """A frame, uint8 (H, W, 3), as dis-1 needs it: its `luma`, float32 (H, W), and in grey, `upscaled` by `factor`."""
+    """A frame, uint8 (H, W, 3), in the two forms that dis-1 needs.
+
+    `upscaled` is the frame in grey, enlarged by `factor`. `luma` is float32 (H, W), at the frame's own size.
+    """
 
     def __init__(self, frame: np.ndarray) -> None:
         self.factor = upscale_factor(*frame.shape[:2])
@@ -215,7 +227,7 @@ class GreyFrame:
 
 
 class Dis1(Estimator):
-    """DIS on upscaled frames: dis-1.
+    """The version dis-1, which works on upscaled frames.
 
     DIS alone nearly doubles the mean flow of an object on a still background: its patches overlap the outline and carry
     the object's motion into the background. Three steps correct that:
@@ -258,10 +270,11 @@ class Dis1(Estimator):
 
 
 class PlainDis(Estimator):
-    """DIS at the frames' own size, without corrections to single pixels: dis-3.
+    """The version dis-3, which works at the frames' own size and corrects no single pixels.
 
     It suits a camera that pans over a small picture. It is wrong for objects on a still background, whose flow it
-    nearly doubles. DIS also finds motion in pure noise, so a flow that explains too little of the change is zero.
+    nearly doubles. DIS also finds motion in pure noise, so a pair's whole flow is set to zero if it explains too little
+    of the change.
     """
 
     suffix = "_dis"
@@ -274,7 +287,8 @@ class PlainDis(Estimator):
         return {"name": "dis-3", "opencv": cv2.__version__, **settings}
 
     def pairs(self, frames: Iterable[np.ndarray], interval: int = 1) -> Iterator[PairFlow]:
-        """Raises ValueError for frames that are too small."""
+        """Yield the flow between consecutive frames, and between every `interval`-th frame. Raises ValueError for
+        frames that are too small."""
         height, width, frames = with_size(frames)
         if min(height, width) < SMALLEST_SIDE:
             raise ValueError(f"dis-3 needs frames of at least {SMALLEST_SIDE} pixels a side; use --flow dis-2")
@@ -289,7 +303,10 @@ class PlainDis(Estimator):
 
 
 def frame_pairs(frames: Iterable[Frame], interval: int) -> Iterator[tuple[Frame, Frame, int]]:
-    """Each pair of consecutive frames, and each pair of consecutive `interval`-th frames, with the pair's stride."""
+    """Yield (earlier frame, later frame, stride) for consecutive frames, and for every `interval`-th frame.
+
+    For example, the frames a, b, c and an interval of 2 give (a, b, 1), (b, c, 1) and (a, c, 2).
+    """
     before: dict[int, Frame] = {}  # by stride, the frame that the next pair starts from
     for number, frame in enumerate(frames):
         for stride in sorted({1, interval}):
@@ -300,7 +317,7 @@ def frame_pairs(frames: Iterable[Frame], interval: int) -> Iterator[tuple[Frame,
 
 
 def create_dis() -> Any:
-    """OpenCV's estimator. It has buffers of its own, so each thread needs another."""
+    """Return a new instance of OpenCV's estimator. An instance has its own buffers, so threads cannot share one."""
     dis = cv2.DISOpticalFlow.create(cv2.DISOPTICAL_FLOW_PRESET_FAST)
     dis.setFinestScale(0)
     dis.setPatchSize(PATCH_SIZE)
@@ -310,21 +327,21 @@ def create_dis() -> Any:
 
 
 def dis1_flow(before: GreyFrame, after: GreyFrame, dis: Any) -> np.ndarray:
-    """The flow (H, W, 2) from one frame to another, in pixels."""
+    """Return the flow (H, W, 2) from one frame to another in pixels, by the three steps of `Dis1`."""
     forward = shrink(dis.calc(before.upscaled, after.upscaled, None), before.factor)
     backward = shrink(dis.calc(after.upscaled, before.upscaled, None), before.factor)
     return consistent_flow(forward, backward, before.luma, after.luma)
 
 
 def shrink(flow: np.ndarray, factor: int) -> np.ndarray:
-    """Flow (kH, kW, 2) in pixels of frames upscaled k times -> (H, W, 2) in pixels of the original frames."""
+    """Convert the flow of frames that were upscaled by `factor` to the size and the pixels of the original frames."""
     if factor == 1:
         return flow
     return cv2.resize(flow, None, fx=1 / factor, fy=1 / factor, interpolation=cv2.INTER_AREA) / factor
 
 
 def consistent_flow(forward: np.ndarray, backward: np.ndarray, luma0: np.ndarray, luma1: np.ndarray) -> np.ndarray:
-    """The forward flow, set to zero where evidence or agreement is missing.
+    """Return the forward flow, set to zero where evidence or agreement is missing (steps 2 and 3 of `Dis1`).
 
     `forward` and `backward` are the flows from frame 0 to 1 and from 1 to 0, (H, W, 2) in pixels. The lumas are float32
     (H, W).
@@ -336,8 +353,11 @@ def consistent_flow(forward: np.ndarray, backward: np.ndarray, luma0: np.ndarray
 
 
 def has_evidence(flow: np.ndarray, luma0: np.ndarray, luma1: np.ndarray) -> np.ndarray:
-    """Boolean (H, W): where moving explains a pixel better than standing still, by 3 x 3 majority:
-    |I1(x+u) - I0(x)| + NOISE_FLOOR < |I1(x) - I0(x)|."""
+    """Return where moving explains a pixel better than standing still, bool (H, W).
+
+    For the flow u, the test is |I1(x + u) - I0(x)| + NOISE_FLOOR < |I1(x) - I0(x)|. The majority of each 3 x 3 pixels
+    decides.
+    """
     error_if_moved = abs(warp(luma1, flow, cv2.INTER_CUBIC) - luma0)
     better = error_if_moved + NOISE_FLOOR < abs(luma1 - luma0)
     votes = cv2.boxFilter(better.astype(np.uint8), -1, (3, 3), normalize=False, borderType=cv2.BORDER_REPLICATE)
@@ -349,6 +369,6 @@ VERSIONS: dict[str, type[Dis | Dis1 | PlainDis]] = {"dis-1": Dis1, "dis-2": Dis,
 
 
 def dis_version(name: str) -> FlowEstimator:
-    """A version of DIS. Raises UserError if there is none of this name."""
+    """Return the estimator with this name in VERSIONS. Raises UserError for an unknown name."""
     check_known(f"no flow {name!r}", name, VERSIONS)
     return VERSIONS[name]()

@@ -1,4 +1,8 @@
-"""The interfaces of the networks that look at images and of the optical-flow estimators, and what these share."""
+"""The interfaces that the benchmark's networks and estimators of optical flow implement, and the helpers they share.
+
+An `Estimator` is anything that a metric is computed with. A `Network` is an estimator with weights, such as DINOv3. A
+`FlowEstimator` computes optical flow, with weights (raft.py) or without (dis.py). score.py calls them for each sample.
+"""
 
 from __future__ import annotations
 
@@ -17,8 +21,8 @@ from ..metrics.common.inputs import PairFlow
 
 #: A network holds this lock while it runs, since it uses all cores or the GPU. Other threads decode clips meanwhile.
 NETWORK_LOCK = Lock()
-LACK_OF_MEMORY = "has too little memory"
-#: Pixels. RAFT's correlation pyramid degenerates if a side is shorter.
+LACK_OF_MEMORY = "has too little memory"  # follows the name of a device in messages
+#: Frames with a shorter side, in pixels, are upscaled. Otherwise RAFT's correlation pyramid degenerates.
 MIN_SIDE = 128
 
 
@@ -27,16 +31,18 @@ class DeviceMemoryError(ValueError):
 
 
 class Estimator(Protocol):
-    """Anything that a metric is computed with. Its label and provenance identify a result."""
+    """Anything that a metric is computed with. A result stores its label and its provenance, which say how the values
+    were measured."""
 
     def label(self, height: int, width: int) -> str:
-        """Its full name for frames of this size: architecture, weights, preprocessing."""
+        """Return the estimator's full name for frames of this size: its architecture, weights and preprocessing."""
 
     def provenance(self) -> dict[str, Any]:
-        """Versions, settings and weights, as JSON."""
+        """Return the estimator's versions, settings and weights, as values that JSON can hold."""
 
     def load(self) -> None:
-        """Load the network, if it waits until it is needed. Raises UserError if its files do not hold it."""
+        """Load a network that would otherwise wait until it is first needed. Raises UserError if its files do not hold
+        that network."""
         return
 
     def try_on(self, frames: np.ndarray) -> None:
@@ -45,7 +51,8 @@ class Estimator(Protocol):
 
 
 class Network(Estimator):
-    """An estimator with weights: their `path`, their sha256 (`digest`), and the `device` that it runs on.
+    """An estimator with weights. `path` is their file or folder, `digest` is their sha256, and `device` is where the
+    network runs.
 
     A network in SOURCES (weights.py) is constructed as Class(path, device), which raises UserError for the weights of
     another network. It needs `label`, `provenance` and a method that its metric calls. Several threads call that method
@@ -57,46 +64,57 @@ class Network(Estimator):
     device: str
 
     def record(self, name: str, **facts: Any) -> dict[str, Any]:
-        """The network's provenance: its name, weights and device, with these further facts."""
+        """Return a dictionary for `provenance`: the network's name, weights and device, followed by the further
+        `facts`."""
         return {"name": name, "weights": str(self.path), "sha256": self.digest, "device": self.device, **facts}
 
 
 def check_images(images: np.ndarray) -> np.ndarray:
-    """The images as a contiguous array. Raises ValueError if they are not uint8 (n, H, W, 3), for example floats in
-    [0, 1]."""
+    """Return the images as a contiguous array.
+
+    Raises ValueError unless they are uint8 (n, H, W, 3). Floats in [0, 1], for example, are refused.
+    """
     if images.dtype != np.uint8 or images.ndim != 4 or images.shape[-1] != 3 or 0 in images.shape:
         raise ValueError(f"expected uint8 images (n, H, W, 3), 0 to 255, got {images.dtype} {images.shape}")
     return np.ascontiguousarray(images)
 
 
 class FlowEstimator(Estimator, Protocol):
-    """An optical-flow estimator. `suffix` is appended to the names of the metrics that use it. One that reports
-    motion where there is nothing to see sets `guesses_on_blank_frames`: see scoring/blank_frames.py."""
+    """An estimator of optical flow.
+
+    `suffix` is appended to the names of the metrics that use the estimator, as in "optical_flow_dis". An estimator that
+    reports motion where there is nothing to see also sets `guesses_on_blank_frames` (scoring/blank_frames.py).
+    """
 
     @property
     def suffix(self) -> str: ...
 
     def pairs(self, frames: Iterable[np.ndarray], interval: int = 1) -> Iterator[PairFlow]:
-        """The flow from each frame to the next, and with an `interval` above 1 also from every interval-th frame to the
-        next such frame.
+        """Yield the flow from each frame to the next.
 
-        `frames` are uint8 (H, W, 3) of one size, in the order of time; an array (F, H, W, 3) is such an iterable too.
-        They are read once, one by one, and only those that later pairs need are held: memory does not grow with the
-        clip. Flows come as soon as their later frame is read (or a batch of them is), each stride in the order of time.
-        The caller may not change a frame that it has handed over. Several clips may be measured at the same time, each
-        in its own thread: a call shares no state with others.
+        With an `interval` above 1, also yield the flow between every interval-th frame. For example, five frames and an
+        interval of 2 give the four consecutive pairs, and the pairs (0, 2) and (2, 4), whose stride is 2.
+
+        `frames` are uint8 (H, W, 3) of one size, in the order of time. An array (F, H, W, 3) will do. Every estimator
+        keeps these rules:
+
+        - It reads the frames once, and only holds those that later pairs need, so memory does not grow with the clip.
+          The caller must not change a frame that it has handed over.
+        - It yields a flow as soon as the pair's later frame is read, or as soon as a batch of pairs is complete. The
+          flows of each stride come in the order of time.
+        - A call shares no state with other calls, since several threads may each measure a clip at the same time.
         """
 
 
 def with_size(frames: Iterable[np.ndarray]) -> tuple[int, int, Iterator[np.ndarray]]:
-    """The height and width of a clip's frames, and all frames."""
+    """Return the height and the width of a clip's frames, and an iterator that still yields all frames."""
     iterator = iter(frames)
     first = next(iterator)
     return first.shape[0], first.shape[1], chain([first], iterator)
 
 
 def upscale_factor(height: int, width: int) -> int:
-    """The smallest integer factor that brings both sides to at least MIN_SIDE."""
+    """Return the smallest integer factor that brings both sides to at least MIN_SIDE."""
     return max(1, math.ceil(MIN_SIDE / min(height, width)))
 
 
@@ -108,13 +126,16 @@ def upscale(frame: np.ndarray, factor: int) -> np.ndarray:
 
 
 def upscale_label(name: str, height: int, width: int) -> str:
-    """The estimator's name, with the upscale factor if there is one."""
+    """Return an estimator's name, with the factor by which it upscales frames of this size, if it does."""
     factor = upscale_factor(height, width)
     return name if factor == 1 else f"{name}, frames upscaled x{factor} (cubic)"
 
 
 def warp(image: np.ndarray, flow: np.ndarray, interpolation: int) -> np.ndarray:
-    """Image (H, W) or (H, W, C) sampled at x + u. Outside the frame its border is repeated."""
+    """Return an image (H, W) or (H, W, C) sampled where each pixel's flow (H, W, 2) ends.
+
+    This moves the later frame of a pair back onto the earlier frame. Outside the image, its border is repeated.
+    """
     ends = flow + places(*flow.shape[:2])
     # The second map has to be None. OpenCV 5 reads from an empty array, unless the image has two channels.
     return cv2.remap(image, ends, None, interpolation, borderMode=cv2.BORDER_REPLICATE)  # type: ignore[call-overload]
@@ -122,6 +143,6 @@ def warp(image: np.ndarray, flow: np.ndarray, interpolation: int) -> np.ndarray:
 
 @lru_cache(4)
 def places(height: int, width: int) -> np.ndarray:
-    """x and y of each pixel, float32 (H, W, 2)."""
+    """Return the x and y of each pixel, float32 (H, W, 2)."""
     x, y = np.meshgrid(np.arange(width, dtype=np.float32), np.arange(height, dtype=np.float32))
     return np.stack([x, y], axis=-1)

@@ -1,8 +1,11 @@
-"""LPIPS 0.1 (Zhang et al., CVPR 2018) between all pairs of images, with the modules of the `lpips` package.
+"""Computes LPIPS 0.1 (Zhang et al., CVPR 2018) between all pairs of some images, with the `lpips` package's modules.
 
-The package compares two images at a time and runs its trunk on both: 56 passes for the 28 pairs of eight images. Here
-the trunk runs once for each image, and the pairs are formed from its features: the same numbers from eight passes. The
-linear heads come with the package; the trunk's ImageNet weights do not.
+LPIPS has two parts. The trunk is AlexNet or VGG-16, and extracts features. The linear heads weight the differences of
+those features. The heads come with the package, but the trunk's ImageNet weights do not, so weights.py finds them.
+
+The package compares two images at a time, and runs the trunk on both: 56 passes for the 28 pairs of eight images. Here
+the trunk runs once for each image, and the pairs are formed from its features. That gives the same numbers from eight
+passes.
 """
 
 from __future__ import annotations
@@ -60,9 +63,11 @@ def _strings_of_next_pickle(stream: BinaryIO) -> list[str]:
 
 
 def load_network(trunk: str, tensors: Mapping[str, torch.Tensor]) -> lpips.LPIPS:
-    """The package's network with its own heads, and with the trunk's convolutions from torchvision's or timm's file.
+    """Return the package's network with its own heads, and with the `tensors` of torchvision's or timm's file in its
+    trunk.
 
-    Draws no random numbers and downloads nothing. Raises ValueError if the tensors belong to another network.
+    `trunk` is a key of TRUNKS. This draws no random numbers and downloads nothing. Raises ValueError if the tensors
+    belong to another network.
     """
     with warnings.catch_warnings(), torch.device("meta"):
         warnings.simplefilter("ignore")  # the package calls torchvision in an old way
@@ -88,7 +93,7 @@ def _name_in_file(name_in_package: str) -> str:
 
 
 class Lpips(Network):
-    """The network behind `lpips`. The weights decide whether its trunk is AlexNet or VGG-16."""
+    """The network behind the metric `lpips`. The weights decide whether its trunk is AlexNet or VGG-16."""
 
     def __init__(self, trunk_weights: Path, device: str = "cpu") -> None:
         weights = read(trunk_weights, "lpips_trunk")
@@ -109,6 +114,7 @@ class Lpips(Network):
         return record
 
     def takes(self, frame: np.ndarray) -> bool:
+        """Return whether a frame is large enough for LPIPS."""
         return min(frame.shape[:2]) >= MIN_IMAGE_SIDE
 
     def try_on(self, frames: np.ndarray) -> None:
@@ -120,13 +126,14 @@ class Lpips(Network):
 
     @torch.no_grad()
     def distances(self, images: np.ndarray) -> np.ndarray:
-        """LPIPS between all images uint8 (n, H, W, 3): symmetric float64 (n, n) with a zero diagonal.
+        """Return LPIPS between all images, uint8 (n, H, W, 3), as a symmetric float64 (n, n) with a zero diagonal.
 
-        In each layer the features y have length 1 over channels, and a pair scores the mean over space of
-        head((y_i - y_j)^2); the layers' scores are summed. Images are scaled to [-1, 1] and never resized.
+        Images are scaled to [-1, 1], and never resized. In each layer, the features y are normalised to length 1 over
+        the channels. A pair's score in that layer is the mean over space of head((y_i - y_j)^2), and the layers' scores
+        are summed.
 
-        Raises ValueError for a side under MIN_IMAGE_SIDE and for anything but uint8: images in [0, 1] would silently
-        score three to five times too low.
+        Raises ValueError for a side under MIN_IMAGE_SIDE. It also raises ValueError for anything but uint8, since
+        images in [0, 1] would silently score three to five times too low.
         """
         images = check_images(images)
         height, width = images.shape[1:3]

@@ -1,7 +1,11 @@
-"""MUSIQ (Ke et al., ICCV 2021): the quality of an image, seen at three sizes, as VBench 0.1.5 uses it.
+"""MUSIQ (Ke et al., ICCV 2021), the network that rates the quality of an image for the metric `imaging_quality`.
 
-The weights are google-research's. VBench runs them with bicubic resizing, exact GELU and the standard deviation of a
-sample. Their authors have a Gaussian filter, tanh's approximation and the deviation of a population. We follow VBench.
+MUSIQ cuts an image into patches at three sizes. A small ResNet turns each patch into a token, and a transformer turns
+all tokens into one score. The weights are google-research's, and were saved by flax. This file runs them with torch's
+functions, and looks them up by their flax names.
+
+The authors resize with a Gaussian filter, approximate GELU by tanh, and standardise kernels by the deviation of a
+population. VBench 0.1.5 uses bicubic resizing, exact GELU and the standard deviation of a sample. We follow VBench.
 """
 
 from __future__ import annotations
@@ -29,7 +33,7 @@ SIZES = 224, 384  # pixels of the longer side; the third size is the image's own
 LONGEST = 512  # pixels: VBench first shrinks larger frames
 WIDTH, HEADS, BLOCKS, HIDDEN = 384, 6, 14, 1152
 BATCH = 8  # frames
-#: Shapes of the tensors outside the transformer's blocks, and inside one.
+#: The shapes that a file's tensors must have: first outside the transformer's blocks, then inside each block.
 OUTER_SHAPES = {
     "conv_root/kernel": (7, 7, 3, 64),
     "block1/unit1/conv1/kernel": (1, 1, 64, 64),
@@ -67,8 +71,11 @@ SHAPES = OUTER_SHAPES | {
 
 
 def from_flax(tensors: Mapping[str, Tensor]) -> dict[str, Tensor]:
-    """The network's tensors by name, with convolutions standardised and in torch's order. Raises ValueError if they are
-    not MUSIQ's."""
+    """Return the network's tensors by name, from the tensors in its file. Raises ValueError if they are not MUSIQ's.
+
+    The kernels of convolutions get torch's order of axes. They are also standardised here once, to a mean of 0 and a
+    deviation of 1 for each output channel.
+    """
     state = {name.removeprefix(PREFIX): t.float() for name, t in tensors.items() if name.startswith(PREFIX)}
     for name in state:
         if name.startswith(("gn_root", "block1/unit1/gn")):  # flax stores a group norm's vectors as (1, 1, 1, C)
@@ -84,7 +91,8 @@ def from_flax(tensors: Mapping[str, Tensor]) -> dict[str, Tensor]:
 
 
 def shrunk(pixels: Tensor) -> Tensor:
-    """Pixels (n, 3, H, W), 0 to 255, with a longer side of at most LONGEST; rounded, as VBench has them."""
+    """Return images (n, 3, H, W), from 0 to 255, with a longer side of at most LONGEST. Resized pixels are rounded, as
+    in VBench."""
     height, width = pixels.shape[2:]
     scale = LONGEST / max(height, width)
     if scale >= 1:
@@ -146,8 +154,10 @@ class Musiq(Network):
 
     @torch.no_grad()
     def quality(self, frames: Frames) -> float:
-        """The mean quality of frames by VBench's scale: mostly between 0 and 1. They are read once, BATCH at a time.
-        Raises ValueError if it is not finite."""
+        """Return the mean quality of a sample's frames on VBench's scale, which is mostly between 0 and 1.
+
+        The frames are read once, BATCH at a time. Raises ValueError if the mean is not finite.
+        """
         scores = []
         remaining_frames = iter(frames)
         while batch := list(islice(remaining_frames, BATCH)):

@@ -1,6 +1,8 @@
-"""PP-OCRv6, which finds and reads the text in an image. It runs in rapidocr, whose package has the weights.
+"""Reads the text in an image with PP-OCRv6, so that the metric `words_right` can check the words that a prompt asks
+for.
 
-Only the suite `text` needs rapidocr and onnxruntime, so they are imported when the first image is read.
+The model runs in rapidocr, whose package has the weights. Only the suite `text` needs rapidocr and onnxruntime, so they
+are imported when the first image is read.
 """
 
 from __future__ import annotations
@@ -51,13 +53,16 @@ class Ocr(Estimator):
         self.read(frames[0])
 
     def read(self, image: np.ndarray) -> list[str]:
-        """The text in an image, uint8 (H, W, 3): a line for each box that it finds."""
+        """Return the text in an image, uint8 (H, W, 3), with one line for each box of text that the model finds."""
         bgr = np.ascontiguousarray(image[..., ::-1])
         return list(self.engine(bgr).txts or ())
 
     def words_right(self, prompt: str, image: np.ndarray, facts: dict[str, Any]) -> float:
-        """The share of the words that a prompt asks for, in quotation marks, which can be read in an image. `facts` get
-        what was `read`. Raises ValueError if it asks for none, or for letters that the reader does not know."""
+        """Return the share of the prompt's quoted words that can be read in the image.
+
+        What was read is stored in `facts["read"]`, which becomes a column of items.csv. Raises ValueError if the prompt
+        quotes no word, or if it asks for a letter that the model does not know.
+        """
         facts["read"] = ""
         words = asked_words(prompt)
         if not words:

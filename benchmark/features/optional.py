@@ -1,4 +1,9 @@
-"""An optional network never costs the main result. If it fails, its own metrics are missing, with the cause."""
+"""Keeps the failure of an optional network from costing a benchmark its main result.
+
+weights.py marks the networks of the paper's metrics as required. Its other networks, such as MUSIQ, are optional. Code
+that loads or calls a network does so inside `guarded`, which turns an optional network's error into a `NetworkError`.
+The benchmark then continues, and only that network's metrics are missing, with the error as their reason.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +17,10 @@ from .weights import SOURCES, metrics_of
 
 
 class NetworkError(ValueError):
-    """An optional network has failed. As a ValueError, it becomes the reason why a sample has no value."""
+    """An optional network has failed. `lacks_memory` says whether it ran out of memory.
+
+    This is a ValueError because scoring takes a ValueError as the reason why a sample has no value.
+    """
 
     def __init__(self, message: str, lacks_memory: bool = False) -> None:
         super().__init__(message)
@@ -20,6 +28,7 @@ class NetworkError(ValueError):
 
 
 def lacks_memory(error: BaseException) -> bool:
+    """Return whether an error, or any error that caused it, is a lack of memory."""
     return any(out_of_memory(cause) or isinstance(cause, DeviceMemoryError) for cause in causes(error))
 
 
@@ -28,7 +37,8 @@ def is_optional(name: str | None) -> bool:
 
 
 def failure_of(name: str, error: BaseException) -> NetworkError:
-    """The failure of a network, with its name and the cause."""
+    """Return a NetworkError whose message names the network and the cause, such as "MUSIQ has failed (the device has
+    too little memory)"."""
     cause = first_line(error)
     if any(map(out_of_memory, causes(error))):
         cause = f"the device {LACK_OF_MEMORY}"
@@ -38,14 +48,18 @@ def failure_of(name: str, error: BaseException) -> NetworkError:
 
 
 def failures_in(networks: Mapping[str, object]) -> dict[str, NetworkError]:
-    """The errors that stand in the place of networks, by their names."""
+    """Return the errors of the networks that have failed, by name. In `networks`, such an error stands in the network's
+    place."""
     return {name: error for name, error in networks.items() if isinstance(error, NetworkError)}
 
 
 @contextmanager
 def guarded(name: str | None, *unchanged: type[Exception]) -> Iterator[None]:
-    """If this network is optional, turn any error in the block into a NetworkError, except those that are
-    `unchanged`."""
+    """Turn any error in the block into a NetworkError, if the network with this name is optional.
+
+    Errors of the `unchanged` types pass through. So do all errors of a required network, and all errors if `name` is
+    None.
+    """
     try:
         yield
     except unchanged:
@@ -57,4 +71,5 @@ def guarded(name: str | None, *unchanged: type[Exception]) -> Iterator[None]:
 
 
 def warn_of_failure(name: str, reason: str) -> None:
+    """Warn that a network has failed, and name the metrics that will be missing."""
     warn(f"{reason}; continuing without {metrics_of(name)}")

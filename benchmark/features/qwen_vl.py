@@ -1,7 +1,8 @@
-"""VQAScore (Lin et al., ECCV 2024): how likely a vision-language model says that an image or a clip shows a text.
+"""Computes VQAScore (Lin et al., ECCV 2024) for the metric `prompt_match`.
 
-The model is Qwen2.5-VL or Qwen3-VL, through transformers. The question and what the model sees of a clip are those of
-t2v_metrics 3.1 for `qwen2.5-vl-7b`.
+A vision-language model is asked whether an image or a clip shows its prompt, and the score is the probability that it
+answers "Yes". The model is Qwen2.5-VL or Qwen3-VL, through transformers. The question, and what the model sees of a
+clip, are those of t2v_metrics 3.1 for `qwen2.5-vl-7b`.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ VERSION = "vqa-1"
 FPS = 8  # frames a second that the model sees of a clip
 MIN_FRAMES, MAX_FRAMES = 4, 768  # that the model sees of a clip
 MIN_PIXELS, MAX_PIXELS = 128 * 28 * 28, 360 * 420  # of each of those frames
-#: (model_type, width of the language model) -> name. Others are named by both.
+#: (model_type, width of the language model) -> name. Any other model is named by its type and its width.
 MODELS = {
     ("qwen2_5_vl", 3584): "Qwen2.5-VL-7B",
     ("qwen2_5_vl", 2048): "Qwen2.5-VL-3B",
@@ -47,16 +48,22 @@ MODELS = {
 
 
 def moments(frames: int, fps: float | Fraction | None) -> np.ndarray:
-    """Which frames of a clip the model sees: an even number, FPS a second. A clip without a frame rate counts as one of
-    FPS."""
+    """Return the indices of the frames that the model sees of a clip with this many `frames`.
+
+    They are evenly spaced at about FPS a second, and their number is even. For example, the model sees 40 of 81 frames
+    at 16 frames a second. A clip without a frame rate is taken to have FPS.
+    """
     wanted = frames * FPS / float(fps or FPS)
     count = int(min(max(wanted, MIN_FRAMES), MAX_FRAMES, frames)) // 2 * 2
     return np.linspace(0, frames - 1, count).round().astype(int)
 
 
 class QwenVL(Network):
-    """The model behind `prompt_match`. Its files are checked at once, but it is loaded when the first sample comes:
-    until then, the GPU may be needed to make samples."""
+    """The model behind `prompt_match`.
+
+    Its files are checked at once. The network is only loaded for the first sample, because until then the GPU may be
+    needed to generate samples.
+    """
 
     def __init__(self, folder: Path, device: str = "cpu") -> None:
         self.path, self.device = folder, device
@@ -64,7 +71,7 @@ class QwenVL(Network):
             self.name = model_name(folder)
             self.processor, self.answer_token = load_processor(folder)
             self.digest, self.earlier_digest = folder_digests(folder)
-        self.problem = ""  # why it cannot be loaded
+        self.problem = ""  # why the network cannot be loaded, unless the reason is a lack of memory
 
     def label(self, height: int, width: int) -> str:
         return f"VQAScore ({VERSION}) by {self.name}, weights {self.digest[:8]}"
@@ -81,15 +88,17 @@ class QwenVL(Network):
         self.shows("a test", frames)
 
     def give_way(self) -> None:
-        """Leave the device's memory to the other networks, for good."""
+        """Free the network's memory for good, because the other networks have run out of memory."""
         with NETWORK_LOCK:
             self.net = None
             gc.collect()
 
     @cached_property
     def net(self) -> torch.nn.Module | None:
-        """The network; None if it cannot be loaded, and `problem` then says why, unless memory is short. It is not
-        tried again for each sample."""
+        """The network, loaded on first use; None if that has failed, so that it is not tried again for each sample.
+
+        After a failure, `problem` has the reason. It stays empty if memory was short.
+        """
         from transformers import AutoModelForImageTextToText
         from transformers.utils import logging
 
@@ -109,10 +118,11 @@ class QwenVL(Network):
 
     @torch.no_grad()
     def shows(self, text: str, frames: Frames, fps: float | Fraction | None = None) -> float:
-        """The probability of ANSWER, out of the whole vocabulary, for an image or a clip.
+        """Return the probability that the model answers "Yes" when asked whether an image or a clip shows `text`.
 
-        These are the model's own logits: `generate` would change them by its repetition penalty. Raises ValueError if
-        the network cannot be loaded, the device has too little memory, or the answer is not finite.
+        The probability is taken over the whole vocabulary, from the model's own logits. `generate` would change them by
+        its repetition penalty. Raises ValueError if the network cannot be loaded, the device has too little memory, or
+        the probability is not finite.
         """
         with NETWORK_LOCK:
             net = self.net
@@ -156,7 +166,7 @@ class QwenVL(Network):
         return self.processor.apply_chat_template([{"role": "user", "content": content}], add_generation_prompt=True)
 
     def _resized(self, frame: np.ndarray) -> torch.Tensor:
-        """A frame uint8 (H, W, 3) at the size that the model sees, uint8 (3, h, w)."""
+        """Return a frame, uint8 (H, W, 3), at the size that the model sees, as uint8 (3, h, w)."""
         from transformers.models.qwen2_vl.image_processing_qwen2_vl import smart_resize
 
         video_processor = self.processor.video_processor
@@ -167,7 +177,7 @@ class QwenVL(Network):
 
 
 def model_name(folder: Path) -> str:
-    """Which model a folder holds, from its config. Raises ValueError if it is neither Qwen2.5-VL nor Qwen3-VL."""
+    """Return the name of the model in a folder. Raises ValueError if it is neither Qwen2.5-VL nor Qwen3-VL."""
     config = parse_json((folder / "config.json").read_bytes())
     kind = config["model_type"]
     width = config.get("text_config", config).get("hidden_size")
@@ -177,7 +187,7 @@ def model_name(folder: Path) -> str:
 
 
 def load_processor(folder: Path) -> tuple[Any, int]:
-    """What turns text and pixels into the model's inputs, and the token of ANSWER."""
+    """Return the processor that turns text and pixels into the model's inputs, and the id of ANSWER's token."""
     from transformers import AutoProcessor
 
     processor = AutoProcessor.from_pretrained(folder, local_files_only=True)
@@ -188,10 +198,12 @@ def load_processor(folder: Path) -> tuple[Any, int]:
 
 
 def folder_digests(folder: Path) -> tuple[str, str]:
-    """One sha256 for all weights in a folder, and the one that versions up to 0.10.0 recorded for them. The two differ
-    in a hub cache whose blobs link on to files that are named by their Xet hash.
+    """Return one sha256 for all weights in a folder, and the digest that pdmd up to 0.10.0 recorded for them.
 
-    Raises an error if there are no weights, or a file was cut short.
+    Those versions took the name of a link's target for its sha256, if the name looked like one. So the two digests
+    differ in a hub cache whose blobs link on to files that are named by their Xet hash.
+
+    Raises an error if there are no weights, or if a file was cut short.
     """
     files = sorted(folder.glob("*.safetensors"))
     if not files:

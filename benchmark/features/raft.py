@@ -1,15 +1,19 @@
-"""RAFT-large (Teed and Deng, ECCV 2020) as VBench runs it, on torchvision's network.
+"""Estimates optical flow with RAFT-large (Teed and Deng, ECCV 2020), as VBench runs it, on torchvision's network.
 
-VBench's `raft-things.pth` and torchvision's `raft_large` with C_T_V1 weights are the same network and the same
-training; both files are accepted. Input is in [-1, 1], padded by replication to a multiple of 8; 20 iterations.
+The metrics of motion get their flow from `Raft.pairs`. RAFT encodes both frames of a pair into features, and the first
+frame also into a context, at one cell for each 8 x 8 pixels. Recurrent units then refine the flow in 20 iterations.
 
-Four savings change the result only by rounding:
+VBench's `raft-things.pth` and torchvision's `raft_large` with C_T_V1 weights are the same network from the same
+training, so both files are accepted. The input is in [-1, 1], and is padded by replication to a multiple of 8.
+
+This file has its own forward pass, for four savings that change the result only by rounding:
+
 - Each frame passes each encoder once, however many pairs it belongs to.
 - Several pairs run together.
-- The context is the same in every iteration, so the recurrent units' part of it is computed once (`Gru`).
+- The context is the same in every iteration, so its part in the recurrent units is computed once (`Gru`).
 - The mask head runs only after the last iteration.
 
-It stays in float32. In bfloat16, the flow of a pixel would be off by 1 % (random weights, 20 iterations).
+The network stays in float32. In bfloat16, the flow of a pixel would be off by 1 % (random weights, 20 iterations).
 """
 
 from __future__ import annotations
@@ -123,8 +127,12 @@ def _training_of(sha256: str) -> str:
 
 @dataclass(frozen=True)
 class Gru:
-    """The weights of torchvision's ConvGRU, split by input. `context` and `bias` belong to the context, for all three
-    gates; `zr` and `q` to hidden state and motion features, for the gates z and r, and for q."""
+    """The weights of torchvision's ConvGRU, split so that the context's part can be computed once for all iterations.
+
+    context, bias  apply to the context, for all three gates z, r and q
+    zr             applies to the hidden state and the motion features, for the gates z and r
+    q              applies to the same inputs, for the gate q
+    """
 
     context: torch.Tensor
     bias: torch.Tensor
@@ -134,6 +142,7 @@ class Gru:
 
     @staticmethod
     def of(gru: ConvGRU) -> Gru:
+        """Split the weights of one of torchvision's recurrent units."""
         convs = gru.convz, gru.convr, gru.convq
         weight = torch.cat([conv.weight for conv in convs])
         bias = torch.cat([conv.bias for conv in convs])
@@ -148,8 +157,10 @@ class Gru:
         )
 
     def step(self, h: torch.Tensor, motion: torch.Tensor, context_term: torch.Tensor) -> torch.Tensor:
-        """The next hidden state: ConvGRU.forward(h, [context, motion]), summed in another order. `fixed` is what the
-        context adds to the three gates in every iteration, (n, 3 c, h, w)."""
+        """Return the next hidden state. This is ConvGRU.forward(h, [context, motion]), summed in another order.
+
+        `context_term` (n, 3 c, h, w) is what the context adds to the three gates in every iteration.
+        """
         c = h.shape[1]
         gates = F.conv2d(torch.cat([h, motion], dim=1), self.zr, padding=self.padding) + context_term[:, : 2 * c]
         z, r = torch.sigmoid(gates).chunk(2, dim=1)
@@ -159,8 +170,8 @@ class Gru:
 
 @dataclass(frozen=True)
 class OnDevice:
-    """What the device holds of a clip's frames, by their numbers: the upscaled pixels, uint8 (H, W, 3), and what the
-    two encoders make of them."""
+    """What the device holds of a clip's frames, by their numbers: the upscaled `pixels`, uint8 (H, W, 3), and the
+    outputs of the two encoders."""
 
     pixels: dict[int, torch.Tensor] = field(default_factory=dict)
     features: dict[int, torch.Tensor] = field(default_factory=dict)
@@ -261,10 +272,10 @@ class Raft(Network):
         ]
 
     def flow(self, features0: torch.Tensor, features1: torch.Tensor, contexts: torch.Tensor) -> torch.Tensor:
-        """Flow (n, 2, H, W) in pixels from frame 0 to frame 1: torchvision's RAFT.forward after its encoders, upsampled
-        only once.
+        """Return the flow (n, 2, H, W) from frame 0 to frame 1, in pixels.
 
-        All inputs are (n, 256, H / 8, W / 8): the matching features of both frames, and the context of frame 0.
+        This is torchvision's RAFT.forward after its encoders, but only the last iteration is upsampled. All inputs are
+        (n, 256, H / 8, W / 8): the features of both frames, and the context of frame 0.
         """
         net = self.net
         net.corr_block.build_pyramid(features0, features1)
@@ -317,7 +328,7 @@ def _encode_once(
 
 @contextmanager
 def _cudnn_only_if(fits: bool) -> Iterator[None]:
-    """Without cuDNN, torch's own kernel interpolates in the same way."""
+    """Turn cuDNN off inside the block, unless the batch `fits` it. torch's own kernel interpolates in the same way."""
     was_enabled = torch.backends.cudnn.enabled
     torch.backends.cudnn.enabled = was_enabled and fits
     try:
@@ -327,7 +338,7 @@ def _cudnn_only_if(fits: bool) -> Iterator[None]:
 
 
 def batch_size(height: int, width: int, memory_factor: int = 1) -> int:
-    """How many pairs of such frames fit into `memory_factor` times BATCH_BYTES."""
+    """Return how many pairs of frames of this size fit into `memory_factor` times BATCH_BYTES, and at least 1."""
     factor = upscale_factor(height, width)
     cells = math.ceil(height * factor / 8) * math.ceil(width * factor / 8)
     # Each cell has a float32 correlation with every cell. The pyramid's coarser levels add a third.
@@ -337,14 +348,17 @@ def batch_size(height: int, width: int, memory_factor: int = 1) -> int:
 
 
 def prepared(frames: torch.Tensor) -> torch.Tensor:
-    """Frames uint8 (n, H, W, 3) -> the network's input (n, 3, H', W'), on the same device: in [-1, 1], padded to a
-    multiple of 8 by replication. Scaled by the same arithmetic as in RAFT, for equal rounding."""
+    """Turn frames, uint8 (n, H, W, 3), into the network's input (n, 3, H', W'), on the same device.
+
+    The input is in [-1, 1], and is padded to a multiple of 8 by replication. It is scaled by the same arithmetic as in
+    RAFT's own code, so that it is rounded alike.
+    """
     x = frames.permute(0, 3, 1, 2).float()
     x = 2 * (x / x.new_full((), 255)) - 1  # given a Python number, CUDA would multiply by its rounded reciprocal
     return F.pad(x, padding(*x.shape[2:]), mode="replicate")
 
 
 def padding(height: int, width: int) -> tuple[int, int, int, int]:
-    """Left, right, top and bottom padding to a multiple of 8, split as by RAFT's InputPadder."""
+    """Return the left, right, top and bottom padding to a multiple of 8, split as by RAFT's InputPadder."""
     across, down = -width % 8, -height % 8
     return across // 2, across - across // 2, down // 2, down - down // 2

@@ -1,7 +1,8 @@
-"""The built-in world's encoder (pdmd/sprites/frame_encoder.py), behind `sprites_similarity`, `sprites_distance` and
-`frechet_sprites`. Its weights come with the package.
+"""Wraps the small encoder of `sprites` (pdmd/sprites/frame_encoder.py) as one of the benchmark's networks.
 
-torch is imported only when a sample of that world is measured.
+`sprites` is pdmd's built-in test world: tiny clips of simple moving shapes. For its samples, this encoder takes the
+place of DINOv3 and LPIPS, in the metrics `sprites_similarity`, `sprites_distance` and `frechet_sprites`. The weights
+come with the package, and torch is imported only when such a sample is measured.
 """
 
 from __future__ import annotations
@@ -44,7 +45,8 @@ class SpritesEncoder(Network):
         return {"network": record.pop("name"), **record}
 
     def _pixels(self, images: np.ndarray) -> torch.Tensor:
-        """float32 (n, 3, H, W) in [-1, 1]. Raises ValueError for images of another size."""
+        """Return the network's input, float32 (n, 3, H, W) in [-1, 1]. Raises ValueError unless the images have the
+        world's size."""
         height, width = check_images(images).shape[1:3]
         if (height, width) != (world.SIZE, world.SIZE):
             raise ValueError(f"the sprites encoder takes {world.SIZE}x{world.SIZE} images, these are {width}x{height}")
@@ -53,23 +55,25 @@ class SpritesEncoder(Network):
         return torch.from_numpy(check_images(images)).to(self.device).permute(0, 3, 1, 2).float() / 127.5 - 1
 
     def embed(self, images: np.ndarray) -> np.ndarray:
-        """Embeddings float32 (n, d) of length 1, from images uint8 (n, H, W, 3)."""
+        """Return embeddings of length 1, float32 (n, d), for images uint8 (n, H, W, 3)."""
         from torch.nn import functional as F
 
         with NETWORK_LOCK:
             return F.normalize(self.net(self._pixels(images)), dim=-1).cpu().numpy()
 
     def distances(self, images: np.ndarray) -> np.ndarray:
-        """The perceptual distances of all pairs of images uint8 (n, H, W, 3): symmetric float64 (n, n), zero
-        diagonal."""
+        """Return the perceptual distances between all images, uint8 (n, H, W, 3), as a symmetric float64 (n, n) with a
+        zero diagonal."""
         with NETWORK_LOCK:
             return self.net.distances(self._pixels(images)).cpu().numpy()
 
     def clip(self, frames: np.ndarray) -> np.ndarray:
-        """One clip or image, uint8 (F, H, W, 3) -> float32 (3 d): what it shows, where that goes, how it turns.
+        """Return one vector, float32 (3 d,), for a clip or an image, uint8 (F, H, W, 3).
 
-        y_0 to y_4 are the embeddings of five evenly spaced frames, each with the damage read from it. The result is
-        their mean, y_4 - y_0, and y_2 - (y_0 + y_4) / 2; the last two are zero for an image.
+        Five evenly spaced frames each get d values: their embedding, and the amounts of noise, blur and blocks that the
+        network reads from it. The three parts of the result say what the clip shows (the mean), where it goes (from the
+        first frame to the last), and how it turns (the middle frame's offset from halfway). The last two parts are zero
+        for an image.
         """
         from pdmd.sprites.frame_encoder import PLACES
 

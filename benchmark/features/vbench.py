@@ -1,4 +1,6 @@
-"""Dynamic degree by VBench's own class, to check the benchmark's implementation (metrics/dynamic_degree.py).
+"""Runs VBench's own class for dynamic degree, which says whether a clip moves.
+
+It is used with `--dynamic-degree vbench`, and to check the benchmark's implementation (metrics/dynamic_degree.py).
 
 VBench 0.1.5 does everything itself: it decodes the file with OpenCV, chooses the frames, runs its copy of RAFT and
 decides. Two things to know:
@@ -42,7 +44,7 @@ def _torchvision_name(raft_name: str) -> str:
 
 
 class VBench(Network):
-    """vbench.dynamic_degree.DynamicDegree with RAFT weights in either format.
+    """Wraps vbench.dynamic_degree.DynamicDegree. The weights may be in RAFT's own format or in torchvision's.
 
     Raises UserError if the package is missing or the weights are not RAFT-large.
     """
@@ -82,7 +84,7 @@ class VBench(Network):
         return self.record(name, package=version("vbench"), training=self.training)
 
     def dynamic(self, path: Path) -> Dynamic:
-        """VBench's verdict on a video file, or on all frames in a folder.
+        """Return VBench's verdict on a video file, or on all frames in a folder.
 
         Raises ValueError if VBench cannot read a frame or a score is NaN.
         """

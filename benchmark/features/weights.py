@@ -1,8 +1,11 @@
-"""Find and download the weights of the benchmark's networks. weights_file.py reads them.
+"""Finds and downloads the weights of the benchmark's networks. weights_file.py reads them.
 
-The user's own file or folder comes first (`--weights NAME=PATH`), then the cache of the network's own library. Nothing
-is downloaded unless the user adds `--fetch`. Without its weights a metric is missing from the result, which names the
-command that gets them (`fetch_command`).
+The user's own file or folder comes first (`--weights NAME=PATH`), and then the cache of torch hub or of the Hugging
+Face hub. Nothing is downloaded unless the user adds `--fetch`. Without its weights, a metric is missing from the
+result, which then names the command that gets them.
+
+Start with `SOURCES`, the table of networks, and with `find`. In all functions, `name` is a key of SOURCES, and `paths`
+holds the user's `--weights` options by that name.
 """
 
 from __future__ import annotations
@@ -66,7 +69,7 @@ class WeightsSource:
 
     @property
     def address(self) -> str | None:
-        """The URL of the weights; None if they come from the hub."""
+        """The URL of the weights; None if they come from the Hugging Face hub."""
         return TORCH_HUB_URL + self.torch_file if self.torch_file else self.url
 
 
@@ -85,7 +88,7 @@ VGG = WeightsSource(
     drawback="is less sensitive to a loss of diversity",
 )
 
-#: By the name that `--weights` uses.
+#: Every network whose weights need a download, by the name that `--weights` uses.
 SOURCES = {
     "raft": WeightsSource(
         name="RAFT-large",
@@ -158,7 +161,7 @@ class FetchError(UserError):
 
 
 def check_paths(paths: Mapping[str, Path]) -> None:
-    """Raises UserError if `paths` names a network that the benchmark does not have, or a file that does not exist."""
+    """Raise UserError if `paths` names a network that the benchmark does not have, or a file that does not exist."""
     for name, path in paths.items():
         if name not in SOURCES:
             raise UserError(f"--weights {name}=: unknown network {name!r}; {suggest(name, SOURCES)}")
@@ -237,11 +240,12 @@ def find_each(names: Iterable[str], paths: Mapping[str, Path], fetch: bool) -> I
 
 
 def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str, Path | UserError]:
-    """Download the networks whose weights are neither in `paths` nor cached. Returns their paths by name, or the error
-    of an optional network.
+    """Download the networks whose weights are neither in `paths` nor cached, after printing their names and sizes.
 
-    Their names and sizes are printed first. Raises UserError at once if a required network lacks a library. If a
-    required network cannot be downloaded, the others are still downloaded before FetchError is raised.
+    Returns the downloaded paths by name. An optional network that has failed has its error there instead.
+
+    Raises LibraryError at once if a required network lacks a library. If a required network cannot be downloaded, the
+    others are still downloaded before FetchError is raised.
     """
     fetched: dict[str, Path | UserError] = {**_library_errors(names)}
     missing = [name for name in names if name not in fetched and local_weights(name, paths) is None]
@@ -292,7 +296,7 @@ def _check_required(fetched: Mapping[str, Path | UserError], paths: Mapping[str,
 
 
 def with_size(name: str) -> str:
-    """A network's name and the size of its download, such as "RAFT-large (21 MB)"."""
+    """Return a network's name and the size of its download, such as "RAFT-large (21 MB)"."""
     return SOURCES[name].with_size
 
 
@@ -303,13 +307,13 @@ def _announce(name: str, source: WeightsSource) -> None:
 
 
 def metrics_of(name: str) -> str:
-    """The metrics that need a network, in words."""
+    """Return the names of the metrics that need a network, joined as in "a, b and c"."""
     metrics = ", ".join(metric for metric, row in METRICS.items() if row.network == name)
     return " and ".join(metrics.rsplit(", ", 1))
 
 
 def fetch_command(name: str) -> str:
-    """The command that downloads a network's default weights into its library's cache."""
+    """Return the command that downloads a network's default weights into its library's cache."""
     return f"pdmd doctor --fetch {name}"
 
 
@@ -366,17 +370,18 @@ def fetch_advice(name: str, file: Path) -> str | None:
 
 
 def can_run() -> bool:
-    """Whether torch is installed, which every network needs."""
+    """Return whether torch is installed, which every network needs."""
     return find_spec("torch") is not None
 
 
 def absence(name: str) -> str:
-    """Why a metric that needs this network is missing."""
+    """Return the reason that is given for a metric that is missing because this network has no weights."""
     return f"no {SOURCES[name].what} weights in the caches"
 
 
 def overview() -> list[str]:
-    """For each network the metrics that need it, and where its weights are or how to get them."""
+    """Return two lines for each network, for `pdmd doctor`: the metrics that need the network, and where its weights
+    are or how to get them."""
     lines = []
     for name, source in SOURCES.items():
         path = _cached(source)
@@ -386,8 +391,10 @@ def overview() -> list[str]:
 
 
 def _torch_cache_path(url: str) -> Path:
-    """Where torch hub's cache has the file of a URL. torch is not imported for it: most comparisons need no
-    network."""
+    """Return where torch hub's cache keeps the file of a URL.
+
+    This avoids importing torch, because most comparisons need no network.
+    """
     file = url.rpartition("/")[2]
     if torch := sys.modules.get("torch"):  # a program may have moved the cache by torch.hub.set_dir
         return Path(torch.hub.get_dir()) / "checkpoints" / file
@@ -396,7 +403,10 @@ def _torch_cache_path(url: str) -> Path:
 
 
 def _cached(source: WeightsSource) -> Path | None:
-    """The weights in a library's cache; None without torch, which every network needs."""
+    """Return a source's weights in the cache of torch hub or of the Hugging Face hub, or None if they are not there.
+
+    The result is also None without torch, which every network needs.
+    """
     if not can_run():
         return None
     if source.address:
@@ -420,14 +430,18 @@ def _in_hub_cache(source: WeightsSource) -> Path | None:
 
 
 def _is_complete(snapshot: hub.Snapshot) -> bool:
-    """Whether the cache has a model's configuration and all of its weights. A download may have been interrupted."""
+    """Return whether the cache has a model's configuration and all its weights. A download may have been
+    interrupted."""
     index = f"{HUB_FILE}.index.json"
     weights = hub.shards_in(snapshot.folder / index) if index in snapshot.files else [HUB_FILE]
     return {CONFIG, *weights} <= set(snapshot.files)
 
 
 def file_of(path: Path, network: str) -> Path:
-    """The file itself, or the only weights file in a folder."""
+    """Return the file of weights that a path stands for: the path itself, or a file in that folder.
+
+    In a folder, it is HUB_FILE or else the only file of weights. Raises UserError if there is no such file.
+    """
     title, accepted = SOURCES[network].name, SOURCES[network].accepted
     if path.is_file():
         return path

@@ -1,4 +1,8 @@
-"""Read a file of weights safely, and explain what is wrong with a file that does not hold its network."""
+"""Reads a file of weights safely, and explains what is wrong with a file that does not hold the expected network.
+
+The networks in this folder call `read` with the path that weights.py has found. The argument `network` is always a key
+of weights.SOURCES, which has the names and the advice for error messages.
+"""
 
 from __future__ import annotations
 
@@ -116,7 +120,7 @@ def _deletion(file: Path) -> str:
 
 
 def check(tensors: Mapping[str, torch.Tensor], expected: Mapping[str, torch.Tensor]) -> None:
-    """Raises ValueError unless names and shapes are exactly the expected ones."""
+    """Raise ValueError unless the tensors have exactly the expected names and shapes."""
     for name, tensor in expected.items():
         if name not in tensors:
             raise ValueError(f"it has no {name}")
