@@ -1,12 +1,19 @@
-"""One file for each metric, with its definition, its formula and its row (`SPEC`).
+"""The benchmark's metrics. Each has a file with its definition, its formula and its `SPEC`, which describes it to pdmd.
 
-The paper's four are here: optical_flow.py, dynamic_degree.py, dinov3_similarity.py and lpips.py. The others:
+Open lpips.py first, as the shortest example, and then common/spec.py. The paper's four metrics are in this folder:
 
-motion/     is the motion real, and the one that was asked for?
-quality/    does a sample look good and show its prompt?
-diversity/  do different prompts or seeds give the same picture?
-world/      metrics of the built-in world, which need no download
-sets/       metrics of two sets of images without pairs
+optical_flow.py       how much a clip moves
+dynamic_degree.py     the share of clips that move
+dinov3_similarity.py  how much the images of one prompt look like each other
+lpips.py              how much the images of one prompt differ from each other
 
-table.py lists the rows by name, and common/ has what the files share. docs/extend.md shows how to add a metric.
+The other metrics are sorted by their question:
+
+motion/               is the motion real, and is it the motion that the prompt asks for?
+quality/              does a sample look good, and does it show its prompt?
+diversity/            do different prompts or seeds give the same picture?
+world/                metrics of the built-in test worlds, which need no download
+sets/                 how close are two sets of images that have no prompts?
+
+table.py lists all metrics by name, and common/ has what their files share. docs/extend.md shows how to add a metric.
 """

@@ -1,7 +1,7 @@
-"""DINOv3 similarity: how much the images of one prompt look like each other. One of the paper's four metrics.
+"""DINOv3 similarity says how much the images of one prompt look like each other. It is one of the paper's four metrics.
 
-It is the mean cosine of DINOv3's embeddings (features/dino.py) over all pairs of a prompt's images. Lower is more
-diverse.
+A prompt is sampled with several seeds, and DINOv3 (features/dino.py) embeds each image. The prompt's value is the mean
+cosine over all pairs of those embeddings. Lower is more diverse.
 """
 
 from __future__ import annotations

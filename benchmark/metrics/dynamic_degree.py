@@ -1,8 +1,11 @@
-"""Dynamic degree: the share of clips that move. One of the paper's four metrics.
+"""Dynamic degree is the share of clips that move. It is one of the paper's four metrics.
 
-A clip is thinned to about 8 frames a second. Each pair of these frames scores the mean length of its longest 5 % of
-flow vectors, and the clip is dynamic if about a quarter of the pairs score above a threshold. This follows
-VBench (vbench/dynamic_degree.py) to the letter.
+A clip is thinned to about 8 frames a second, the "kept" frames. Each pair of consecutive kept frames gets a score: the
+mean length of the longest 5 % of its flow vectors. The clip is dynamic if about a quarter of its pairs score above a
+threshold. This follows VBench (vbench/dynamic_degree.py) to the letter.
+
+RAFT also reports motion in blank frames, which have nothing to follow. The metric counts that motion, as VBench does,
+but `DynamicDegree` also notes what the verdict would be without it.
 """
 
 from __future__ import annotations
@@ -21,17 +24,23 @@ from .common.inputs import ClipsByPrompt, ClipView, PairFlow
 from .common.spec import MetricSpec, yes_or_no
 
 KEPT_FPS = 8  # frames a second, to which VBench thins a clip
-TOP_SHARE = 0.05  # of the pixels: the fastest, whose mean scores a pair
+TOP_SHARE = 0.05  # a pair's score is the mean flow of this share of the pixels, the fastest ones
 SUBSAMPLING = 16  # one vector in 16 is enough to tell roughly how long the longest ones are
-STILL_PIXELS = 6 / 256  # of the short side: a pair moves if its score is above
+STILL_PIXELS = 6 / 256  # a pair moves if its score is above this share of the short side
 #: The column of items.csv with the clip's value if blank frame pairs count as still.
 WITHOUT_BLANK = "dynamic_degree_without_blank"
 
 
 @dataclass(frozen=True)
 class Dynamic:
-    """VBench's verdict on one clip. `scores` has a number for each measured pair of the `kept_frames`; the clip is
-    dynamic if `needed` of them exceed the `threshold`. Both are in pixels."""
+    """VBench's verdict on one clip.
+
+    dynamic      whether the clip counts as moving
+    scores       the score of each measured pair of kept frames, in pixels
+    threshold    the score above which a pair moves, in pixels
+    kept_frames  the number of frames that remain after thinning
+    needed       how many pairs have to move in a dynamic clip
+    """
 
     dynamic: bool
     scores: tuple[float, ...]
@@ -46,19 +55,23 @@ class Dynamic:
 
 
 def frame_interval(fps: float | Fraction) -> int:
-    """VBench keeps every n-th frame, with n = max(1, round(fps / 8)); halves are rounded to the even number."""
+    """Return n such that VBench keeps every n-th frame: max(1, round(fps / 8)).
+
+    Halves are rounded to the even number, so both 12 and 20 frames a second give 2.
+    """
     if fps <= 0:
         raise ValueError(f"the frame rate must be positive, not {fps}")
     return max(1, round(float(fps) / KEPT_FPS))
 
 
 def kept_interval(fps: Fraction | None) -> int:
-    """The distance between the frames that VBench keeps, or 1 for a clip without a frame rate."""
+    """Return the distance between the frames that VBench keeps, or 1 for a clip without a frame rate."""
     return frame_interval(fps) if fps else 1
 
 
 def pair_score(padded: np.ndarray) -> float:
-    """VBench's score of a pair: the mean length of the int(0.05 h w) longest vectors of the padded flow (h, w, 2).
+    """Return VBench's score of a pair: the mean length of the int(0.05 h w) longest vectors of the padded flow (h, w,
+    2).
 
     Raises ValueError for NaN, which VBench lets pass and takes for a static clip.
     """
@@ -66,29 +79,33 @@ def pair_score(padded: np.ndarray) -> float:
     count = int(lengths.size * TOP_SHARE)
     if count == 0:
         raise ValueError(f"{lengths.size} pixels are too few: 5 % of them are less than one pixel")
+    # Sorting all lengths would be slow. So a sample gives a rough cutoff, and only the lengths above it are sorted.
     sample = np.sort(lengths[::SUBSAMPLING])
     cutoff = sample[-2 * sample.size * count // lengths.size]  # about twice `count` vectors are longer
-    candidates = lengths[~(lengths < cutoff)]  # sorting all lengths would be slow. This comparison keeps NaN
+    candidates = lengths[~(lengths < cutoff)]  # unlike >=, this keeps NaN
     longest = np.sort(candidates if candidates.size >= count else lengths)[-count:]
     return finite(float(longest.mean(dtype=np.float64)), "dynamic degree")
 
 
 def still_threshold(height: int, width: int) -> float:
-    """The score, in pixels, that a pair has to exceed to count as moving."""
+    """Return the score, in pixels, that a pair has to exceed to count as moving."""
     return STILL_PIXELS * min(height, width)
 
 
 def needed_pairs(kept_frames: int) -> int:
-    """How many pairs have to move in a dynamic clip."""
+    """Return how many pairs have to move in a dynamic clip: a quarter of the kept frames, written as VBench writes
+    it."""
     return round(4 * kept_frames / 16)
 
 
 def dynamic(scores: Sequence[float], height: int, width: int) -> Dynamic:
-    """VBench's verdict from the scores of the kept pairs. `height` and `width` are the clip's, not padded or upscaled.
+    """Return VBench's verdict, from the scores of a clip's pairs of kept frames.
 
-    Of n kept frames, at least round(4 n / 16) pairs have to score strictly above 6 min(H, W) / 256. VBench checks the
-    count after each pair, so with two kept frames (count 0) a clip is always dynamic, and with one it never is.
-    Raises ValueError for a score that is not finite.
+    With n kept frames, at least round(4 n / 16) pairs have to score strictly above 6 min(height, width) / 256. The
+    height and width are the clip's own, without padding or upscaling.
+
+    VBench checks the count after each pair. So a clip with two kept frames, which needs 0 pairs, is always dynamic, and
+    a clip with one kept frame never is. Raises ValueError for a score that is not finite.
     """
     scores = tuple(finite(float(score), "dynamic degree") for score in scores)
     kept_frames = len(scores) + 1
@@ -98,7 +115,7 @@ def dynamic(scores: Sequence[float], height: int, width: int) -> Dynamic:
 
 
 def quirk(kept_frames: int) -> str | None:
-    """What a report has to say about VBench's verdict on a very short clip; None for longer ones."""
+    """Return the note that a report needs about VBench's verdict on a very short clip, or None for a longer clip."""
     if kept_frames == 1:
         return "one frame: never dynamic (VBench's rule)"
     if needed_pairs(kept_frames) == 0:
@@ -107,7 +124,11 @@ def quirk(kept_frames: int) -> str | None:
 
 
 class DynamicDegree:
-    """Measures whether one clip is dynamic: 1 or 0."""
+    """Measures whether one clip is dynamic, from its flow pair by pair.
+
+    `scores_without_blank` has 0 for each blank pair. `moves_without_blank` says whether any consecutive frames that are
+    not blank have some flow.
+    """
 
     def __init__(self, clip: ClipView) -> None:
         self.clip = clip
@@ -125,12 +146,16 @@ class DynamicDegree:
             self.scores_without_blank.append(0.0 if pair.blank else score)
 
     def verdict(self) -> Dynamic:
-        """VBench's verdict on the pairs so far."""
+        """Return VBench's verdict on the pairs so far."""
         return dynamic(self.scores, self.clip.height, self.clip.width)
 
     def value(self) -> float:
+        """Return 1 for a dynamic clip and 0 for a still clip. Raises ValueError for a clip without a frame rate.
+
+        The clip's facts get the pairs' scores, and the verdict without blank pairs if those are marked.
+        """
         clip = self.clip
-        by_vbench = clip.reference and clip.frames > 1  # its own class, with --dynamic-degree vbench
+        by_vbench = clip.reference and clip.frames > 1  # with --dynamic-degree vbench, VBench's own class decides
         verdict = clip.reference.dynamic(clip.path) if by_vbench else self.verdict()
         clip.facts["pair_scores"] = verdict.scores
         if not clip.fps and clip.frames > 1:
@@ -143,7 +168,10 @@ class DynamicDegree:
 
 
 def details(prompts: ClipsByPrompt) -> dict[str, Any]:
-    """Which frames were kept, VBench's quirks on very short clips, and how many dynamic clips are only blank."""
+    """Return the notes for result.json: the intervals between the kept frames, and VBench's quirks on very short clips.
+
+    If some clips are only dynamic because of their blank pairs, the notes also count those clips.
+    """
     clips = list(itertools.chain.from_iterable(prompts))
     quirks = {quirk(len(clip.facts["pair_scores"]) + 1) for clip in clips}
     notes: dict[str, Any] = {

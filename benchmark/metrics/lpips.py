@@ -1,7 +1,7 @@
-"""LPIPS: how much the images of one prompt differ from each other. One of the paper's four metrics.
+"""LPIPS says how much the images of one prompt differ from each other. It is one of the paper's four metrics.
 
-It is the mean LPIPS distance (features/lpips.py) over all pairs of a prompt's images, at their own size. Higher is more
-diverse.
+A prompt is sampled with several seeds. Its value is the mean LPIPS distance (features/lpips.py) over all pairs of its
+images, at their own size. Higher is more diverse.
 """
 
 from __future__ import annotations

@@ -1,7 +1,10 @@
-"""Optical flow: how much a clip moves. One of the paper's four metrics.
+"""Optical flow says how much a clip moves. It is one of the paper's four metrics.
 
 It is the mean length of the flow vectors over all pixels and all pairs of consecutive frames, in pixels a frame. So it
 depends strongly on a clip's size and frame rate. The flow is RAFT's (features/raft.py); the paper's is UniMatch's.
+
+RAFT also reports motion in blank frames, which have nothing to follow. The metric counts that motion, but `OpticalFlow`
+also notes what the value would be without it.
 """
 
 from __future__ import annotations
@@ -25,12 +28,15 @@ MAX_SLOW_DRIFT = 0.25
 
 
 def mean_magnitude(flow: np.ndarray) -> float:
-    """Mean length of the vectors (H, W, 2), in pixels. Raises ValueError if a vector is not finite."""
+    """Return the mean length of a flow's vectors (H, W, 2), in pixels. Raises ValueError if a vector is not finite."""
     return finite(float(magnitude(flow).mean(dtype=np.float64)), "mean flow")
 
 
 def clip_magnitude(pairs: Sequence[float]) -> float:
-    """Mean over a clip's frame pairs of their `mean_magnitude`, in pixels a frame. Raises ValueError for none."""
+    """Return a clip's flow in pixels a frame, from the `mean_magnitude` of each pair of frames.
+
+    Raises ValueError if there is no pair.
+    """
     if not pairs:
         raise ValueError(ONE_FRAME)
     return finite(math.fsum(pairs) / len(pairs), "mean flow")
@@ -60,7 +66,7 @@ class OpticalFlow:
 
 
 def details(prompts: ClipsByPrompt) -> dict[str, Any]:
-    """The median over prompts, and the mean as a share of the frame's short side."""
+    """Return the notes for result.json: the median over prompts, and the mean as a share of the frame's short side."""
     prompt_means = [mean(clip.value for clip in clips) for clips in prompts]
     per_short_side = mean_over_prompts(prompts, lambda clip: clip.value / clip.short_side)
     return {"frame_stride": 1, "median": statistics.median(prompt_means), "per_short_side": per_short_side}

@@ -1,4 +1,11 @@
-"""Every metric's row by name, and the groups of metrics that other code asks for."""
+"""The table of all metrics, `METRICS`, which has each metric's MetricSpec (common/spec.py) by its name.
+
+Suites, results and gates files refer to metrics by these names. A metric of optical flow has a second name, such as
+"optical_flow_dis", for values that OpenCV's DIS has measured instead of RAFT. `spec` accepts both names.
+
+Below the table are the groups of metrics that comparisons and reports ask for. There, "the base" is the model that a
+student is compared with.
+"""
 
 from __future__ import annotations
 
@@ -42,9 +49,9 @@ METRICS = {
     "mode_weights": modes.WEIGHTS,
     "mode_spread": modes.SPREAD,
 }
-#: The rows that come with pdmd. Programs for earlier versions add their own to METRICS.
+#: The metrics that come with pdmd. This is a copy, because programs for earlier versions add their own to METRICS.
 BUILT_IN = dict(METRICS)
-#: What is assumed of a metric in a result by another version of pdmd.
+#: What is assumed about a metric that this version of pdmd does not know, in a result from another version.
 UNKNOWN_METRIC = MetricSpec("", "higher")
 
 PICTURES_ALIKE = "pictures_alike"  # comes from the images of all prompts together
@@ -54,10 +61,12 @@ DIS = "_dis"  # ends the name of a metric that OpenCV's DIS has measured instead
 PROMPT_FIDELITY_METRICS = "fidelity", "prompt_match"
 LIKENESS = "dinov3_likeness"
 SIMILARITY = "dinov3_similarity"  # for the base, this takes the place of `dinov3_likeness`
+#: The metrics that a comparison computes from the DINOv2 embeddings of both results.
 CONTENT = "content", "prompts_alike", "seeds_alike"
-#: Metrics that need both results -> the metric under which a single result explains why their embeddings are missing.
+#: These metrics need the embeddings of both results, so a single result has no value for them. If a result lacks the
+#: embeddings, it records the reason under the metric that is given here, such as "content" for "seeds_alike".
 MISSING_REASON_FROM = {LIKENESS: SIMILARITY} | dict.fromkeys(CONTENT, CONTENT[0])
-#: An answer has one metric of each topic: the first that the result has.
+#: The topics of a result's summary. For each topic, it reports the first of these metrics that the result has.
 TOPICS = {
     "motion": ("optical_flow", f"optical_flow{DIS}"),
     "dynamic degree": ("dynamic_degree", f"dynamic_degree{DIS}"),
@@ -68,7 +77,8 @@ TOPICS = {
     "prompt accuracy": ("fidelity", "prompt_match"),
     "sharpness": (SHARPNESS,),
 }
-#: The topics in a table of several models, and their nouns. A headline that has passed gives the first with a gate.
+#: The topics in a table of several models, and what each is called there. The headline of a comparison that has passed
+#: reports the first of these topics that has a gate.
 TABLE_NOUNS = {
     "camera": "camera accuracy",
     "motion": "motion",
@@ -78,27 +88,31 @@ TABLE_NOUNS = {
     "prompt accuracy": "prompt accuracy",
     "sharpness": "sharpness",
 }
-#: The topics that the answer reports as a percentage of the base.
+#: The topics for which a comparison says what percentage of the base's value the student has kept.
 TOPIC_NOUNS = {topic: TABLE_NOUNS[topic] for topic in ("motion", "diversity", "text", "prompt accuracy")}
 
 
 def spec(name: str) -> MetricSpec:
-    """The row of a metric, by its name with or without the suffix DIS."""
+    """Return a metric's MetricSpec, by its name with or without "_dis". An unknown name gets UNKNOWN_METRIC."""
     return METRICS.get(name.removesuffix(DIS), UNKNOWN_METRIC)
 
 
 def gate_spec(name: str) -> MetricSpec:
-    """The row with a metric's `diagnosis`, `secondary` and `max_sound_rise`. A program that replaces a built-in row
-    does not change them, so that its results get the same answer from `pdmd compare`."""
+    """Return the MetricSpec from which to read a metric's `diagnosis`, `secondary` and `max_sound_rise`.
+
+    For a built-in metric, this is the original MetricSpec, even if a program has replaced it in METRICS. That program's
+    results then get the same verdict from `pdmd compare`, which does not know of the replacement.
+    """
     return BUILT_IN.get(name.removesuffix(DIS)) or spec(name)
 
 
 def title(name: str) -> str:
-    """A metric's name for people, such as "optical flow (DIS)"."""
+    """Return a metric's name for people, such as "optical flow (DIS)" for "optical_flow_dis"."""
     words = spec(name).title or name.removesuffix(DIS).replace("_", " ")
     return f"{words} (DIS)" if name.endswith(DIS) else words
 
 
 def compares_seeds(name: str) -> bool:
-    """Whether a metric compares the samples of a prompt, so that one sample alone has no value."""
+    """Return whether a metric compares the samples of a prompt with each other, so that a single sample has no
+    value."""
     return spec(name).of_seeds is not None

@@ -1,8 +1,8 @@
-"""What the metrics share.
+"""What the files of the metrics share. Open spec.py first.
 
-spec.py        the row that describes a metric, and its confidence interval
-diagnoses.py   what a failed gate says about a student
-inputs.py      what a formula gets: a sample, a prompt's images, or optical flow
-arithmetic.py  means that refuse NaN
+spec.py        `MetricSpec`, which describes a metric, and the confidence intervals that a metric can choose from
+inputs.py      what a metric's formula gets: a sample, a prompt's images, or optical flow
+diagnoses.py   what it says about a student if a metric has got worse
+arithmetic.py  means that refuse NaN, and other small calculations
 similarity.py  cosine similarities of embeddings
 """

@@ -1,4 +1,8 @@
-"""What a failed gate says about a student. render/verdict/remedies.py knows what to try for each diagnosis."""
+"""Diagnoses: what it says about a student if a comparison with its base model fails.
+
+A metric or an artefact names one of these sentences as its `diagnosis`. If the student fails that check,
+render/verdict/remedies.py looks up what the user could try.
+"""
 
 STILL = "the student moves too little"
 ALIKE = "the samples are too much alike"

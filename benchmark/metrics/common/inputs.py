@@ -1,4 +1,16 @@
-"""What the formula of a metric gets: one sample, the images of one prompt, or the optical flow of a clip."""
+"""The arguments that the benchmark passes to a metric's formula.
+
+A metric's MetricSpec (spec.py) has its formula in one of several fields, and that field decides what the formula gets:
+
+of_sample   a SampleView, with one image or clip
+of_seeds    a SeedsView, with all images of one prompt
+of_flow     a ClipView. The formula returns a FlowMeter, which then gets a PairFlow for each pair of frames
+of_reading  a ReadingView, with what a test world's reader sees in one sample
+details     ClipsByPrompt, with the values of all samples
+
+A test world, such as `sprites`, is a built-in domain so simple that a program, its reader, can tell what a sample
+shows. items.csv is a result's table with a row for each sample.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +30,16 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class SampleView:
-    """One image or clip. `prompt` is the text that it should show, and `network` the one that the metric's row names.
-    A metric iterates once over the `frames`, uint8 (H, W, 3). What it adds to `facts` becomes a column of items.csv.
-    `path` is the sample's file, or its folder of frames. `device` is where the run's networks are, such as "cuda"."""
+    """One image or clip.
+
+    prompt   the text that the sample should show
+    frames   its frames, each uint8 (H, W, 3). A metric iterates over them once
+    fps      its frame rate; None if it has none
+    network  the network that the metric's MetricSpec names, if any
+    facts    whatever a metric adds here becomes a column of items.csv
+    path     the sample's file, or its folder of frames
+    device   where the run's networks are, such as "cuda"
+    """
 
     prompt: str
     frames: Frames
@@ -33,7 +52,10 @@ class SampleView:
 
 @dataclass(frozen=True)
 class ReadingView:
-    """What a test world's `reader` sees in one sample. `first_frame` describes the image that a clip starts from."""
+    """One sample of a test world. `reading` is what the world's `reader` sees in the sample.
+
+    If the clip starts from a given image, `first_frame` describes that image in words.
+    """
 
     prompt: str
     reader: Reader
@@ -43,10 +65,14 @@ class ReadingView:
 
 @dataclass(frozen=True)
 class SeedsView:
-    """The `images` of one prompt, uint8 (seeds, H, W, 3), and the `network` that the metric's row names.
+    """The images of one prompt, one for each seed.
 
-    In a test world, `readings` has the factors that its `reader` sees in each sample. `dinov3_embeddings` is only for
-    `dinov3_similarity`, which fills it with an embedding for each image. They are stored with the result.
+    images             uint8 (seeds, H, W, 3)
+    network            the network that the metric's MetricSpec names, if any
+    reader             a test world's reader; None outside a test world
+    readings           for each sample, the value of each factor (such as colour) that the reader sees; None if it is
+                       illegible
+    dinov3_embeddings  only for `dinov3_similarity`, which adds each image's embedding, to be stored with the result
     """
 
     prompt: str
@@ -59,10 +85,14 @@ class SeedsView:
 
 @dataclass(frozen=True)
 class ClipView:
-    """A clip whose optical flow is measured. What a metric adds to `facts` becomes a column of items.csv.
+    """A clip whose optical flow is measured.
 
-    `marks_blank_pairs` says whether the clip's pairs of frames come with `PairFlow.blank` set. `reference` is
-    another implementation of the metric, which the user has asked for; it reads the clip from its `path`.
+    frames             the number of frames
+    fps                the frame rate; None if the file states none
+    facts              whatever a metric adds here becomes a column of items.csv
+    marks_blank_pairs  whether the clip's pairs of frames come with `PairFlow.blank` set
+    reference          another implementation of the metric that the user has asked for, such as VBench's own class
+    path               the clip's file, from which that reference reads it
     """
 
     frames: int
@@ -78,12 +108,14 @@ class ClipView:
 
 @dataclass(frozen=True)
 class PairFlow:
-    """The flow from one frame to a later one, float32, in pixels of the original frames.
+    """The optical flow from one frame to a later frame, float32, in pixels of the original frames.
 
-    `flow` (H', W', 2) covers the frame. `padded` (H'', W'', 2) still has the estimator's padding, which VBench scores
-    too. Both may have more or fewer values than the frame has pixels, if the estimator resized it. `stride` is the
-    distance in frames. `blank` says whether the frames hold nothing to follow; it is None for an estimator that finds
-    no flow in such frames anyway.
+    flow    the flow (H', W', 2) that covers the frame
+    padded  the same flow (H'', W'', 2) with the estimator's padding, which VBench scores too
+    stride  the distance between the two frames: 1 for consecutive frames
+    blank   whether the frames hold nothing to follow; None for an estimator that finds no flow in such frames anyway
+
+    If the estimator has resized the frames, both arrays have more or fewer vectors than a frame has pixels.
     """
 
     flow: np.ndarray
@@ -93,20 +125,29 @@ class PairFlow:
 
 
 class FlowMeter(Protocol):
-    """Measures one clip from its optical flow. All meters share one pass over the flow and take it pair by pair, so
-    that memory does not grow with the clip."""
+    """Measures one clip from its optical flow.
+
+    The flow is computed once for all metrics. Each metric's meter takes it pair by pair, so that memory does not grow
+    with the clip.
+    """
 
     def add(self, pair: PairFlow) -> None:
-        """Take the next pair of frames. Consecutive frames have a `stride` of 1; other strides come in between."""
+        """Take the next pair of frames. Pairs with a larger `stride` arrive between those of consecutive frames."""
 
     def value(self) -> float:
-        """The clip's value, after the last pair. Raises ValueError, with the reason, if it has none."""
+        """Return the clip's value, after the last pair. Raises ValueError, with the reason, if the clip has no
+        value."""
 
 
 @dataclass(frozen=True)
 class MeasuredClip:
-    """A sample's `value` in one metric, with the `facts` that the formulas noted. `short_side` is in pixels. In a test
-    world, it comes with the `reader`."""
+    """One image or clip after it has been measured.
+
+    value       its value in one metric
+    short_side  the shorter side of its frames, in pixels
+    facts       what the formulas have noted about it
+    reader      a test world's reader; None outside a test world
+    """
 
     value: float
     prompt: str

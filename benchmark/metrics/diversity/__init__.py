@@ -1,1 +1,6 @@
-"""Metrics of diversity besides the paper's two: pictures_alike.py, prompts_alike.py and seeds_alike.py."""
+"""Metrics of diversity besides the paper's two, DINOv3 similarity and LPIPS. Open seeds_alike.py first.
+
+seeds_alike.py     do different seeds of one prompt give the same scene?
+prompts_alike.py   do different prompts give the same scene?
+pictures_alike.py  do the images of a folder repeat a few layouts? This needs no network
+"""

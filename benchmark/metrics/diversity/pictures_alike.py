@@ -1,6 +1,7 @@
-"""Pictures alike: the correlation of an image's 8 x 8 thumbnail with the most similar other thumbnail in the folder.
+"""The metric `pictures_alike` finds students that repeat a few layouts. It needs no network.
 
-It needs no network, and finds students that repeat a few layouts.
+Every image in a model's folder of samples is reduced to a thumbnail of 8 x 8 pixels. An image's value is the
+correlation of its thumbnail with the most similar other thumbnail. Lower is more diverse.
 """
 
 from __future__ import annotations
@@ -13,10 +14,13 @@ from ..common.spec import MetricSpec, bounded
 
 
 def nearest(thumbnails: np.ndarray) -> np.ndarray:
-    """The cosine (n,) of each thumbnail with its nearest neighbour. Thumbnails are (n, d), of mean 0 and length 1."""
+    """Return each thumbnail's correlation with its nearest neighbour (n,).
+
+    The thumbnails (n, d) have mean 0 and length 1, so the cosine of two thumbnails is their correlation.
+    """
 
     def largest_with_another(rows: np.ndarray, with_all: np.ndarray) -> np.ndarray:
-        with_all[np.arange(len(rows)), rows] = -1
+        with_all[np.arange(len(rows)), rows] = -1  # a thumbnail is not its own neighbour
         return np.asarray(with_all.max(axis=1))
 
     return by_cosines(thumbnails, thumbnails, largest_with_another)

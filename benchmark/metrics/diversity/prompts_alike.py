@@ -1,7 +1,8 @@
-"""Prompts alike: the mean cosine of DINOv2's embeddings over samples of different prompts.
+"""The metric `prompts_alike` finds students that show the same scene for every prompt.
 
-It rises towards 1 if a student shows the same scene for every prompt. Its value depends on which prompts count, so
-its row has no formula: a comparison computes it, over the prompts that both results have.
+It is the mean cosine of DINOv2's embeddings over all pairs of samples from different prompts, and rises towards 1 for
+such a student. The value depends on which prompts are included. So SPEC has no formula, and the metric is only computed
+when two results are compared, over the prompts that both have.
 """
 
 from __future__ import annotations
@@ -16,12 +17,14 @@ from ..common.spec import MetricSpec, bounded
 
 
 def prompts_alike(samples: Sequence[BySeed]) -> np.ndarray:
-    """The share of each prompt in the mean cosine of samples for different prompts, float64 (n,) for n > 2.
+    """Return a value for each of n > 2 prompts, float64 (n,), whose mean is the metric.
 
-    Each prompt is part of n - 1 pairs, so its mean over them would spread half as much as it should. These are the
-    jackknife's pseudo-values, whose mean is the same.
+    The obvious value for a prompt is its mean cosine with the other prompts. But each pair belongs to two prompts, so
+    those values would spread half as much as they should, and give too narrow an interval. This returns the jackknife's
+    pseudo-values instead, which have the same mean and the right spread.
     """
     means, n = seed_means(samples), len(samples)
+    # Each prompt's mean cosine with the other prompts: the sum over all prompts, without the prompt itself.
     rows = (means @ means.sum(axis=0) - (means**2).sum(axis=1)) / (n - 1)
     return (2 * (n - 1) * rows - n * rows.mean()) / (n - 2)
 

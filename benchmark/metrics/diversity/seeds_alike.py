@@ -1,7 +1,8 @@
-"""Seeds alike: the mean cosine of DINOv2's embeddings over the pairs of one prompt's samples.
+"""The metric `seeds_alike` finds students that show the same scene for every seed of a prompt.
 
-It rises towards 1 if a student shows the same scene for every seed. It must be taken over the samples that both
-results have, so its row has no formula, and a comparison computes it.
+It is the mean cosine of DINOv2's embeddings over all pairs of one prompt's samples, and rises towards 1 for such a
+student. When two results are compared, it must be taken over the samples that both have. So SPEC has no formula, and
+the comparison computes the metric.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from ..common.spec import MetricSpec, bounded
 
 
 def seeds_alike(prompts: Sequence[BySeed]) -> np.ndarray:
-    """The value of each prompt, float64 (n,)."""
+    """Return the value of each prompt, float64 (n,), from the embeddings of its samples by seed."""
     values = []
     for by_seed in prompts:
         values.append(pair_mean(cosines(np.stack([*by_seed.values()]))))

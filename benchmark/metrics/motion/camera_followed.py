@@ -1,7 +1,9 @@
-"""Camera followed: the share of the camera's motion that is the move which the prompt states.
+"""The metric `camera_followed` says whether a clip's camera moves as the prompt states, as in "The camera pans right."
 
-The camera's part of a flow field is what most of the frame does: a shift, a zoom and a rotation. Objects that move are
-outliers of this fit.
+For each pair of frames, `fit` finds the camera's part of the optical flow. That is what most of the frame does: a
+shift, a zoom and a rotation. Objects that move are outliers of this fit. `CameraPath` adds up the shifts and zooms over
+the clip, and the value is the share of that motion which goes in the stated direction. It is near 1 for the stated
+move, and near -1 for the opposite move.
 """
 
 from __future__ import annotations
@@ -16,32 +18,38 @@ from ..common.diagnoses import OFF_PROMPT
 from ..common.inputs import ClipsByPrompt, ClipView, PairFlow
 from ..common.spec import MetricSpec, bounded
 
-#: What a prompt can say of the camera: the component of `CameraPath.moved`, and its sign.
+#: The moves that a prompt can state, each with its index in `CameraPath.moved` and its sign there.
 MOVES = {"right": (0, 1), "left": (0, -1), "up": (1, 1), "down": (1, -1), "in": (2, 1), "out": (2, -1)}
 STILL = "still"
+#: Matches "camera", a verb, perhaps an adverb, and the move at the end of a clause: "camera pans slowly to the left."
 STATED = re.compile(rf"\bcamera \w+ (?:\w+ly )?(?:to the )?({'|'.join([*MOVES, STILL])})(?=[.,;]|$)", re.IGNORECASE)
-SPACING = 12  # pixels between the points of the fit; small frames use more points, and large ones have MAX_ROWS
-MAX_ROWS = 40
-ITERATIONS = 20
-TUKEY = 4.685  # deviations: points further off do not count
+SPACING = 12  # pixels between the points of the fit; in small frames they lie closer together
+MAX_ROWS = 40  # in large frames, about this many points span the short side
+ITERATIONS = 20  # of the fit, at most
+TUKEY = 4.685  # points that are more standard deviations away from the fit do not count
 TOLERANCE = 1e-7  # of the short side: the smallest deviation, for flow that the fit explains fully
 SLIGHT_MOTION = 0.02  # of the short side, over the whole clip: less motion hardly counts
 
 
 def stated_move(prompt: str) -> str:
-    """The camera's move in a prompt, such as "right" for "The camera pans right". Raises ValueError if it states
-    none."""
+    """Return the camera's move in a prompt, such as "right" for "The camera pans right".
+
+    Raises ValueError if the prompt states no move.
+    """
     if match := STATED.search(prompt):
         return match[1].lower()
     raise ValueError('the prompt states no camera move, such as "The camera pans right."')
 
 
 def fit(flow: np.ndarray, positions: np.ndarray) -> np.ndarray:
-    """Shift x, shift y, zoom and rotation (4,) of the flow (n, 2) at positions (n, 2) around the centre.
+    """Return the shift in x, the shift in y, the zoom and the rotation (4,) that explain most of a flow.
 
-    The model is u = t + g (x, y) + r (-y, x). Tukey's biweight ignores points that move in another way.
+    `flow` (n, 2) has the vectors at the `positions` (n, 2), which are measured from the frame's centre. The model is u
+    = shift + zoom (x, y) + rotation (-y, x). It is fitted by iteratively reweighted least squares, starting from the
+    median shift. The weights are Tukey's biweight, which ignores points that move in another way.
     """
     (x, y), ones, zeros = positions.T, np.ones(len(positions)), np.zeros(len(positions))
+    # Each point gives two equations: first come those for x of all points, and then those for y.
     design = np.concatenate([np.stack([ones, zeros, x, -y], 1), np.stack([zeros, ones, y, x], 1)])
     observed = flow.T.ravel()
     motion = np.array([*np.median(flow, axis=0), 0.0, 0.0])
@@ -64,12 +72,16 @@ class CameraPath:
         self.moved = np.zeros(3)  # right, up and in: the shift in short sides, and half the zoom, over the clip
 
     def add(self, flow: np.ndarray) -> None:
-        """The flow from the next frame to its successor, (H', W', 2) in pixels of the frame. It may have more values
-        than the frame has pixels."""
+        """Add the camera's motion between the next two frames.
+
+        `flow` is (H', W', 2), in pixels of the frame. It may have more vectors than the frame has pixels.
+        """
+        # Choose a grid of points. `spacing` is in pixels of the frame, and `step` is in vectors of the flow.
         short_side = self.size.min()
         spacing = max(min(SPACING, short_side // SPACING), short_side // MAX_ROWS)
         step = max(1, spacing * flow.shape[1] // int(self.size[0]))
         pixels = np.stack(np.meshgrid(*(np.arange(step // 2, n, step) for n in flow.shape[1::-1])), axis=-1)
+        # The fit gets positions and flow as shares of the short side, with the origin in the frame's centre.
         positions = ((pixels + 0.5) / flow.shape[1::-1] - 0.5) * self.size / short_side
         motion = fit(
             flow[pixels[..., 1], pixels[..., 0]].reshape(-1, 2).astype(np.float64) / short_side,
@@ -78,8 +90,10 @@ class CameraPath:
         self.moved += motion[:3] * (-1, 1, 0.5)  # the picture moves left if the camera moves right
 
     def followed(self, move: str) -> float:
-        """How much of the camera's motion is the stated move, in (-1, 1); for "still", in (0, 1], how little there
-        is."""
+        """Return the share of the camera's motion that is the stated move, between -1 and 1.
+
+        For the move "still", the result is 1 if the camera does not move, and falls towards 0 the more it moves.
+        """
         motion = float(abs(self.moved).sum()) + SLIGHT_MOTION
         if move == STILL:
             return SLIGHT_MOTION / motion
@@ -107,7 +121,7 @@ class CameraFollowed:
 
 
 def details(prompts: ClipsByPrompt) -> dict[str, Any]:
-    """The mean for each move that the prompts state."""
+    """Return the notes for result.json: the metric's mean for each move that the prompts state."""
     by_move: dict[str, list[float]] = {}
     for clips in prompts:
         by_move.setdefault(stated_move(clips[0].prompt), []).append(mean(clip.value for clip in clips))

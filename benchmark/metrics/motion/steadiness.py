@@ -1,9 +1,11 @@
-"""Steadiness: the share of a clip's motion that leads somewhere.
+"""Steadiness is the share of a clip's motion that leads somewhere. It tells real motion from artefacts.
 
-Objects that move take their points with them. Boiling texture and shaking move points back and forth, and flicker or
-popping content moves them once and leaves them there. All of that raises optical flow too. So points are followed for a
-quarter of a second, and steadiness is how far they get over how far they went. A single jump does not count as getting
-somewhere, since the median of a point's steps must agree.
+An object that moves takes its points with it. Boiling texture and shaking move points back and forth. Flicker and
+popping content move them once, and leave them there. All of these raise the optical flow too.
+
+So points are followed through the flow for a quarter of a second. Steadiness is their net distance from the start,
+divided by the length of their path. A single jump does not count as getting somewhere, because the net distance per
+frame may not exceed the point's median step.
 """
 
 from __future__ import annotations
@@ -20,7 +22,8 @@ from ..common.diagnoses import UNSTABLE
 from ..common.inputs import ClipsByPrompt, ClipView, PairFlow
 from ..common.spec import MetricSpec, bounded
 
-WINDOW, MIN_PAIRS = 0.25, 4  # seconds that a point is followed, and frame pairs: the median of fewer shows no jump
+#: A point is followed for WINDOW seconds, and for at least MIN_PAIRS steps, since a median of fewer shows no jump.
+WINDOW, MIN_PAIRS = 0.25, 4
 POINT_SPACING = 4  # pixels between the start points, up to a short side of REFERENCE_SIDE; more in larger frames
 REFERENCE_SIDE = 480  # pixels
 SMALL_SIDE = 240  # in frames with a shorter side, every pixel is followed
@@ -29,8 +32,12 @@ SLOW_MOTION = 1 / 1000  # of the short side, per frame: slower motion hardly cou
 
 @dataclass
 class _Window:
-    """Points that start at the same frame: where they are now (h, w, 2), whether they never left the frame (h, w), and
-    their steps, each (h, w, 2) in pixels."""
+    """A grid of points that are followed from the same frame on.
+
+    now     where the points are now (h, w, 2), in pixels
+    inside  whether each point has always stayed in the frame (h, w)
+    steps   how the points moved in each pair of frames so far, each (h, w, 2) in pixels
+    """
 
     now: np.ndarray
     inside: np.ndarray
@@ -38,26 +45,33 @@ class _Window:
 
 
 class PointTracks:
-    """Follows a grid of points through the flow of consecutive frames, in overlapping windows of time."""
+    """Follows a grid of points through the flow of consecutive frames.
+
+    The points are followed for a window of time, which is `pairs` steps long. A new window opens whenever the previous
+    window is half over. Of a finished window, only its `_sums` are kept.
+    """
 
     def __init__(self, height: int, width: int, fps: float) -> None:
         self.pairs = max(MIN_PAIRS, round(WINDOW * fps))
-        self.still = SLOW_MOTION * min(height, width)
+        self.still = SLOW_MOTION * min(height, width)  # added to both distances, so that a still clip gets 1
         short = min(height, width)
         step = 1 if short < SMALL_SIDE else max(POINT_SPACING, POINT_SPACING * short // REFERENCE_SIDE)
         across, down = (np.arange(0, side, step, dtype=np.float32) for side in (width, height))
         self.grid = np.stack(np.meshgrid(across, down), axis=-1)
-        self.last = width - 1, height - 1
+        self.last = width - 1, height - 1  # x and y of the last pixel
         self.open: list[_Window] = []
-        self.seen = 0  # pairs
-        self.closed: list[tuple[float, float, int]] = []  # `_sums` of the other windows
+        self.seen = 0  # the number of pairs so far
+        self.closed: list[tuple[float, float, int]] = []  # the `_sums` of the finished windows
 
     def add(self, flow: np.ndarray) -> None:
-        """The flow from the next frame to its successor, (H', W', 2) in pixels of the frame. It may have more values
-        than the frame has pixels."""
+        """Move the points of all open windows by the flow between the next two frames.
+
+        `flow` is (H', W', 2), in pixels of the frame. It may have more vectors than the frame has pixels.
+        """
         if self.seen % max(1, self.pairs // 2) == 0:
             self.open.append(_Window(self.grid, np.ones(self.grid.shape[:2], bool)))
         self.seen += 1
+        # `scale` converts a position in the frame to a position in the flow's array.
         scale = np.divide(flow.shape[1::-1], [side + 1 for side in self.last], dtype=np.float32)
         scale = np.tile(scale, (self.grid.shape[1], 1))  # NumPy is slow on short last axes
         for window in self.open:
@@ -71,8 +85,10 @@ class PointTracks:
             self.closed.append(_sums(self.open.pop(0)))
 
     def _means(self) -> tuple[float, float]:
-        """How far points get and how long their paths are, in pixels a frame. In a clip shorter than a window, points
-        are followed from its first frame to its last."""
+        """Return the points' mean net distance and their mean length of path, both in pixels a frame.
+
+        In a clip that is shorter than a window, the points are followed from its first frame to its last.
+        """
         if self.seen < 2:
             raise ValueError("two frames are too few for steadiness" if self.seen else ONE_FRAME)
         net, path, points = np.sum(self.closed or [_sums(self.open[0])], axis=0).tolist()
@@ -83,20 +99,23 @@ class PointTracks:
 
     @property
     def net_flow(self) -> float:
-        """How far points get, in pixels a frame. Raises ValueError if none could be followed, or for two frames."""
+        """The points' mean net distance, in pixels a frame. Raises ValueError if no point could be followed, or for a
+        clip of fewer than three frames."""
         return self._means()[0]
 
     @property
     def value(self) -> float:
-        """The steadiness, in (0, 1]: 1 for still clips and for motion in one direction. Raises ValueError if no point
-        could be followed, or for two frames."""
+        """The steadiness, in (0, 1]. It is 1 for still clips and for motion in one direction. Raises ValueError in the
+        same cases as `net_flow`."""
         net, path = self._means()
         return (net + self.still) / (path + self.still)
 
 
 def _sums(window: _Window) -> tuple[float, float, int]:
-    """How far the points of a window get and how long their paths are, in pixels a frame and summed over the points
-    that never left the frame, and the number of these."""
+    """Return the sum of the points' net distances, the sum of the lengths of their paths, and the number of points.
+
+    Both sums are in pixels a frame. Only the points that never left the frame count.
+    """
     steps = np.stack(window.steps)
     net = np.minimum(magnitude(steps.mean(axis=0)), magnitude(median(window.steps)))
     path = magnitude(steps).mean(axis=0)
@@ -105,9 +124,9 @@ def _sums(window: _Window) -> tuple[float, float, int]:
 
 
 def median(arrays: Sequence[np.ndarray]) -> np.ndarray:
-    """The element-wise median of a few arrays. It equals np.median, but is many times faster."""
+    """Return the element-wise median of a few arrays. It equals np.median, but is many times faster."""
     ordered = list(arrays)
-    for end in range(len(ordered) - 1, 0, -1):
+    for end in range(len(ordered) - 1, 0, -1):  # a bubble sort of all elements at once
         for i in range(end):
             a, b = ordered[i : i + 2]
             ordered[i : i + 2] = np.minimum(a, b), np.maximum(a, b)
@@ -134,7 +153,7 @@ class Steadiness:
 
 
 def details(prompts: ClipsByPrompt) -> dict[str, Any]:
-    """How far points get, in pixels a frame."""
+    """Return the note for result.json: the points' mean net distance, in pixels a frame."""
     return {"net_flow": mean_over_prompts(prompts, lambda clip: clip.facts["net_flow"])}
 
 

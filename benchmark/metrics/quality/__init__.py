@@ -1,6 +1,15 @@
-"""Metrics of whether a sample looks good and shows what it should.
+"""Metrics of whether a sample looks good and shows what it should. Open sharpness.py first.
 
-sharpness.py, imaging_quality.py, prompt_match.py and words_right.py judge a sample alone. content.py and
-dinov3_likeness.py compare it with the base model's samples. to_base.py has PSNR, SSIM and LPIPS against the base's
-sample from the same seed.
+These judge a sample alone:
+
+sharpness.py        how much fine detail it has
+imaging_quality.py  how the network MUSIQ rates it
+prompt_match.py     whether a vision-language model sees the prompt in it
+words_right.py      whether the words that the prompt asks for can be read in it
+
+These compare it with the samples of the base model, against which the student is judged:
+
+content.py          whether it looks most like the base's samples of the same prompt
+dinov3_likeness.py  how similar it is to the base's images of the same prompt
+to_base.py          PSNR, SSIM and LPIPS against the base's sample from the same seed
 """

@@ -1,9 +1,10 @@
-"""DINOv3 likeness: how similar a student's images are to the base model's images of the same prompt.
+"""The metric `dinov3_likeness` says how similar a student's images are to the base model's images of the same prompt.
 
-A student that ignores its prompt can be as diverse as its base, and only this metric notices. The base's own value
-is its `dinov3_similarity`.
+The base model is the model against which the student is judged, such as its teacher. A student that ignores its prompt
+can be as diverse as its base, and only this metric notices. The student's value is held against the base's
+`dinov3_similarity`, which says how similar the base's images are to each other.
 
-It needs both results, so its row has no formula: a comparison computes it (judging/align/paired_values.py).
+This needs both results, so SPEC has no formula. A comparison computes the metric (judging/align/paired_values.py).
 """
 
 from __future__ import annotations
@@ -17,9 +18,10 @@ from ..common.spec import MetricSpec, bounded
 
 
 def likeness(ours: BySeed, base: BySeed) -> float:
-    """The mean cosine of a prompt's embeddings with the base's. Raises ValueError if there is no pair.
+    """Return the mean cosine between the student's embeddings for one prompt (`ours`) and the base's, both by seed.
 
-    Two images of the same seed are not a pair: they come from the same noise, which no two images of one model do.
+    Pairs from the same seed are left out. They come from the same noise, which no two images of one model do. Raises
+    ValueError if no pair remains.
     """
     pair_cosines = []
     for seed, embedding in ours.items():

@@ -1,4 +1,8 @@
-"""Imaging quality: MUSIQ's score of a sample's frames (features/musiq.py), divided by 100, as in VBench."""
+"""The metric `imaging_quality` says how free of noise, blur and blocks a sample's frames are.
+
+The network MUSIQ (features/musiq.py) rates each frame from 0 to 100. As in VBench, the sample's value is the mean
+rating divided by 100.
+"""
 
 from __future__ import annotations
 

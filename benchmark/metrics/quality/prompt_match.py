@@ -1,6 +1,7 @@
-"""Prompt match: how likely a vision-language model says that a sample shows its prompt.
+"""The metric `prompt_match` says whether a sample shows its prompt. It is VQAScore (Lin et al., ECCV 2024).
 
-This is VQAScore (Lin et al., ECCV 2024), by Qwen2.5-VL (features/qwen_vl.py).
+A vision-language model, by default Qwen2.5-VL (features/qwen_vl.py), is asked whether the sample shows the prompt. The
+value is the probability that it answers "Yes".
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ SPEC = MetricSpec(
     direction="higher",
     better="more like the prompts",
     worse="less like the prompts",
-    title="prompt accuracy",  # no world has both this metric and `fidelity`
+    title="prompt accuracy",  # `fidelity` has the same title, but no model gets both metrics
     interval=bounded(0, 1),
     network="qwen_vl",
     when_low="a vision-language model does not see what the prompt says",

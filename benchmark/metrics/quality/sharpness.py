@@ -1,10 +1,10 @@
-"""Sharpness: how much fine detail a sample has. It needs no network, and differs so much between scenes that it only
-means something against a base.
+"""Sharpness says how much fine detail a sample has. It needs no network.
 
-A frame's value is by how much the mean squared difference of grey pixels grows from a distance of 1 pixel to 2. Grain
-adds the same at both distances, so it neither hides blur nor counts as detail. Lower contrast does lower the value,
-which is how fog shows in small or enlarged images. A clip has the value of its least sharp key frame, because few-step
-clips often fall apart at their ends.
+It differs so much between scenes that it only means something when a student is compared with its base model.
+
+A frame's value is how much the mean squared difference of grey pixels grows from a distance of 1 pixel to a distance of
+2. Grain adds the same at both distances, so it neither hides blur nor counts as detail. Lower contrast does lower the
+value, which is how fog shows in small or enlarged images.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from ..common.spec import MetricSpec, bounded
 
 #: A blank frame has this value, so that ratios stay finite.
 MIN_SHARPNESS = 0.25
-#: In pure noise the growth is 0 up to chance. This share of the difference at 1 pixel then takes its place.
+#: In pure noise, the growth is 0 up to chance. So a frame's value is at least this share of the difference at 1 pixel.
 NOISE_SHARE = 0.1
 #: Frames with no pixel above this level are skipped, because a fade from black would hide the other frames' blur.
 BLACK = 8
 
 
 def frame_sharpness(frame: np.ndarray) -> float:
-    """The sharpness of a frame, uint8 (H, W, 3), in squared grey levels."""
+    """Return the sharpness of a frame, uint8 (H, W, 3), in squared grey levels."""
     if min(frame.shape[:2]) <= 2:
         return MIN_SHARPNESS
     grey = cv2.cvtColor(np.ascontiguousarray(frame), cv2.COLOR_RGB2GRAY)
@@ -37,6 +37,10 @@ def frame_sharpness(frame: np.ndarray) -> float:
 
 
 def sharpness(sample: SampleView) -> float:
+    """Return the sharpness of the least sharp frame, because few-step clips often fall apart at their ends.
+
+    SPEC asks for the key frames, so the sample has only its first, middle and last frame.
+    """
     return min((frame_sharpness(frame) for frame in sample.frames if frame.max() > BLACK), default=MIN_SHARPNESS)
 
 

@@ -1,6 +1,8 @@
-"""PSNR, SSIM and LPIPS between a frame and the base's frame from the same seed, as papers on caches print them.
+"""PSNR, SSIM and LPIPS between a frame and the base model's frame from the same seed, as papers on caches report them.
 
-A clip has the mean over its frames. They need both samples, so no result has them; `--same-seed` computes them.
+They need both samples, so no stored result has them, and they have no MetricSpec. `--same-seed` computes them
+(same_seed/check.py), and gives a clip the mean over its frames. This file describes all three, and has the formulas of
+PSNR and SSIM. LPIPS is in features/lpips.py.
 """
 
 from __future__ import annotations
@@ -14,14 +16,20 @@ import numpy as np
 from ..common.spec import MeanInterval, bounded
 
 MAX_PSNR = 100.0  # dB, in place of infinity for equal frames
-WINDOW = 7  # pixels on each side
-C1, C2 = (0.01 * 255) ** 2, (0.03 * 255) ** 2
+WINDOW = 7  # pixels along each side of SSIM's window
+C1, C2 = (0.01 * 255) ** 2, (0.03 * 255) ** 2  # SSIM's constants, which keep its divisions stable
 STRIP_ROWS = 32  # SSIM works on strips that fit into the processor's cache
 
 
 @dataclass(frozen=True)
 class PairMetric:
-    """`gate` is its key in a file of gates, and `digits` are its decimals."""
+    """A metric of two samples from the same seed.
+
+    title     its name for people
+    gate      the key under which a gates file can set a limit for it, such as "min_psnr"
+    digits    the number of decimals that are printed
+    interval  computes the confidence interval of its mean
+    """
 
     title: str
     gate: str
@@ -32,6 +40,7 @@ class PairMetric:
         return f"{value:.{self.digits}f}"
 
     def fails(self, value: float, limit: float) -> bool:
+        """Return whether a value is beyond the limit, which is a minimum or a maximum as the name of the gate says."""
         return value < limit if self.gate.startswith("min_") else value > limit
 
 
@@ -44,13 +53,16 @@ PAIR_METRICS = {
 
 
 def psnr(reference: np.ndarray, new: np.ndarray) -> float:
-    """The peak signal-to-noise ratio of two frames, uint8 (H, W, 3), in dB."""
+    """Return the peak signal-to-noise ratio of two frames, uint8 (H, W, 3), in dB."""
     return min(cv2.PSNR(reference, new), MAX_PSNR)
 
 
 def ssim(reference: np.ndarray, new: np.ndarray) -> float:
-    """The structural similarity (Wang et al., 2004) of two frames, uint8 (H, W, 3), with scikit-image's defaults: a
-    uniform window, sample covariances, and the mean over the channels and over all windows inside the frame."""
+    """Return the structural similarity (Wang et al., 2004) of two frames, uint8 (H, W, 3).
+
+    This has scikit-image's defaults: a uniform window, sample covariances, and the mean over the channels and over all
+    windows that lie inside the frame.
+    """
     rows, columns = (length - WINDOW + 1 for length in reference.shape[:2])
     total = 0.0
     for x, y in zip(cv2.split(reference), cv2.split(new), strict=True):
@@ -61,8 +73,16 @@ def ssim(reference: np.ndarray, new: np.ndarray) -> float:
 
 
 def _ssim_map(x: np.ndarray, y: np.ndarray) -> np.ndarray:
-    """Both factors of SSIM as 1 - (x - y)^2 / (x^2 + y^2 + C), of the means and of the deviations from them. The sums
-    are integers, so that the variances are exact."""
+    """Return the SSIM of each window that lies inside two strips of one channel, uint8 (rows, columns).
+
+    SSIM is the product of two factors, which are rewritten here so that they need no covariance:
+
+        luminance = 1 - (mean(x) - mean(y))^2 / (mean(x)^2 + mean(y)^2 + C1)
+        structure = 1 - var(x - y) / (var(x) + var(y) + C2)
+
+    The code uses integer sums over a window's n pixels, so that the variances are exact. That multiplies the squared
+    means by n^2, and the variances by n (n - 1). The constants are scaled to match.
+    """
     n, margin = WINDOW**2, WINDOW // 2
 
     def window_sums(values: np.ndarray) -> np.ndarray:

@@ -1,6 +1,7 @@
-"""Words right: the share of the words that a prompt asks for and that can be read in the image.
+"""The metric `words_right` is the share of the words that a prompt asks for which can be read in the image.
 
-The prompt puts these words in double quotation marks. features/ocr.py reads the image.
+A prompt asks for words by putting them in double quotation marks, as in: a sign that says "Open today". features/ocr.py
+reads the image, and calls `words_right` with the lines that it has found.
 """
 
 from __future__ import annotations
@@ -15,25 +16,26 @@ from ..common.diagnoses import OFF_PROMPT
 from ..common.inputs import ClipsByPrompt, SampleView
 from ..common.spec import MetricSpec, share
 
-QUOTED = re.compile(r'"([^"]*)"|“([^”]*)”')
+QUOTED = re.compile(r'"([^"]*)"|“([^”]*)”')  # straight or curly quotation marks
 
 
 def asked_words(prompt: str) -> list[str]:
-    """The words that a prompt asks an image to show: those in double quotation marks."""
+    """Return the words that a prompt has in double quotation marks. Punctuation on its own is no word."""
     quoted = " ".join(a or b for a, b in QUOTED.findall(prompt))
     return [word for word in quoted.split() if letters(word)]
 
 
 def letters(text: str) -> str:
-    """The letters and digits of a text, in lower case."""
+    """Return the letters and digits of a text, in lower case: "Don't stop!" gives "dontstop"."""
     return "".join(re.findall(r"\w", text.lower()))
 
 
 def words_right(words: Iterable[str], lines: Iterable[str]) -> float:
-    """The share of the words that stand in the lines that were read from an image.
+    """Return the share of the `words` that occur in the `lines` that were read from an image.
 
-    Only letters and digits count, and each that was read counts for one word; longer words come first. Raises
-    ValueError if there is no word.
+    Only letters and digits count. Each letter that was read can serve only one word, and longer words are matched
+    first. For example, the line "Sunset" has only one of the words "sun" and "sunset". Raises ValueError if there is no
+    word.
     """
     read, right = " ".join(map(letters, lines)), []
     for word in sorted(map(letters, words), key=len, reverse=True):
@@ -43,18 +45,22 @@ def words_right(words: Iterable[str], lines: Iterable[str]) -> float:
 
 
 def word_accuracy(words: Iterable[str], lines: Iterable[str]) -> float:
-    """The word accuracy of CVTG-2K (Du et al., 2025): the share of the words that were read somewhere in the image. A
-    word that is asked for twice needs to be read once. Raises ValueError if there is no word."""
+    """Return the word accuracy of CVTG-2K (Du et al., 2025): the share of the words that were read as whole words.
+
+    A word that is asked for twice needs to be read only once. Raises ValueError if there is no word.
+    """
     read = {word for line in lines for word in line.lower().split()}
     return mean(word.lower() in read for word in words)
 
 
 def of_sample(sample: SampleView) -> float:
+    """Return the value of an image, or of a clip's first frame."""
     first_frame = next(iter(sample.frames))
     return sample.network.words_right(sample.prompt, first_frame, sample.facts)
 
 
 def details(prompts: ClipsByPrompt) -> dict[str, Any]:
+    """Return the note for result.json: the mean `word_accuracy` of all images."""
     shares = [word_accuracy(asked_words(image.prompt), [image.facts["read"]]) for image in chain.from_iterable(prompts)]
     return {"cvtg_2k_word_accuracy": mean(shares)}
 

@@ -1,7 +1,13 @@
-"""Metrics that compare a set of embeddings with a reference set. Embeddings are rows of length 1.
+"""Metrics that compare a model's images, as a set, with a reference set, such as the teacher's images.
 
-The metrics are coverage.py, precision.py, frechet_distance.py and kernel_distance.py. jackknife.py has their confidence
-intervals, and pairs.py computes the cosines of all pairs. A set has no value for a sample or a prompt, so these rows
-have no formula, and unpaired/ computes them. modes.py has the metrics of the teacher `mixture`, whose samples are
-points.
+A set is an array of embeddings (n, d), each of length 1. Such a metric has no value for a single sample or prompt, so
+its MetricSpec has no formula, and unpaired/ computes it. Open frechet_distance.py first.
+
+frechet_distance.py  how far apart the sets' means and covariances are, as in FID
+kernel_distance.py   how well a kernel test tells the sets apart, as in KID
+precision.py         how much of the set lies where the reference is
+coverage.py          how much of the reference the set reaches
+jackknife.py         the confidence intervals of these four metrics
+pairs.py             the cosines of all pairs of two sets
+modes.py             the metrics of the teacher `mixture`, whose samples are points
 """

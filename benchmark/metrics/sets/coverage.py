@@ -1,4 +1,13 @@
-"""Coverage: how much of the reference a set reaches. It drops when modes are lost."""
+"""Coverage says how much of a reference set, such as the teacher's images, a model's samples reach.
+
+Both sets are embeddings (n, d) of length 1. Each row of the reference has a neighbourhood, which reaches as far as its
+fifth nearest neighbour in the reference. Coverage is the share of these neighbourhoods that hold a sample, so it drops
+when modes are lost. A neighbourhood's edge is given as a cosine, and whatever has a larger cosine lies inside.
+
+The confidence interval comes from the jackknife (jackknife.py). It splits both sets into groups, and computes the
+metric again without some of them. Each such value is a replicate, and `kept_groups`, bool (replicates, GROUPS), says
+which groups each replicate keeps.
+"""
 
 from __future__ import annotations
 
@@ -24,40 +33,44 @@ SPEC = MetricSpec(
 
 
 def neighbourhoods(reference: np.ndarray, neighbours: int) -> np.ndarray:
-    """The cosine (n,) of each row with its k-th nearest other row. Whatever is closer lies in its neighbourhood."""
+    """Return the edge of each row's neighbourhood (n,): the row's cosine with its `neighbours`-th nearest other row."""
     rank = -neighbours - 1  # the nearest row is the row itself
     return np.concatenate([np.partition(block, rank, axis=1)[:, rank] for block in cosine_blocks(reference, reference)])
 
 
 def covered(reference: np.ndarray, samples: np.ndarray, neighbours: int = NEIGHBOURS) -> np.ndarray:
-    """For each row of the reference, whether a sample lies in its neighbourhood, bool (n,)."""
+    """Return for each row of the reference whether a sample lies in its neighbourhood, bool (n,)."""
     nearest = np.concatenate([block.max(1) for block in cosine_blocks(reference, samples)])
     return nearest >= neighbourhoods(reference, neighbours) - TIE
 
 
 def coverage(reference: np.ndarray, samples: np.ndarray) -> float:
-    """The share of the reference's neighbourhoods that hold a sample (Naeem et al., arXiv 2002.09797)."""
+    """Return the share of the reference's neighbourhoods that hold a sample (Naeem et al., arXiv 2002.09797)."""
     return float(covered(reference, samples).mean())
 
 
 def expected_coverage(references: int, samples: int, neighbours: int) -> float:
-    """The coverage to expect if both sets are independent draws of one distribution (Naeem et al., lemma 2)."""
+    """Return the coverage to expect if two sets of these sizes are independent draws of one distribution (Naeem et al.,
+    lemma 2)."""
     ranks = np.arange(1, neighbours + 1)
     return float(1 - np.prod((references - ranks) / (references + samples - ranks)))
 
 
 def coverage_replicates(reference: np.ndarray, samples: np.ndarray, kept_groups: np.ndarray) -> np.ndarray:
-    """`coverage` for each choice of groups, from one pass over all pairs."""
-    nearest = _nearest_in_groups(reference, samples, 1)[..., 0]
+    """Return the `coverage` of each replicate (replicates,), without computing the pairs again for each replicate."""
+    nearest = _nearest_in_groups(reference, samples, 1)[..., 0]  # each row's nearest sample in each group
     values = []
     for is_kept, edges in zip(kept_groups, neighbourhood_replicates(reference, kept_groups), strict=True):
         is_covered = nearest[:, is_kept].max(1) >= edges - TIE
-        values.append(is_covered.sum() / np.isfinite(edges).sum())
+        values.append(is_covered.sum() / np.isfinite(edges).sum())  # only the rows that are kept have finite edges
     return np.array(values)
 
 
 def neighbourhood_replicates(reference: np.ndarray, kept_groups: np.ndarray) -> np.ndarray:
-    """`neighbourhoods` for each choice of groups (replicates, n). It is infinite for rows that are left out."""
+    """Return the edges of the `neighbourhoods` in each replicate (replicates, n).
+
+    A row that a replicate leaves out has an infinite edge, so that nothing lies in its neighbourhood.
+    """
     rank = -NEIGHBOURS - 1  # the nearest row is the row itself
     nearest = _nearest_in_groups(reference, reference, -rank)
     edges = []
@@ -67,8 +80,10 @@ def neighbourhood_replicates(reference: np.ndarray, kept_groups: np.ndarray) -> 
 
 
 def _nearest_in_groups(a: np.ndarray, b: np.ndarray, count: int) -> np.ndarray:
-    """The `count` largest cosines of each row of `a` with each group of `b`, (len(a), GROUPS, count). A smaller group
-    is filled with minus infinity."""
+    """Return the `count` largest cosines of each row of `a` with each group of `b`, as (len(a), GROUPS, count).
+
+    If a group has fewer rows than `count`, the remaining values are minus infinity.
+    """
     blocks = []
     for cosines in cosine_blocks(a, b):
         nearest = np.full((len(cosines), GROUPS, count), -np.inf, cosines.dtype)

@@ -1,4 +1,7 @@
-"""Fréchet distance, as in FID: how far apart the means and covariances of two sets are."""
+"""The Fréchet distance, as in FID, says how far apart the means and the covariances of two sets of embeddings are.
+
+unpaired/ computes it between a model's images and a reference set, such as the teacher's images.
+"""
 
 from __future__ import annotations
 
@@ -21,12 +24,13 @@ SPEC = MetricSpec(
 
 
 def frechet_distance(reference: np.ndarray, samples: np.ndarray) -> float:
-    """The squared Fréchet distance between Gaussians fitted to both sets, as in FID (arXiv 1706.08500). Small sets make
-    it larger, so read it against a second draw of the same size.
+    """Return the squared Fréchet distance between Gaussians fitted to two sets (n, d), as in FID (arXiv 1706.08500).
 
-    It is |mean difference|^2 + tr(A + B - 2 (A B)^(1/2)) for the covariances A and B (Dowson & Landau 1982). The trace
-    of the root is the sum of the singular values of the product of their triangular factors. So no root is taken of a
-    matrix that rounding may have made indefinite.
+    Small sets make the distance larger, so read it against a second draw of the same size.
+
+    For the covariances A and B, it is |difference of the means|^2 + tr(A + B - 2 (A B)^(1/2)) (Dowson & Landau 1982).
+    The code writes each covariance as R^T R, with a triangular R. The trace of the root is then the sum of the singular
+    values of R_A R_B^T. So no root is taken of a matrix that rounding may have made indefinite.
     """
     means, roots = [], []
     for vectors in reference.astype(np.float64), samples.astype(np.float64):

@@ -1,4 +1,11 @@
-"""Kernel distance, as in KID: how well a kernel test can tell a set from the reference."""
+"""The kernel distance, as in KID, says how well a kernel test can tell a model's samples from a reference set.
+
+Both sets are embeddings (n, d) of length 1, and the kernel of two embeddings is (1 + cosine)^3. The distance is the
+squared maximum mean discrepancy (MMD): the kernel's mean within each set, minus twice its mean across the sets.
+
+The confidence interval comes from the jackknife (jackknife.py). It splits both sets into groups, and computes the
+metric again without some of them. Each such value is a replicate.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +30,7 @@ SPEC = MetricSpec(
 
 
 def _kernel_sum(a: np.ndarray, b: np.ndarray) -> float:
+    """Return the kernel's sum over all pairs of a row of `a` and a row of `b`."""
     total = 0.0
     for cosines in cosine_blocks(a, b):
         base = 1 + cosines
@@ -31,41 +39,51 @@ def _kernel_sum(a: np.ndarray, b: np.ndarray) -> float:
 
 
 def _kernel_mean_within(a: np.ndarray) -> float:
-    """The kernel's mean over pairs of different rows."""
+    """Return the kernel's mean over all pairs of different rows of one set."""
     diagonal = ((1 + (a * a).sum(1, dtype=np.float64)) ** 3).sum()
     return float(_kernel_sum(a, a) - diagonal) / (len(a) * (len(a) - 1))
 
 
 def kernel_distance(reference: np.ndarray, samples: np.ndarray) -> float:
-    """1000 times the unbiased squared MMD with KID's kernel (1 + cosine)^3 (Bińkowski et al., arXiv 1801.01401). Its
-    expected value is 0 for two draws of one distribution, whatever their sizes."""
+    """Return 1000 times the unbiased squared MMD, with KID's kernel (Bińkowski et al., arXiv 1801.01401).
+
+    Its expected value is 0 for two draws of one distribution, whatever their sizes.
+    """
     across = _kernel_sum(reference, samples) / (len(reference) * len(samples))
     return 1000 * (_kernel_mean_within(reference) + _kernel_mean_within(samples) - 2 * across)
 
 
 def paired_kernel_distance(twins: np.ndarray, samples: np.ndarray) -> float:
-    """The kernel distance of two sets whose rows come from the same noises, in the same order.
+    """Return the kernel distance of two sets in which `twins[i]` and `samples[i]` come from the same noise.
 
-    It leaves out the kernel between each sample and its twin, which makes it unbiased (Gretton et al., JMLR 2012,
-    lemma 6). The luck of the noises then cancels as far as the samples resemble their twins."""
+    The kernel between each sample and its twin is left out, which makes the distance unbiased (Gretton et al., JMLR
+    2012, lemma 6). The chance in drawing the noises then cancels, as far as the samples resemble their twins.
+    """
     between_twins = ((1 + (twins * samples).sum(1, dtype=np.float64)) ** 3).sum()
     across = float(_kernel_sum(twins, samples) - between_twins) / (len(samples) * (len(samples) - 1))
     return 1000 * (_kernel_mean_within(twins) + _kernel_mean_within(samples) - 2 * across)
 
 
 def kernel_distance_replicates(reference: np.ndarray, samples: np.ndarray, kept_groups: np.ndarray) -> np.ndarray:
-    """`kernel_distance` for each choice of groups, from one pass over all pairs."""
+    """Return the `kernel_distance` of each replicate (replicates,), without computing the pairs again for each
+    replicate.
+
+    `kept_groups`, bool (replicates, GROUPS), says which groups each replicate keeps. Row i belongs to group i mod
+    GROUPS.
+    """
 
     def kernel_sums(a: np.ndarray, b: np.ndarray) -> np.ndarray:
-        by_group_of_b = []
+        """Return `_kernel_sum` over the rows that each replicate keeps (replicates,)."""
+        by_group_of_b = []  # for each block of rows of `a`, their sums over each group of `b`: (rows, GROUPS)
         for cosines in cosine_blocks(a, b):
             base = 1 + cosines
             kernel = base * base * base
             by_group_of_b.append(np.stack([kernel[:, g::GROUPS].sum(1, dtype=np.float64) for g in range(GROUPS)], 1))
-        by_row_of_a = kept_groups @ np.concatenate(by_group_of_b).T
+        by_row_of_a = kept_groups @ np.concatenate(by_group_of_b).T  # (replicates, len(a))
         return (by_row_of_a * kept_rows(kept_groups, len(a))).sum(1)
 
     def means_within(a: np.ndarray) -> np.ndarray:
+        """Return `_kernel_mean_within` of the rows that each replicate keeps (replicates,)."""
         is_kept = kept_rows(kept_groups, len(a))
         diagonal, counts = is_kept @ (1 + (a * a).sum(1, dtype=np.float64)) ** 3, is_kept.sum(1)
         return (kernel_sums(a, a) - diagonal) / (counts * (counts - 1))

@@ -1,7 +1,9 @@
-"""How well points match the modes of the teacher `mixture`. `Mixture.measure` has the formulas.
+"""Describes the two metrics of the built-in teacher `mixture`, whose samples are points from a mixture of known modes.
 
 mode_weights  the total variation between the modes' shares of the points and their true weights
 mode_spread   by how much the points' standard deviation around their modes differs from the true one, as a share of it
+
+`Mixture.measure` has the formulas, and unpaired/points.py computes the metrics.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The cosines of all pairs of two sets, and the sizes of sets for which pdmd computes them."""
+"""Computes the cosines of all pairs of two sets of embeddings, which precision, coverage and the kernel distance need.
+
+The whole matrix would take much memory, so it comes in blocks. This file also limits the size of a set.
+"""
 
 from __future__ import annotations
 
@@ -8,12 +11,13 @@ import numpy as np
 
 from .jackknife import GROUPS
 
-#: A set needs an image in each group. With more than the maximum, comparing all pairs would take longer than embedding.
+#: A set needs an image in each of the jackknife's groups. With more than the maximum, comparing all pairs would take
+#: longer than embedding the images.
 MIN_IMAGES, MAX_IMAGES = GROUPS, 10_000
-ROWS_PER_BLOCK = 1024  # of a matrix of all pairs that are in memory at once
+ROWS_PER_BLOCK = 1024  # this many rows of the matrix are in memory at once
 
 
 def cosine_blocks(a: np.ndarray, b: np.ndarray) -> Iterator[np.ndarray]:
-    """The matrix of cosines (len(a), len(b)), in blocks of rows."""
+    """Yield the matrix of cosines (len(a), len(b)) in blocks of rows. The rows of `a` and `b` must have length 1."""
     for start in range(0, len(a), ROWS_PER_BLOCK):
         yield a[start : start + ROWS_PER_BLOCK] @ b.T

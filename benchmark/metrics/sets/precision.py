@@ -1,4 +1,10 @@
-"""Precision: how much of a set lies where the reference is. It drops when samples look strange."""
+"""Precision says how many of a model's samples lie where a reference set is, such as the teacher's images.
+
+Both sets are embeddings (n, d) of length 1. Each row of the reference has a neighbourhood, which reaches as far as its
+fifth nearest neighbour in the reference (coverage.py). Precision is the share of the samples that lie in any
+neighbourhood, so it drops when samples look strange. A neighbourhood's edge is given as a cosine, and whatever has a
+larger cosine lies inside.
+"""
 
 from __future__ import annotations
 
@@ -23,17 +29,24 @@ SPEC = MetricSpec(
 
 
 def precision(reference: np.ndarray, samples: np.ndarray) -> float:
-    """The share of samples that lie in a neighbourhood of the reference (Kynkäänniemi et al., arXiv 1904.06991)."""
+    """Return the share of samples that lie in a neighbourhood of the reference (Kynkäänniemi et al., arXiv
+    1904.06991)."""
     edges = neighbourhoods(reference, NEIGHBOURS) - TIE
     return float(np.concatenate([(block >= edges).any(1) for block in cosine_blocks(samples, reference)]).mean())
 
 
 def precision_replicates(reference: np.ndarray, samples: np.ndarray, kept_groups: np.ndarray) -> np.ndarray:
-    """`precision` for each choice of groups, from one pass over all pairs."""
-    edges = neighbourhood_replicates(reference, kept_groups) - TIE
-    widest, blocks = edges.min(0), []
+    """Return the `precision` of each replicate (replicates,), without computing the pairs again for each replicate.
+
+    The replicates give the confidence interval (jackknife.py). Each keeps only some groups of rows of both sets, as
+    `kept_groups`, bool (replicates, GROUPS), says.
+    """
+    edges = neighbourhood_replicates(reference, kept_groups) - TIE  # (replicates, rows of the reference)
+    widest, blocks = edges.min(0), []  # each neighbourhood's widest edge in any replicate
     for cosines in cosine_blocks(samples, reference):
-        rows, columns = np.nonzero(cosines >= widest)  # few pairs are close enough in any replicate
+        # Few pairs are close enough in any replicate, so only those are checked. Rows are samples, and columns are
+        # neighbourhoods. `is_inside` (replicates, samples) says whether a sample lies in any neighbourhood.
+        rows, columns = np.nonzero(cosines >= widest)
         close, is_inside = cosines[rows, columns], np.zeros((len(edges), len(cosines)), bool)
         for replicate, replicate_edges in enumerate(edges):
             is_inside[replicate, rows[close >= replicate_edges[columns]]] = True

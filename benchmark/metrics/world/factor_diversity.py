@@ -1,6 +1,8 @@
-"""Factor diversity: how evenly the samples of a prompt spread over the factors that the prompt leaves open.
+"""The metric `factor_diversity` says how much the samples of one prompt vary in whatever the prompt leaves open.
 
-It is the mean normalised entropy of these factors, from 0 to 1.
+It exists only in the built-in test worlds. There a sample is described by a few factors, such as shape and colour, and
+a program, the reader, reads each factor's value from the pixels. If a prompt states no colour, its seeds should give
+different colours. The metric is the mean normalised entropy of the factors that are left open, from 0 to 1.
 """
 
 from __future__ import annotations
@@ -21,22 +23,26 @@ from ..common.spec import MetricSpec, bounded
 
 
 def entropy(readings: Sequence[str | None], values: int) -> float:
-    """How evenly n readings of a factor spread over its `values` possible values, in [0, 1].
+    """Return how evenly n readings of a factor spread over its possible values, of which there are `values`.
 
-    This is H / log(min(n, values)), with H the entropy of the shares. A reading that is not legible (None) counts as
-    the most common value, which gives the lowest result. Raises ValueError for fewer than two readings or values.
+    The result is H / log(min(n, values)), where H is the entropy of the values' shares. For example, it is 0 for
+    ["red", "red"], and 1 for ["red", "blue"]. An illegible reading (None) counts as the most common value, which gives
+    the lowest result. Raises ValueError for fewer than two readings or values.
     """
     n = len(readings)
     if min(n, values) < 2:
         raise ValueError(f"{n} readings of a factor with {values} values have no spread")
     counts = sorted(Counter(r for r in readings if r is not None).values())
-    counts[-1:] = [n - sum(counts[:-1])]
+    counts[-1:] = [n - sum(counts[:-1])]  # adds the illegible readings to the largest count, or makes them the only one
     return max(0.0, -math.fsum(c / n * math.log(c / n) for c in counts) / math.log(min(n, values)))
 
 
 def expected_entropy(n: int, values: int) -> float:
-    """The expectation of `entropy` if the n readings are drawn evenly and independently: the score of a model without a
-    preference. It is a sum over the values, and the count of each value is binomial."""
+    """Return the expected `entropy` of n readings that are drawn evenly and independently from this many values.
+
+    That is the score of a model without any preference. The entropy is a sum over the values, and the count of each
+    value is binomial.
+    """
     from scipy.stats import binom  # slow to import, and only needed here
 
     counts = np.arange(1, n + 1)
@@ -47,8 +53,12 @@ def expected_entropy(n: int, values: int) -> float:
 def factor_entropies(
     readings: Sequence[Mapping[str, str | None]], stated: Iterable[str], values: Mapping[str, int]
 ) -> dict[str, float]:
-    """The entropy of each factor that a prompt does not state, over the readings of its samples. `values` has the
-    number of possible values by factor. Raises ValueError for a prompt that states every factor."""
+    """Return the `entropy` of each factor that a prompt leaves open, by the factor's name.
+
+    `readings` has the factors that were read in each of the prompt's samples. `stated` names the factors that the
+    prompt states, and `values` has each factor's number of possible values. Raises ValueError if the prompt states
+    every factor.
+    """
     stated = set(stated)
     entropies = {}
     for name, count in values.items():
@@ -60,7 +70,8 @@ def factor_entropies(
 
 
 def open_entropies(reader: Reader, prompt: str, readings: Sequence[Mapping[str, str | None]]) -> dict[str, float]:
-    """The entropy of each factor that the prompt leaves open, over what the reader saw in the prompt's samples."""
+    """Return the `factor_entropies` of a prompt's samples. The reader knows the factors, and which of them the prompt
+    states."""
     choices = reader.choices(clips=True)
     return factor_entropies(readings, reader.stated(prompt), {name: choices[name] for name in readings[0]})
 
@@ -71,9 +82,11 @@ def factor_diversity(samples: SeedsView) -> float:
 
 
 def details(prompts: ClipsByPrompt) -> dict[str, Any]:
-    """The score of a uniform draw, each factor's mean entropy, and the share of illegible readings."""
+    """Return the notes for result.json: what a model without any preference would score, each factor's mean entropy,
+    and the share of illegible readings."""
     reader, seeds = prompts[0][0].reader, max(map(len, prompts))
     assert reader
+    # The expected entropy of each factor if all its values were equally likely
     even = {name: expected_entropy(seeds, n) for name, n in reader.choices(clips=True).items()}
     by_factor: dict[str, list[float]] = {name: [] for name in even}
     even_scores, readings = [], []

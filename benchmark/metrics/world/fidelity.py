@@ -1,4 +1,9 @@
-"""Prompt accuracy: the share of the factors in a prompt, such as colour and direction, that the sample shows."""
+"""The metric `fidelity`, which reports call prompt accuracy, says whether a sample shows what its prompt states.
+
+It exists only in the built-in test worlds. There a prompt states some factors, such as colour and direction, and a
+program, the reader, reads each factor from the sample's pixels. The value is the share of the stated factors that the
+sample shows.
+"""
 
 from __future__ import annotations
 
@@ -14,14 +19,15 @@ from ..common.spec import MetricSpec, share
 
 
 def fidelity(reader: Reader, prompt: str, reading: WorldReading, first_frame: str = "") -> float:
-    """The share of the factors stated by the prompt, and by the description of its first frame, that a reading shows.
+    """Return the share of the stated factors that the `reading` of a sample shows.
 
-    Raises ValueError for a prompt that states nothing or does not belong to the built-in world.
+    If a clip starts from a given image, `first_frame` describes that image, and its factors count too. Raises
+    ValueError for a prompt that states nothing, or that does not belong to the reader's world.
     """
     stated = reader.stated(first_frame) | reader.stated(prompt)
     if not stated:
         raise ValueError("the prompt states no factor")
-    return mean([reader.fidelity(stated, reading)])
+    return mean([reader.fidelity(stated, reading)])  # `mean` refuses NaN
 
 
 def of_reading(sample: ReadingView) -> float:
@@ -29,6 +35,7 @@ def of_reading(sample: ReadingView) -> float:
 
 
 def details(prompts: ClipsByPrompt) -> dict[str, Any]:
+    """Return the note for result.json: how many samples show every stated factor."""
     return {"samples_with_every_factor_right": sum(sample.value == 1 for sample in chain.from_iterable(prompts))}
 
 

@@ -1,7 +1,8 @@
-"""Fréchet distance of the built-in world: how far a model's samples, as a set, lie from the base model's.
+"""The metric `frechet_sprites` says how far a model's samples, as a set, lie from those of its base model.
 
-Both models sample the same prompts. The embeddings are those of the world's small encoder. A distance between two sets
-has no value for a sample or a prompt, so its row has no formula: result.py adds it once the base is scored.
+It is a Fréchet distance, like FID, for the built-in test world `sprites`. Both models sample the same prompts, and the
+world's small encoder embeds the samples. A distance between two sets has no value for a single sample or prompt. So
+SPEC has no formula, and result.py adds the metric once the base model is scored.
 """
 
 from __future__ import annotations
@@ -18,30 +19,32 @@ from ..common.spec import MetricSpec
 from ..sets.frechet_distance import frechet_distance
 
 NAME = "frechet_sprites"
-GROUPS = 20  # of prompts, at most: the jackknife leaves out one at a time
+GROUPS = 20  # the prompts are split into at most this many groups, of which the jackknife leaves out one at a time
 MIN_PROMPTS = 4
 
 
 def with_deviations(samples: BySeed) -> np.ndarray:
-    """A prompt's embeddings (n, d), and beside them their deviations from their mean: (n, 2 d).
+    """Return one prompt's embeddings (n, d), each followed by its deviation from their mean: (n, 2 d).
 
-    A model that always shows the same thing for a prompt looks like any other in the first half. In the second half
-    its deviations are zero.
+    The deviations show a loss of diversity. A model that always shows the same thing for a prompt looks like any other
+    model in the embeddings alone, but its deviations are zero.
     """
     x = np.stack([samples[seed] for seed in sorted(samples)])
     return np.concatenate([x, x - x.mean(0)], axis=1)
 
 
 def jackknife(groups: Sequence[np.ndarray], statistic: Callable[[np.ndarray], float]) -> tuple[float, stats.Interval]:
-    """A statistic of a set, without its bias, and its 95 % interval. The set consists of groups of indices.
+    """Return a statistic of a set without its bias, and the 95 % interval of that value.
 
-    Leaving out each group in turn shows the bias of order 1 / n (Quenouille). The same values give the standard error
-    and from it Student's interval.
+    `groups` splits the indices of the set's rows into groups, and `statistic` takes the indices of the rows to use.
+    Leaving out each group in turn shows the bias of order 1 / n (Quenouille). The same replicates give the standard
+    error, and from it Student's interval.
     """
     g, everything = len(groups), np.concatenate(groups)
     on_all = statistic(everything)
     replicates = np.array([statistic(np.concatenate([*groups[:k], *groups[k + 1 :]])) for k in range(g)])
     value = g * on_all - (g - 1) * replicates.mean()
+    # Half of the interval's width is Student's quantile times the standard error.
     half = special.stdtrit(g - 1, (1 + stats.LEVEL) / 2) * np.sqrt(
         (g - 1) / g * ((replicates - replicates.mean()) ** 2).sum()
     )
@@ -51,7 +54,13 @@ def jackknife(groups: Sequence[np.ndarray], statistic: Callable[[np.ndarray], fl
 
 @dataclass(frozen=True)
 class Distance:
-    """The distance without its bias, with its interval; and the plain estimate, over this many samples."""
+    """The Fréchet distance between two models.
+
+    value     the distance without its bias
+    interval  the confidence interval of `value`
+    biased    the plain estimate, which few samples make too large
+    samples   the number of samples of each model
+    """
 
     value: float
     interval: stats.Interval
@@ -60,7 +69,8 @@ class Distance:
 
 
 def frechet_sprites(model: Sequence[BySeed], base: Sequence[BySeed]) -> Distance:
-    """The distance between the embeddings of two models, which have the same prompts and seeds."""
+    """Return the distance between two models. Each argument has every prompt's embeddings by seed, and both must have
+    the same prompts and seeds."""
     x = np.concatenate([with_deviations(samples) for samples in model])
     y = np.concatenate([with_deviations(samples) for samples in base])
     prompt_of_row = np.repeat(np.arange(len(model)), [len(samples) for samples in model])

@@ -1,6 +1,7 @@
-"""Sprites distance: the mean perceptual distance over all pairs of a prompt's images. Higher is more diverse.
+"""The metric `sprites_distance` says how much the images of one prompt differ, in the built-in test world `sprites`.
 
-It is computed like LPIPS, with the built-in world's small encoder in place of AlexNet.
+It is the mean perceptual distance over all pairs of a prompt's images, and higher is more diverse. The formula is that
+of LPIPS, with the world's small encoder in place of AlexNet.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Sprites similarity: the mean cosine of embeddings over all pairs of a prompt's images. Lower is more diverse.
+"""The metric `sprites_similarity` says how alike the images of one prompt are, in the built-in test world `sprites`.
 
-It is computed like DINOv3 similarity, with the built-in world's small encoder in place of DINOv3.
+It is the mean cosine of their embeddings over all pairs, and lower is more diverse. It is computed like DINOv3
+similarity, with the world's small encoder in place of DINOv3.
 """
 
 from __future__ import annotations
