@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -16,8 +17,10 @@ from pdmd.train import checkpoints
 from pdmd.train.run import Run
 from pdmd.train.task import Task
 
-#: The factors for a learning rate if a run diverges, and if its student hardly learns.
-LOWER, HIGHER = 0.5, 4.0
+#: The advised factor for a learning rate if a run diverges.
+LR_DECREASE = 0.5
+#: The advised factor for the student's learning rate if the student hardly learns.
+LR_INCREASE = 4.0
 
 
 def after_nan(run: Run, task: Task, stage: int) -> str:
@@ -26,21 +29,28 @@ def after_nan(run: Run, task: Task, stage: int) -> str:
     command = run.resume_command_with(**lower_rates(task, stage))
     if not saved:
         return f"there is no checkpoint yet; lower the learning rates with: {command}"
-    if any(change.step == checkpoints.step_of(saved[-1]) for change in run.changes):  # other settings have not helped
-        return f"{saved[-1]} may have diverged already; delete it to go further back, and continue with: {command}"
-    return f"the last good checkpoint is {saved[-1]}; lower the learning rates with: {command}"
+    newest = saved[-1]
+    has_tried_other_settings = any(change.step == checkpoints.step_of(newest) for change in run.changes)
+    if has_tried_other_settings:  # and they have not helped
+        return f"{newest} may have diverged already; delete it to go further back, and continue with: {command}"
+    return f"the last good checkpoint is {newest}; lower the learning rates with: {command}"
 
 
 def lower_rates(task: Task, stage: int) -> dict[str, float]:
     """Lower values for the learning rates that a stage uses, and at most those of the teacher's recipe. The critic's
     loss also overflows first if the student diverges, so a NaN does not show which learning rate is too high."""
-    config, source = task.config, task.source or find_model(task.config.teacher)
-    networks = f"student={config.student}", f"fake={config.fake}"
-    default = choose(config.method, config.teacher, None, networks, lambda _: source).config
+    config = task.config
+    source = task.source or find_model(config.teacher)
+    network_settings = f"student={config.student}", f"fake={config.fake}"
+    default = choose(config.method, config.teacher, None, network_settings, lambda _: source).config
     if stage == WARM_START:
-        return {"warm_start_lr": min(LOWER * (config.warm_start_lr or config.lr), default.warm_start_lr or default.lr)}
-    critic = {"fake_lr": min(LOWER * config.fake_lr, default.fake_lr)} if config.plan().has_fake else {}
-    return {"lr": min(LOWER * config.lr, default.lr)} | critic
+        current_lr = config.warm_start_lr or config.lr
+        default_lr = default.warm_start_lr or default.lr
+        return {"warm_start_lr": min(LR_DECREASE * current_lr, default_lr)}
+    rates = {"lr": min(LR_DECREASE * config.lr, default.lr)}
+    if config.plan().has_fake:
+        rates["fake_lr"] = min(LR_DECREASE * config.fake_lr, default.fake_lr)
+    return rates
 
 
 @contextmanager
@@ -50,24 +60,32 @@ def memory_advice(run: Run, kind: str) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        activity = error.activity if isinstance(error, OutOfMemory) else "training"
-        if activity == "saving" or not (isinstance(error, OutOfMemory) or out_of_memory(error)):
+        if isinstance(error, OutOfMemory):
+            activity = error.activity
+        elif out_of_memory(error):
+            activity = "training"
+        else:
             raise
-        saving = _next_saving(run.config, kind, activity)
-        if saving:
-            advice = f"continue with: {run.resume_command_with(**saving)}"
+        if activity == "saving":  # that error has its advice already
+            raise
+        setting = _setting_that_saves_memory(run.config, kind, activity)
+        if setting:
+            advice = f"continue with: {run.resume_command_with(**setting)}"
         else:
             advice = "no setting of this run saves more; resume it with more memory, or plan another with --dry-run"
         raise UserError(f"out of memory during: {activity}; {advice}") from error
 
 
-def _next_saving(config: Config, kind: str, activity: str) -> dict[str, Any]:
+def _setting_that_saves_memory(config: Config, kind: str, activity: str) -> dict[str, Any]:
     """The first setting that the run does not have yet, and that saves memory during this activity."""
-    rows = config.rows_at_once(processes.world_size())
+    micro_batch_size = config.rows_at_once(processes.world_size())
     if activity == "validation":
         return {"probe_every": 0}
-    if rows > 1 and activity != "training":  # what is left is the networks and their optimisers
-        return {"accumulate": min(2 * config.accumulate, -(-config.batch * config.context // processes.world_size()))}
+    # "training" is what is left outside the named activities: the networks and their optimisers, whose size does not
+    # depend on the micro-batches.
+    if micro_batch_size > 1 and activity != "training":
+        samples_per_rank = math.ceil(config.batch * config.context / processes.world_size())
+        return {"accumulate": min(2 * config.accumulate, samples_per_rank)}
     if kind == MIXTURE:
         return {}
     if activity == "a training step":

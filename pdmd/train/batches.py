@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from functools import partial
-from itertools import product
 
 import torch
 from torch import Tensor, nn
@@ -18,12 +18,12 @@ from pdmd.io.progress import Bars, no_bars
 from pdmd.plan import Phase
 from pdmd.prompt_files.prompt_file import Log
 from pdmd.rollout import simulate
-from pdmd.teachers import Prompts, Teacher, expert_at
+from pdmd.teachers import Cond, Prompts, Teacher, expert_at
 from pdmd.train import pool
 from pdmd.train.pool import Pool
 from pdmd.train.prompt_images import Cropped
 from pdmd.train.sizes import Bucket, parse_sizes, size_of_step
-from pdmd.train.training_prompts import EncodedPrompts, LazyConditions, checksum, encoded, prompts_of
+from pdmd.train.training_prompts import EncodedPrompts, LazyConditions, checksum, encode_prompts, prompts_of
 from pdmd.trainer import Trainer
 
 
@@ -36,29 +36,36 @@ class Batches:
         `resumed_sha256` is the checksum of the prompts that it began with. All ranks must call this."""
         self.teacher, self.config, self.plan = teacher, config, config.plan()
         saves_memory = config.accumulate > 1 or config.checkpointing  # then sampling uses micro-batches, too
-        self.split = RowSplit(config.context, config.rows_at_once(processes.world_size()) if saves_memory else None)
+        micro_batch_size = config.rows_at_once(processes.world_size()) if saves_memory else None
+        #: How the samples of a batch are split over the ranks, and into micro-batches.
+        self.split = RowSplit(config.context, micro_batch_size)
+        #: Whether every `image_every`-th step trains on single frames instead of clips.
         self.with_stills = trains_on_stills(config, teacher)
-        prompts = prompts_of(config, teacher, [teacher.frames, *[1] * self.with_stills], warn, resumed_sha256)
+        prompts_by_frames = prompts_of(config, teacher, frame_counts(config, teacher), warn, resumed_sha256)
         #: The checksum of all prompts and first frames.
-        self.sha256 = checksum(prompts.values())
+        self.sha256 = checksum(prompts_by_frames.values())
         #: The teacher at each of the run's sizes.
-        self.sized = [teacher.at_size(*size) for size in parse_sizes(config)] or [teacher]
-        #: The prompts of each bucket: of each size, and of single frames too if every `image_every`-th step has those.
+        self.sized_teachers = teachers_at_sizes(config, teacher)
+        #: The prompts of each bucket.
         self.encoded_prompts: dict[Bucket, EncodedPrompts] = {}
         show_progress = bool(warn) and processes.rank() == 0
-        for frames, size in product(prompts, range(len(self.sized))):
-            self.encoded_prompts[Bucket(frames, size)] = self._encode(prompts[frames], self.sized[size], show_progress)
+        for frames, prompts in prompts_by_frames.items():
+            for size, sized_teacher in enumerate(self.sized_teachers):
+                self.encoded_prompts[Bucket(frames, size)] = self._encode(prompts, sized_teacher, show_progress)
         #: The bucket of each step so far.
-        self._schedule: list[Bucket] = []
+        self._step_buckets: list[Bucket] = []
         #: Makes a progress bar while a large pool is sampled.
         self.bars: Bars = no_bars
 
-    def _encode(self, prompts: Prompts, teacher: Teacher, show_progress: bool) -> EncodedPrompts:
+    def _encode(self, prompts: Prompts, sized_teacher: Teacher, show_progress: bool) -> EncodedPrompts:
         """Buckets share their encoded prompts, unless each has first frames of its own size."""
         if prompts.images and self.config.sizes:
-            return encoded(teacher, Prompts(prompts.texts, Cropped(prompts.images, *teacher.size)), show_progress)
-        identical = (known for known in self.encoded_prompts.values() if known.prompts == prompts)
-        return next(identical, None) or encoded(self.teacher, prompts, show_progress)
+            cropped = Cropped(prompts.images, *sized_teacher.size)
+            return encode_prompts(sized_teacher, Prompts(prompts.texts, cropped), show_progress)
+        for encoded in self.encoded_prompts.values():
+            if encoded.prompts == prompts:
+                return encoded
+        return encode_prompts(self.teacher, prompts, show_progress)
 
     @property
     def main_prompts(self) -> EncodedPrompts:
@@ -68,13 +75,15 @@ class Batches:
     def bucket(self, step: int) -> Bucket:
         """The size that a step trains on, and its number of frames: 1, or the teacher's."""
         every = self.config.image_every
-        frames = 1 if self.with_stills and step % every == every - 1 else self.teacher.frames
+        is_on_stills = self.with_stills and step % every == every - 1
+        frames = 1 if is_on_stills else self.teacher.frames
         return Bucket(frames, size_of_step(self.config, step))
 
-    def _earlier_steps(self, bucket: Bucket, step: int) -> int:
+    def _count_earlier_steps(self, bucket: Bucket, step: int) -> int:
         """How many of the steps before `step` trained on this bucket."""
-        self._schedule += map(self.bucket, range(len(self._schedule), step))
-        return self._schedule[:step].count(bucket)
+        for new_step in range(len(self._step_buckets), step):
+            self._step_buckets.append(self.bucket(new_step))
+        return self._step_buckets[:step].count(bucket)
 
     def level(self, phase: Phase, *step: int) -> float | None:
         """Pick the teacher's expert for this step, and return a noise level in its range. All t of the step then lie in
@@ -97,7 +106,7 @@ class Batches:
 
     def _noise(self, n: int, bucket: Bucket, rng: torch.Generator) -> tuple[Tensor, Tensor]:
         """Noise at the plan's first noise level, and the index of each sample's prompt."""
-        z = self.sized[bucket.size].initial_noise(n, self.plan.grid[0], rng, bucket.frames)
+        z = self.sized_teachers[bucket.size].initial_noise(n, self.plan.grid[0], rng, bucket.frames)
         return z, torch.randint(len(self.encoded_prompts[bucket].prompts), (n,), generator=rng)
 
     def _simulate(
@@ -107,45 +116,56 @@ class Batches:
         z: Tensor,
         rows: Tensor,
         bucket: Bucket,
-        at_once: int,
+        block_size: int,
     ) -> Tensor:
         """Run the noise z through the phases `before`. All samples pass through one expert before the next, since an
         expert may be offloaded. A sample's last digits can depend on its batch, so blocks of `at_once` samples stay
         together."""
-        prompts, velocity, count = self.encoded_prompts[bucket], self.teacher.velocity, -(-len(z) // at_once)
-        bars = self.bars if count > 1 else no_bars  # a single block is quick
-        for phase, update in zip(before, bars("samples for the next phase", [count] * len(before)), strict=True):
-            run_phase, blocks = partial(simulate, velocity, experts, (phase,)), list[Tensor]()
+        prompts = self.encoded_prompts[bucket]
+        block_count = math.ceil(len(z) / block_size)
+        bars = self.bars if block_count > 1 else no_bars  # a single block is quick
+        phase_bars = bars("samples for the next phase", [block_count] * len(before))
+        for phase, show_progress in zip(before, phase_bars, strict=True):
+            run_phase = partial(simulate, self.teacher.velocity, experts, (phase,))
+            blocks: list[Tensor] = []
             with self.teacher.hold(experts[phase.expert]):
-                for block, block_rows in zip(z.split(at_once), rows.split(at_once), strict=True):
-                    update(len(blocks), count)
-                    cond = (
-                        LazyConditions(prompts, block_rows) if processes.world_size() > 1 else prompts.read(block_rows)
-                    )
+                for block, block_rows in zip(z.split(block_size), rows.split(block_size), strict=True):
+                    show_progress(len(blocks), block_count)
+                    if processes.world_size() > 1:
+                        cond: Cond | LazyConditions = LazyConditions(prompts, block_rows)
+                    else:
+                        cond = prompts.read(block_rows)
                     blocks.append(self.split.sample(run_phase, block, cond))
-            update(count, count)
+            show_progress(block_count, block_count)
             z = torch.cat(blocks)
         return z
 
-    def refilled(self, cached: Pool | None, trainer: Trainer, before: tuple[Phase, ...], bucket: Bucket) -> Pool:
+    def refill_pool(self, cached: Pool | None, trainer: Trainer, before: tuple[Phase, ...], bucket: Bucket) -> Pool:
         """The pool of the trainer's next update. The blocks that are missing or outdated in `cached` are sampled."""
-        config, stage = self.config, trainer.stage
-        drawn = self._earlier_steps(bucket, trainer.done)
-        streams, sizes = pool.streams(config, trainer.done, drawn), pool.block_sizes(config)
+        # Find the blocks whose random stream is no longer the right one for this step.
+        earlier_draws = self._count_earlier_steps(bucket, trainer.done)
+        streams = pool.streams(self.config, trainer.done, earlier_draws)
+        block_sizes = pool.block_sizes(self.config)
         outdated = [i for i, stream in enumerate(streams) if cached is None or cached.streams[i] != stream]
         if cached and not outdated:
             return cached
-        key = bucket if bucket.size else (bucket.frames,)  # the first size has the seeds of a run with one size
-        noise = [
-            self._noise(sizes[i], bucket, random_stream(config.seed, Stream.POOL, stage, *key, *streams[i]))
-            for i in outdated
-        ]
-        z, rows = (torch.cat(blocks) for blocks in zip(*noise, strict=True))
+
+        # Sample these blocks, each from the noise of its stream.
+        bucket_key = bucket if bucket.size else (bucket.frames,)  # the first size has the seeds of a run with one size
+        noise_blocks, row_blocks = [], []
+        for i in outdated:
+            rng = random_stream(self.config.seed, Stream.POOL, trainer.stage, *bucket_key, *streams[i])
+            block_noise, block_rows = self._noise(block_sizes[i], bucket, rng)
+            noise_blocks.append(block_noise)
+            row_blocks.append(block_rows)
+        z, rows = torch.cat(noise_blocks), torch.cat(row_blocks)
         with during("sampling for the next phase"):
-            x = self._simulate(trainer.experts, before, z, rows, bucket, sizes[0])
+            x = self._simulate(trainer.experts, before, z, rows, bucket, block_sizes[0])
+
+        # Put them into the pool.
         if cached is None:
             return Pool(x, rows, streams)
-        cached.replace(outdated, x, rows, sizes[0])
+        cached.replace(outdated, x, rows, block_sizes[0])
         cached.streams = streams
         return cached
 
@@ -155,9 +175,22 @@ def trains_on_stills(config: Config, teacher: Teacher) -> bool:
     return config.image_every > 0 and teacher.frames > 1 and not teacher.first_frames
 
 
-def answered(bounds: Sequence[float], level: float | None) -> tuple[float, float]:
+def frame_counts(config: Config, teacher: Teacher) -> list[int]:
+    """Return the numbers of frames that a run's samples have: the teacher's, and 1 if it also trains on stills."""
+    if trains_on_stills(config, teacher):
+        return [teacher.frames, 1]
+    return [teacher.frames]
+
+
+def teachers_at_sizes(config: Config, teacher: Teacher) -> list[Teacher]:
+    """Return the teacher at each of the run's `sizes`, or only the teacher as it is if the run sets no sizes."""
+    return [teacher.at_size(*size) for size in parse_sizes(config)] or [teacher]
+
+
+def expert_range(bounds: Sequence[float], level: float | None) -> tuple[float, float]:
     """The range of noise levels of the teacher's expert for `level`; all noise levels if `level` is None."""
     if level is None:
         return EVERYWHERE
-    edges, expert = (1.0, *bounds, 0.0), expert_at(level, bounds)
+    edges = (1.0, *bounds, 0.0)
+    expert = expert_at(level, bounds)
     return edges[expert + 1], edges[expert]

@@ -60,33 +60,36 @@ def student_of(
     checkpoint = checkpoints.named(path, warn)
     folder = Path(tempfile.mkdtemp(prefix="pdmd-"), STUDENT)
     atexit.register(shutil.rmtree, folder.parent, ignore_errors=True)
-    _write(checkpoint, folder, device, warn, module, moved)
+    _write_student(checkpoint, folder, device, warn, module, moved)
     gc.collect()  # pipelines have reference cycles, and the teacher is about to be loaded again
     student = find_model(str(folder), module=module)
     return replace(student, name=str(checkpoint), checkpoint=checkpoint, moved_teacher=moved)
 
 
-def _write(
+def _write_student(
     checkpoint: Path, folder: Path, device: str, warn: Log, module: FlowModel | None, moved: MovedTeacher | None
 ) -> None:
-    run, step = run_of_checkpoint(checkpoint), checkpoints.step_of(checkpoint)
+    # Read the run's settings, and load its teacher.
+    run = run_of_checkpoint(checkpoint)
+    step = checkpoints.step_of(checkpoint)
     config, content = read_config(run)
     if trains_module(content) and module is None:
         raise needs_module(checkpoint)
-    plan, teacher = config.plan(), _load_teacher(run, config, content, device, module, moved)
-    ended_here = (
-        step in (config.generator_steps, content.get("finished_at")) or (run / f"{STUDENT}-{step:06d}").is_dir()
-    )
+    plan = config.plan()
+    teacher = _load_teacher(run, config, content, device, module, moved)
+    ended_here = _run_ended_at(step, run, config, content)
 
+    # Make the student's networks, and give them the checkpoint's weights.
     with teacher.copies_on_cpu(), torch.no_grad():
         experts = first_experts(teacher, config)
     groups = _saved_groups(config, teacher, step, ended_here)
     for net, group in zip(experts, groups, strict=True):
         checkpoints.load_network(net, checkpoint, group)
     checkpoints.check_intact(checkpoint, groups)
-    if warning := _untrained_experts(config, step):
+    if warning := _untrained_experts_warning(config, step):
         warn(f"{checkpoint}: {warning}")
 
+    # Write the student, with a record of the settings that changed before this step.
     changes = [change for change in recorded_changes(run, content) if change.step < step]
     try:
         folder.mkdir()
@@ -95,6 +98,13 @@ def _write(
         raise UserError(
             f"cannot write {folder}: {error.strerror}; make room, or set TMPDIR to a larger disk"
         ) from error
+
+
+def _run_ended_at(step: int, run: Path, config: Config, content: Mapping[str, Any]) -> bool:
+    """Return whether this step is the run's last, or was its last before the run was given more updates."""
+    if step in (config.generator_steps, content.get("finished_at")):
+        return True
+    return (run / f"{STUDENT}-{step:06d}").is_dir()
 
 
 def _load_teacher(
@@ -131,7 +141,8 @@ def _saved_groups(config: Config, teacher: Teacher, step: int, ended_here: bool)
     An expert in training has its EMA in "average". A stage ends with the EMA in place of the latest weights, so frozen
     experts, and all experts where the run `ended_here`, have it in their own group.
     """
-    plan, (stage, _) = config.plan(), stage_of(config, step)
+    plan = config.plan()
+    stage, _ = stage_of(config, step)
     groups = [f"experts.{k}" for k in range(max(plan.experts) + 1)]
     if stage == WARM_START:  # one network learns the steps of several experts
         for expert, learner in zip(plan.experts, warm_start_plan(plan, teacher.bounds).experts, strict=True):
@@ -143,16 +154,20 @@ def _saved_groups(config: Config, teacher: Teacher, step: int, ended_here: bool)
     return groups
 
 
-def _untrained_experts(config: Config, step: int) -> str:
+def _untrained_experts_warning(config: Config, step: int) -> str:
     """A warning about the experts whose first update comes after this step; empty if there are none."""
-    plan, first_update = config.plan(), dict[int, int]()
+    plan = config.plan()
+    first_update: dict[int, int] = {}  # for each expert, the number of its first update, counted from 1
     for stage, steps in stage_steps(config).items():
         if stage != WARM_START and steps:
             for expert in plan.trained_experts(stage):
                 first_update.setdefault(expert, steps.start + 1)
-    waiting = [expert for expert, update in first_update.items() if update > step]
-    if not waiting:
+    untrained = [expert for expert, update in first_update.items() if update > step]
+    if not untrained:
         return ""
-    origin = "the warm start" if config.warm_start else config.start_from or "the teacher"
-    names = ", ".join(f"expert {expert + 1} (from update {first_update[expert]})" for expert in waiting)
+    if config.warm_start:
+        origin = "the warm start"
+    else:
+        origin = config.start_from or "the teacher"
+    names = ", ".join(f"expert {expert + 1} (from update {first_update[expert]})" for expert in untrained)
     return f"training has not begun for {names}; such an expert has the weights of {origin}"

@@ -32,8 +32,10 @@ from pdmd.train.sizes import Bucket
 
 #: The version of a folder; it rises when the content changes its meaning.
 VERSION = 2
-#: The files with a checkpoint's version and with its pools.
-NOTE, POOLS = "checkpoint.json", "pools.pt"
+#: The file with a checkpoint's version.
+NOTE = "checkpoint.json"
+#: The file with a checkpoint's pools, the cached samples that a later phase starts from (pool.py).
+POOLS = "pools.pt"
 #: The subfolder with the spare checkpoint (saving.py).
 SPARE = ".spare"
 #: A key in the note of a checkpoint that was written in the middle of an update.
@@ -56,7 +58,7 @@ def _without_needless_warnings() -> Iterator[None]:
 def list_checkpoints(folder: Path) -> list[Path]:
     """The complete checkpoints of a folder, oldest first."""
     paths = [path for path in folder.glob("step-*") if CHECKPOINT_NAME.fullmatch(path.name)]
-    return sorted(filter(_is_complete, paths), key=step_of)
+    return sorted((path for path in paths if _is_complete(path)), key=step_of)
 
 
 def incomplete_after(folder: Path, step: int) -> list[Path]:
@@ -66,9 +68,16 @@ def incomplete_after(folder: Path, step: int) -> list[Path]:
     return [path for path in paths if step_of(path) > step and not _is_complete(path)]
 
 
+def _is_single_file(checkpoint: Path) -> bool:
+    """Return whether a checkpoint is a file step-N.pt, as earlier versions wrote it, and not a folder."""
+    return bool(checkpoint.suffix)
+
+
 def _is_complete(checkpoint: Path) -> bool:
     """Whether a checkpoint has its checksums, which are written last and removed first."""
-    return (compat.checksum_file(checkpoint) if checkpoint.suffix else checkpoint / SUMS).exists()
+    if _is_single_file(checkpoint):
+        return compat.checksum_file(checkpoint).exists()
+    return (checkpoint / SUMS).exists()
 
 
 def named(path: Path, warn: Log) -> Path:
@@ -93,7 +102,8 @@ def step_of(checkpoint: Path) -> int:
 
 def last_step(folder: Path) -> int:
     """The step of the newest checkpoint, which may be a spare one; 0 if there is none."""
-    return max(map(step_of, [*list_checkpoints(folder), *list_checkpoints(folder / SPARE)]), default=0)
+    saved = list_checkpoints(folder) + list_checkpoints(folder / SPARE)
+    return max(map(step_of, saved), default=0)
 
 
 def newest(folder: Path) -> Path:
@@ -103,13 +113,20 @@ def newest(folder: Path) -> Path:
     if not saved:
         raise UserError(f"nothing to resume: {folder} has no checkpoint")
     path = saved[-1]
-    damaged_file = _damaged(path)
+    damaged_file = _damaged_file_by_rank_0(path)
     if damaged_file:
-        good = next((older for older in reversed(saved[:-1]) if not _damaged(older)), None)
-        advice = f"delete those after {good.name}, which is whole, and use --resume" if good else "start the run again"
+        advice = _advice_after_damage(saved[:-1])
         raise UserError(f"checkpoint {damaged_file} is damaged: its checksum does not match; {advice}")
     _check_version(path)
     return path
+
+
+def _advice_after_damage(older_checkpoints: list[Path]) -> str:
+    """Return what to do if the newest checkpoint is damaged: go back to the newest intact one, or start again."""
+    for checkpoint in reversed(older_checkpoints):
+        if not _damaged_file_by_rank_0(checkpoint):
+            return f"delete those after {checkpoint.name}, which is whole, and use --resume"
+    return "start the run again"
 
 
 def _check_version(path: Path) -> None:
@@ -123,52 +140,72 @@ def _check_version(path: Path) -> None:
         raise UserError(f"checkpoint {path} was made by a newer pdmd; upgrade pdmd")
 
 
-def _damaged(path: Path) -> Path | None:
+def _damaged_file_by_rank_0(path: Path) -> Path | None:
     """The first file of a checkpoint that does not match its checksum; None if all match. Only rank 0 reads them."""
-    return processes.broadcast(_changed_file(path) if processes.rank() == 0 else None)
+    return processes.broadcast(_damaged_file(path) if processes.rank() == 0 else None)
 
 
-def _changed_file(path: Path) -> Path | None:
+def _damaged_file(path: Path) -> Path | None:
     if path.is_dir():
         return changed_file(path / SUMS)
     return None if compat.is_intact(path) else path
 
 
-def _changed_file_of(checkpoint: Path, groups: Collection[str]) -> Path | None:
-    """As `_changed_file`, but of a folder it reads only the files with these groups of tensors. The critic and the
+def _damaged_file_of_groups(checkpoint: Path, groups: Collection[str]) -> Path | None:
+    """As `_damaged_file`, but of a folder it reads only the files with these groups of tensors. The critic and the
     optimisers are many times as large as the student. Checksums are cached, so processes on one machine share them."""
-    from safetensors import SafetensorError, safe_open
+    from safetensors import SafetensorError
 
-    listing, prefixes = checkpoint / SUMS, tuple(f"{group}." for group in groups)
-    path = listing
+    path = checkpoint / SUMS  # always the file that is being read, which an error then blames
     try:
-        lines = listing.read_text(encoding="utf-8").splitlines()
-        checksums = {checkpoint / name: checksum for checksum, _, name in (line.partition("  ") for line in lines)}
-        needed = set()  # without the rank, since a damaged header may hide that a rank has a shard of a tensor
+        checksums = _recorded_checksums(checkpoint)
+        needed_names = set()  # without the rank, since a damaged header may hide that a rank has a shard of a tensor
         for path in checksums:
-            if path.suffix == ".safetensors":
-                with safe_open(path, "pt") as opened:
-                    if any(name.startswith(prefixes) for name in opened.keys()):  # noqa: SIM118
-                        needed.add(RANK_IN_NAME.sub("", path.name))
+            if path.suffix == ".safetensors" and _has_tensors_of(path, groups):
+                needed_names.add(RANK_IN_NAME.sub("", path.name))
         for path, checksum in checksums.items():
-            if RANK_IN_NAME.sub("", path.name) in needed and cached_sha256(path) != checksum:
+            if RANK_IN_NAME.sub("", path.name) in needed_names and cached_sha256(path) != checksum:
                 return path
     except (OSError, ValueError, SafetensorError):
         return path
-    return None if needed else listing
+    if not needed_names:  # the list of checksums has lost the files with these groups
+        return checkpoint / SUMS
+    return None
+
+
+def _recorded_checksums(checkpoint: Path) -> dict[Path, str]:
+    """Return the sha256 that a checkpoint folder records for each of its files."""
+    checksums = {}
+    for line in (checkpoint / SUMS).read_text(encoding="utf-8").splitlines():
+        checksum, _, name = line.partition("  ")
+        checksums[checkpoint / name] = checksum
+    return checksums
+
+
+def _has_tensors_of(file: Path, groups: Collection[str]) -> bool:
+    """Return whether the header of a safetensors file lists a tensor of any of these groups."""
+    from safetensors import safe_open
+
+    prefixes = tuple(f"{group}." for group in groups)
+    with safe_open(file, "pt") as opened:
+        return any(name.startswith(prefixes) for name in opened.keys())  # noqa: SIM118
 
 
 def check_intact(checkpoint: Path, groups: Collection[str] = ()) -> None:
     """Raises UserError if a checkpoint is damaged, or has been removed. With `groups`, only these groups of tensors
     count. Call it after reading a checkpoint of a run that may still be going: torch does not notice that the shards of
     some ranks are missing."""
-    changed = _changed_file_of(checkpoint, groups) if groups and not checkpoint.suffix else _changed_file(checkpoint)
-    if changed and not _is_complete(checkpoint):
+    if groups and not _is_single_file(checkpoint):
+        damaged_file = _damaged_file_of_groups(checkpoint, groups)
+    else:
+        damaged_file = _damaged_file(checkpoint)
+    if not damaged_file:
+        return
+    if not _is_complete(checkpoint):
         raise UserError(
             f"checkpoint {checkpoint} was removed while it was being read; take a newer one, or raise the run's keep"
         )
-    if changed:
-        raise UserError(f"checkpoint {changed} is damaged: its checksum does not match; take another checkpoint")
+    raise UserError(f"checkpoint {damaged_file} is damaged: its checksum does not match; take another checkpoint")
 
 
 def prune(folder: Path, keep: int) -> None:
@@ -183,7 +220,7 @@ def prune(folder: Path, keep: int) -> None:
 
 def remove(checkpoint: Path) -> None:
     """Remove a checkpoint, its checksums first."""
-    if checkpoint.suffix:
+    if _is_single_file(checkpoint):
         compat.remove(checkpoint)
     else:
         (checkpoint / SUMS).unlink(missing_ok=True)
@@ -197,35 +234,24 @@ def critic_steps_in(checkpoint: Path) -> int:
 
 
 @_without_needless_warnings()
-def save(trainer: RunTrainer, folder: Path, keep: int, critic_steps: int = 0, of_subclass: bytes = b"") -> Path:
-    """Write a checkpoint and return its path. Only the newest `keep` remain. In the middle of an update, `of_subclass`
-    is the subclass's state from before it. Raises UserError on all ranks if any rank cannot write."""
+def save(trainer: RunTrainer, folder: Path, keep: int, critic_steps: int = 0, subclass_bytes: bytes = b"") -> Path:
+    """Write a checkpoint and return its path. Only the newest `keep` remain. In the middle of an update,
+    `subclass_bytes` is the subclass's state from before it. Raises UserError on all ranks if any cannot write."""
     import torch.distributed.checkpoint as dcp  # slow to import
 
     path = folder / f"step-{trainer.done:06d}"
     temporary = folder / f".{path.name}.part0"
-    of_subclass = of_subclass or subclass_state.packed(trainer)
+    subclass_bytes = subclass_bytes or subclass_state.packed(trainer)
     has_moments = any(trainee.optimizer.state for trainee in trainer.trainees.values())
     tensors = _savable(_tensors(trainer, optimizers=has_moments))
-    ends = accumulate(x.nbytes for x in tensors.values())
-    files = {name: 1 + end // FILE_BYTES for name, end in zip(tensors, ends, strict=True)}
     try:
         folder.mkdir(parents=True, exist_ok=True)
         if processes.rank() == 0:
             shutil.rmtree(temporary, ignore_errors=True)
-        writer = dcp.HuggingFaceStorageWriter(str(temporary), files, save_distributed=True)
-        dcp.save(tensors, storage_writer=writer, no_dist=processes.world_size() == 1)
-        written = sorted(file.name for file in temporary.glob(f"shard-{processes.rank() + 1:05}-*"))
-        if of_subclass:
-            written.append(subclass_state.file_name(processes.rank()))
-            (temporary / written[-1]).write_bytes(of_subclass)
-        checksum_lines = processes.all_gather(sums(temporary, written))
+        file_names = _write_files_of_rank(temporary, tensors, subclass_bytes)
+        checksum_lines = processes.all_gather(sums(temporary, file_names))
         if processes.rank() == 0:
-            note = {"version": VERSION, CRITIC_STEPS: critic_steps} if critic_steps else {"version": VERSION}
-            (temporary / NOTE).write_text(json.dumps(note) + "\n")
-            pools = {tuple(bucket): vars(pool) for bucket, pool in trainer.pools.items()}  # the same on all ranks
-            torch.save(pools, temporary / POOLS)
-            (temporary / SUMS).write_text("".join([*checksum_lines, sums(temporary, [NOTE, POOLS])]))
+            _write_shared_files(temporary, trainer, critic_steps, checksum_lines)
             shutil.rmtree(path, ignore_errors=True)
             temporary.rename(path)
     except (dcp.CheckpointException, OSError) as error:
@@ -237,14 +263,44 @@ def save(trainer: RunTrainer, folder: Path, keep: int, critic_steps: int = 0, of
     return path
 
 
+def _write_files_of_rank(checkpoint: Path, tensors: dict[str, Tensor], subclass_bytes: bytes) -> list[str]:
+    """Write this rank's shards of the tensors, and its state of the user's subclass. Returns the files' names."""
+    import torch.distributed.checkpoint as dcp
+
+    end_offsets = accumulate(x.nbytes for x in tensors.values())
+    file_numbers = {name: 1 + end // FILE_BYTES for name, end in zip(tensors, end_offsets, strict=True)}
+    writer = dcp.HuggingFaceStorageWriter(str(checkpoint), file_numbers, save_distributed=True)
+    dcp.save(tensors, storage_writer=writer, no_dist=processes.world_size() == 1)
+    file_names = sorted(file.name for file in checkpoint.glob(f"shard-{processes.rank() + 1:05}-*"))
+    if subclass_bytes:
+        subclass_file = subclass_state.file_name(processes.rank())
+        (checkpoint / subclass_file).write_bytes(subclass_bytes)
+        file_names.append(subclass_file)
+    return file_names
+
+
+def _write_shared_files(checkpoint: Path, trainer: RunTrainer, critic_steps: int, checksum_lines: list[str]) -> None:
+    """Write the note, the pools, and last the checksums. `checksum_lines` has the checksums of each rank's files."""
+    note = {"version": VERSION}
+    if critic_steps:
+        note[CRITIC_STEPS] = critic_steps
+    (checkpoint / NOTE).write_text(json.dumps(note) + "\n")
+    pools = {tuple(bucket): vars(pool) for bucket, pool in trainer.pools.items()}  # the same on all ranks
+    torch.save(pools, checkpoint / POOLS)
+    (checkpoint / SUMS).write_text("".join([*checksum_lines, sums(checkpoint, [NOTE, POOLS])]))
+
+
 def _savable(tensors: Mapping[str, Tensor]) -> dict[str, Tensor]:
     """The tensors as safetensors takes them: contiguous, and each with its own memory. A U-Net may have its channels
     last, and a user's module may have tied weights."""
-    savable, storages = {}, set[int]()
+    savable = {}
+    seen_storages: set[int] = set()
     for name, x in tensors.items():
         storage = getattr(x, "_local_tensor", x).untyped_storage()._cdata  # of this rank's shard, if x is sharded
-        savable[name] = (x.clone() if storage in storages else x).contiguous()
-        storages.add(storage)
+        if storage in seen_storages:
+            x = x.clone()
+        savable[name] = x.contiguous()
+        seen_storages.add(storage)
     return savable
 
 
@@ -266,7 +322,7 @@ def load_network(net: nn.Module, checkpoint: Path, group: str) -> None:
 
     targets = {f"{group}.{name}": parameter.data for name, parameter in net.named_parameters()}
     try:
-        if checkpoint.suffix:
+        if _is_single_file(checkpoint):
             saved = compat.tensors_in(compat.read(checkpoint), {})
             for name, x in targets.items():
                 x.copy_(saved[name])
@@ -281,9 +337,9 @@ def _load_pools(trainer: RunTrainer, stored: Mapping[Any, Any]) -> None:
     """Restore the pools, which take half an hour to sample for a large model. Missing pools are sampled again later."""
     device = next(trainer.student.net.parameters()).device
     trainer.pools = {}
-    for key, pool in stored.items():
+    for key, fields in stored.items():
         bucket = Bucket(key) if isinstance(key, int) else Bucket(*key)  # up to 0.4.0 the key was the number of frames
-        trainer.pools[bucket] = Pool(**pool | {"x": pool["x"].to(device, copy=True)})
+        trainer.pools[bucket] = Pool(**fields | {"x": fields["x"].to(device, copy=True)})
 
 
 def _tensors(trainer: RunTrainer, optimizers: bool) -> dict[str, Tensor]:
@@ -294,23 +350,27 @@ def _tensors(trainer: RunTrainer, optimizers: bool) -> dict[str, Tensor]:
     from torch.distributed.checkpoint.state_dict import get_model_state_dict, get_optimizer_state_dict
 
     groups: dict[str, Any] = {f"experts.{k}": get_model_state_dict(net) for k, net in enumerate(trainer.experts)}
-    groups |= {"fake": get_model_state_dict(trainer.critic.net) if trainer.critic else {}, "average": trainer.ema}
+    if trainer.critic:
+        groups["fake"] = get_model_state_dict(trainer.critic.net)
+    groups["average"] = trainer.ema
     if optimizers:
         for role, trainee in trainer.trainees.items():
             moments: Any = get_optimizer_state_dict(trainee.net, trainee.optimizer)["state"]
             groups |= {f"optimizers.{role}.{name}": tensors for name, tensors in moments.items()}
-    return {f"{group}.{name}": x for group, tensors in groups.items() for name, x in tensors.items()}
+    return compat.flat_tensors(groups)
 
 
-def _load_targets(trainer: RunTrainer, saved: Collection[str]) -> dict[str, Tensor]:
+def _load_targets(trainer: RunTrainer, saved_names: Collection[str]) -> dict[str, Tensor]:
     """The trainer's tensors that a checkpoint with the names `saved` is loaded into. Parameters that no loss depends on
     have no optimiser moments in a checkpoint, so the moments that torch has created for them are removed."""
-    tensors = _tensors(trainer, optimizers=any(name.startswith("optimizers.") for name in saved))
+    has_moments = any(name.startswith("optimizers.") for name in saved_names)
+    tensors = _tensors(trainer, optimizers=has_moments)
     for role, trainee in trainer.trainees.items():
-        for name, p in trainee.net.named_parameters():
-            if not any(f"optimizers.{role}.{name}.{key}" in saved for key in trainee.optimizer.state.get(p, ())):
-                trainee.optimizer.state.pop(p, None)
-    return {name: x for name, x in tensors.items() if name in saved or not name.startswith("optimizers.")}
+        for name, parameter in trainee.net.named_parameters():
+            moments = trainee.optimizer.state.get(parameter, ())
+            if not any(f"optimizers.{role}.{name}.{moment}" in saved_names for moment in moments):
+                trainee.optimizer.state.pop(parameter, None)
+    return {name: x for name, x in tensors.items() if name in saved_names or not name.startswith("optimizers.")}
 
 
 def _load_file(trainer: RunTrainer, path: Path) -> None:
@@ -346,5 +406,8 @@ def _load_folder(trainer: RunTrainer, folder: Path) -> None:
 
 def _cause(error: BaseException) -> str:
     """The first line of an error. For an error of torch.distributed.checkpoint, it is that of the first failed rank."""
-    failures = getattr(error, "failures", None)
-    return first_line(next(iter(failures.values()))[0] if failures else error)
+    failures = getattr(error, "failures", None)  # by rank: the error and its traceback
+    if not failures:
+        return first_line(error)
+    first_failure, *_ = failures.values()
+    return first_line(first_failure[0])

@@ -18,14 +18,14 @@ from pdmd.teachers.sources.model_source import ModelSource, find_model
 from pdmd.teachers.sources.name_checks import check_name
 from pdmd.teachers.sources.run_layout import names_checkpoint
 from pdmd.teachers.sources.sampling import lora_paths
-from pdmd.train.batches import trains_on_stills
+from pdmd.train.batches import frame_counts, teachers_at_sizes
 from pdmd.train.experts import on_teachers_experts
 from pdmd.train.prompt_images import ImageFiles, check_aspect_ratio
-from pdmd.train.sizes import has_own_code, parse_sizes, size_settings
+from pdmd.train.sizes import has_own_code, size_settings
 from pdmd.train.training_prompts import prompts_of
 
 
-def fitted(config: Config, teacher: Teacher) -> Config:
+def fit_to_teacher(config: Config, teacher: Teacher) -> Config:
     """The configuration on the teacher's noise levels and experts. Raises UserError if the teacher cannot have this
     student."""
     config = on_teachers_experts(on_teachers_grid(config, teacher), teacher.bounds)
@@ -36,23 +36,25 @@ def fitted(config: Config, teacher: Teacher) -> Config:
 def on_teachers_grid(config: Config, teacher: Teacher) -> Config:
     """The configuration with the noise levels that the teacher's pipeline can sample a student at, if they are not
     those of the method. Raises UserError if the configuration has others."""
-    wanted = replace(config, grid=()).plan().grid
-    grid = teacher.student_grid(wanted)
-    if config.grid and not torch.allclose(torch.tensor(config.grid), torch.tensor(grid)):
+    method_grid = replace(config, grid=()).plan().grid
+    teacher_grid = teacher.student_grid(method_grid)
+    if config.grid and not torch.allclose(torch.tensor(config.grid), torch.tensor(teacher_grid)):
         raise UserError(f"teacher {teacher.name} cannot have a student at the noise levels of grid; leave it out")
-    return replace(config, grid=() if grid == wanted else grid)
+    return replace(config, grid=() if teacher_grid == method_grid else teacher_grid)
 
 
 def check_samples(config: Config, teacher: Teacher) -> None:
     """Raises UserError unless the teacher makes samples of the run's sizes and length, and `context` processes can
     share their tokens."""
-    lengths = [teacher.frames, *[1] * trains_on_stills(config, teacher)]
-    for sized in [teacher.at_size(*size) for size in parse_sizes(config)] or [teacher]:
-        sized.shape(sized.frames)
-        if config.context > 1:
-            check_tokens(sized, config, lengths)
-    for net in teacher.experts if config.context > 1 else ():
-        check_heads(net, config.context)
+    lengths = frame_counts(config, teacher)
+    is_context_parallel = config.context > 1
+    for sized_teacher in teachers_at_sizes(config, teacher):
+        sized_teacher.shape(sized_teacher.frames)  # raises for a size or a length that the teacher cannot make
+        if is_context_parallel:
+            check_tokens(sized_teacher, config, lengths)
+    if is_context_parallel:
+        for net in teacher.experts:
+            check_heads(net, config.context)
 
 
 def check_tokens(teacher: Teacher, config: Config, lengths: Iterable[int]) -> None:
@@ -77,11 +79,12 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
 
     check_sampling_keys(source)
     guidance = {} if config.guidance_weights is None else {"guidance": config.guidance_weights}
-    teacher = planned_teacher(source, size_settings(config, source)[0] | guidance)
+    first_size = size_settings(config, source)[0]
+    teacher = planned_teacher(source, first_size | guidance)
     check_aspect_ratio(config, teacher)
     if has_own_code(source):
         check_samples(config, teacher)
-        fitted(config, teacher)
+        fit_to_teacher(config, teacher)
         check_fit(teacher.pipeline, teacher.experts, config.lora_files, teacher.name)
     elif config.context > 1:  # any other pipeline shows its sizes and noise levels only when it runs
         check_tokens(teacher, config, [teacher.frames])
@@ -91,23 +94,28 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
 
 
 def _check_start(config: Config) -> None:
-    if config.start_from.endswith(".safetensors"):
-        for file in lora_paths(config.start_from):
+    name = config.start_from
+    if not name:
+        return
+    if name.endswith(".safetensors"):
+        for file in lora_paths(name):
             if not Path(file).is_file():
                 raise UserError(f"cannot read start_from {file}: there is no such file")
-    elif config.start_from:
-        check_name(config.start_from)
-        is_finished = Path(config.start_from).is_dir() and not names_checkpoint(config.start_from)
-        student = find_model(config.start_from).student if is_finished else None
-        if student and not student.lora and config.student == "lora":
-            problem = "has fully fine-tuned networks, which do not fit into adapters"
-            raise UserError(f"start_from {config.start_from} {problem}; add --student full")
+        return
+    check_name(name)
+    if not Path(name).is_dir() or names_checkpoint(name):  # only a finished student on this machine is checked
+        return
+    student = find_model(name).student
+    if student and not student.lora and config.student == "lora":
+        problem = "has fully fine-tuned networks, which do not fit into adapters"
+        raise UserError(f"start_from {name} {problem}; add --student full")
 
 
 def _check_prompts(config: Config, teacher: Teacher, warn: Log) -> None:
     """Missing prompts only get a warning, because people ask for the price before they collect images."""
     if config.prompts:
-        images = prompts_of(config, teacher, [teacher.frames])[teacher.frames].images
+        prompts_by_frames = prompts_of(config, teacher, [teacher.frames])
+        images = prompts_by_frames[teacher.frames].images
         if isinstance(images, ImageFiles):
             images.check_present()
     elif teacher.first_frames:

@@ -58,12 +58,22 @@ def read(checkpoint: Path) -> dict[str, Any]:
 def tensors_in(content: Mapping[str, Any], trainees: Mapping[str, Trainee]) -> dict[str, Tensor]:
     """The tensors of a single-file checkpoint under the names that they have in today's checkpoints."""
     groups = {f"experts.{k}": tensors for k, tensors in enumerate(content["experts"])}
-    groups |= {"fake": content["fake"], "average": content["average"] or {}}
+    groups["fake"] = content["fake"]
+    groups["average"] = content["average"] or {}
     for role, trainee in trainees.items():
         moments = content[OPTIMIZER_KEYS[role]]["state"]
         names = [name for name, _ in trainee.net.named_parameters()]  # torch saves moments by a parameter's index
         groups |= {f"optimizers.{role}.{names[i]}": x for i, x in moments.items()}
-    return {f"{group}.{name}": x for group, tensors in groups.items() for name, x in tensors.items()}
+    return flat_tensors(groups)
+
+
+def flat_tensors(groups: Mapping[str, Mapping[str, Tensor]]) -> dict[str, Tensor]:
+    """Return the tensors of all groups in one dict, under the names GROUP.NAME that today's checkpoints use."""
+    flat = {}
+    for group, tensors in groups.items():
+        for name, x in tensors.items():
+            flat[f"{group}.{name}"] = x
+    return flat
 
 
 def check_not_pickled(checkpoint: Path) -> None:
@@ -83,8 +93,10 @@ def first_expert_warning(run: Run, bounds: Sequence[float]) -> str:
     """Up to version 0.6, a first step that began just beside t = 1 could get the teacher's low-noise expert. Returns a
     warning if that happened to this run, and otherwise ""."""
     first = by_expert(run.config.plan().phases)[0]
-    took_low_noise = first.start != 1 and expert_at(max((first.start + first.end) / 2, first.floor), bounds) > 0
-    if not (took_low_noise and re.match(r"0\.[1-6]\.", str(run.content.get("pdmd")))):
+    middle_level = max((first.start + first.end) / 2, first.floor)  # by which those versions chose the expert
+    took_low_noise = first.start != 1 and expert_at(middle_level, bounds) > 0
+    is_up_to_0_6 = re.match(r"0\.[1-6]\.", str(run.content.get("pdmd")))
+    if not (took_low_noise and is_up_to_0_6):
         return ""
     return (
         "begun with an older pdmd, which started the student from the teacher's low-noise expert, where the high-noise "
@@ -96,26 +108,32 @@ def correction_warnings(run: Run, teacher: ModelSource | None = None) -> list[st
     """Warnings for a resumed run that an earlier version began with formulas or weights that are now corrected."""
     if not run.begun_with:
         return []
-    config, warnings = run.config, []
+    config = run.config
+    warnings = []
     from_first_release = "threads" not in run.begun_with
     if from_first_release and (config.plan().target == "x0" or config.t_shift != 1):
         warnings.append(
             "begun with an older pdmd, whose formulas for method tdm, target x0 and t_shift were corrected: the run "
             "continues with the new formulas; to use them from the first step, start it again with another --out"
         )
+
     merged_only_linear_layers = "started_in" not in run.content
     if config.lora_files and merged_only_linear_layers:
         from pdmd.teachers.fine_tune import is_plain  # loads diffusers
 
-        warnings += [
-            f"begun with an older pdmd, which left out what {file} changes besides linear layers, such as norms: the "
-            "run continues with the whole file; to use it from the first step, start it again with another --out"
-            for file in config.lora_files
-            if not is_plain(Path(file))
-        ]
-    if run.has_earlier_rules and teacher and by_transformer(teacher, config.lora_files, 1.0)[0] != config.lora_files:
-        warnings.append(
-            "begun with an older pdmd, which merged the files of teacher_lora into the wrong transformers: the run "
-            "continues with the right ones; to use them from the first step, start it again with another --out"
-        )
+        for file in config.lora_files:
+            if not is_plain(Path(file)):
+                warnings.append(
+                    f"begun with an older pdmd, which left out what {file} changes besides linear layers, such as "
+                    "norms: the run continues with the whole file; to use it from the first step, start it again with "
+                    "another --out"
+                )
+
+    if run.has_earlier_rules and teacher:
+        files_by_transformer = by_transformer(teacher, config.lora_files, 1.0)[0]
+        if files_by_transformer != config.lora_files:
+            warnings.append(
+                "begun with an older pdmd, which merged the files of teacher_lora into the wrong transformers: the run "
+                "continues with the right ones; to use them from the first step, start it again with another --out"
+            )
     return warnings

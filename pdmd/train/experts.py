@@ -17,8 +17,9 @@ def on_teachers_experts(config: Config, bounds: Sequence[float]) -> Config:
     the teacher's boundaries. Raises UserError if no boundary puts each step on the expert for its noise level."""
     if not config.student_experts or _follows_experts(config.plan(), bounds):
         return config
-    experts = _teachers_experts(config.plan(), bounds)
-    matched = replace(config, boundary=config.boundary or experts.count(experts[0]))
+    experts = _teacher_expert_of_each_step(config.plan(), bounds)
+    steps_on_first_expert = experts.count(experts[0])
+    matched = replace(config, boundary=config.boundary or steps_on_first_expert)
     with suppress(UserError):  # the method may take no such boundary
         if _follows_experts(matched.plan(), bounds):
             return matched
@@ -35,7 +36,8 @@ def experts_warning(config: Config, bounds: Sequence[float]) -> str:
     plan = config.plan()
     if config.student_experts and not bounds:
         return f"student_experts has no effect, because teacher {config.teacher} has one network"
-    if max(plan.experts) > 0 or _follows_experts(plan, bounds):
+    has_several_networks = max(plan.experts) > 0
+    if has_several_networks or _follows_experts(plan, bounds):
         return ""
     return (
         f"{config.method} puts all {len(plan.experts)} steps on the teacher's high-noise expert; for a network on each "
@@ -43,11 +45,12 @@ def experts_warning(config: Config, bounds: Sequence[float]) -> str:
     )
 
 
-def _teachers_experts(plan: Plan, bounds: Sequence[float]) -> list[int]:
+def _teacher_expert_of_each_step(plan: Plan, bounds: Sequence[float]) -> list[int]:
     """The teacher's expert for the noise level of each step."""
     return [expert_at(t, bounds) for t in plan.grid[:-1]]
 
 
 def _follows_experts(plan: Plan, bounds: Sequence[float]) -> bool:
     """Whether each step's network starts from the teacher's expert for that step."""
-    return [expert_at(plan.level(k), bounds) for k in plan.experts] == _teachers_experts(plan, bounds)
+    initialised_from = [expert_at(plan.level(network), bounds) for network in plan.experts]
+    return initialised_from == _teacher_expert_of_each_step(plan, bounds)

@@ -25,20 +25,22 @@ def keep_earlier_work(run: Run) -> str:
     if not unusable and not has_lost_all:
         return ""
 
-    places = {path: _earlier(path) for path in [*unusable, *run.best_students(later_than=step)]}
-    move_aside(places)
-    kept = list(places.values())
+    to_move = [*unusable, *run.best_students(later_than=step)]
+    new_places = {path: _earlier_path(path) for path in to_move}
+    move_aside(new_places)
+    kept_paths = list(new_places.values())
     for log in run.logs:  # a log is copied, since the run reuses its row with the teacher's metrics
-        kept.append(_earlier(log))
-        write_bytes(kept[-1], log.read_bytes())
+        copy = _earlier_path(log)
+        write_bytes(copy, log.read_bytes())
+        kept_paths.append(copy)
 
     if step == 0:
         problem = f"{run.folder} has no usable checkpoint, so it starts again at update 1"
     else:
         problem = f"the newest checkpoints of {run.folder} are incomplete, so it goes back to step {step}"
-    names = ", ".join(path.relative_to(run.folder).as_posix() for path in kept)
+    names = ", ".join(path.relative_to(run.folder).as_posix() for path in kept_paths)
     return f"{problem}; its earlier files are kept as {names}"
 
 
-def _earlier(path: Path) -> Path:
+def _earlier_path(path: Path) -> Path:
     return free_place(path, f".{EARLIER}")

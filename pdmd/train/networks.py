@@ -27,7 +27,8 @@ def start_weights(teacher: Teacher, config: Config, source: ModelSource | None =
     is not sharded yet. `source` is that student, if it is resolved already. Raises UserError if it does not fit."""
     with teacher.copies_on_cpu() if config.student == "full" else nullcontext():
         experts = first_experts(teacher, config)
-    start_student(config.start_from, teacher, experts, [config.plan().level(k) for k in range(len(experts))], source)
+    levels = [config.plan().level(k) for k in range(len(experts))]
+    start_student(config.start_from, teacher, experts, levels, source)
     weights = []
     for net in experts:
         weights.append({name: parameter.detach().cpu() for name, parameter in net.named_parameters()})
@@ -44,16 +45,15 @@ def first_experts(teacher: Teacher, config: Config) -> list[nn.Module]:
 def first_critic(teacher: Teacher, config: Config, stage: int) -> nn.Module:
     """The critic at the start of a stage: the teacher's network for the stage's noise levels. If these levels span
     several of the teacher's experts, it is a ModuleDict with a network for each expert's index."""
-    lora, bounds = critic_lora(config, stage), teacher.bounds if config.fake_experts else ()
-    levels = config.plan().fake_levels(stage, bounds)
+    lora = critic_lora(config, stage)
+    bounds = teacher.bounds if config.fake_experts else ()
+    levels = config.plan().fake_levels(stage, bounds)  # a noise level for each of the teacher's experts in the stage
     if len(levels) == 1:
         return sharding.shard(teacher.network(levels[0], lora), teacher.device, config.context)
-    return nn.ModuleDict(
-        {
-            str(expert_at(t, bounds)): sharding.shard(net, teacher.device, config.context)
-            for t, net in zip(levels, teacher.networks(levels, lora), strict=True)
-        }
-    )
+    nets_by_expert = {}
+    for t, net in zip(levels, teacher.networks(levels, lora), strict=True):
+        nets_by_expert[str(expert_at(t, bounds))] = sharding.shard(net, teacher.device, config.context)
+    return nn.ModuleDict(nets_by_expert)
 
 
 def student_lora(config: Config, expert: int) -> Lora | None:
@@ -79,8 +79,11 @@ def learning_rate_of(net: nn.Module, lr: float, width: int) -> float:
         return lr
     from pdmd.teachers.runtime.lora import Adapted  # loads PEFT
 
-    widths = []
-    for expert in net.values() if isinstance(net, nn.ModuleDict) else [net]:
+    experts = net.values() if isinstance(net, nn.ModuleDict) else [net]
+    input_widths = []  # of the layers that have an adapter; the smallest counts as the transformer's width
+    for expert in experts:
         if isinstance(expert, Adapted):
-            widths += [down.weight.shape[1] for down, _ in expert.parts().values()]
-    return lr * math.sqrt(width / min(widths)) if widths else lr
+            input_widths += [down.weight.shape[1] for down, _ in expert.parts().values()]
+    if not input_widths:
+        return lr
+    return lr * math.sqrt(width / min(input_widths))

@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import replace
 from itertools import chain
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
@@ -27,6 +27,16 @@ from pdmd.train.run_config import check_fine_tune_is_there, read_config
 
 #: The settings that a base shares with a model that is built on it, so that their samples can be compared.
 SHARED_WITH_BASE = (*SIZE_KEYS, "domain", "image")
+
+
+class _TrainingSetup(NamedTuple):
+    """How a teacher was used in training: its name, the LoRA files that were merged into it, and its CFG."""
+
+    name: str
+    loras: list[str]
+    lora_strength: float
+    guidance: Guidance | None
+    negative_prompt: object
 
 
 def origin_of(source: ModelSource) -> ModelSource:
@@ -56,38 +66,69 @@ def run_of(source: ModelSource) -> Path | None:
 
 def _teacher_of(source: ModelSource, student: StudentFile) -> ModelSource:
     """The teacher at its student's commit, with the fine-tune, the CFG and the Euler steps of training."""
-    recorded = student.teacher
-    if run := run_of(source):
-        config, _ = read_config(run)
-        check_fine_tune_is_there(run, config)
-        name, loras, strength = config.teacher, list(config.lora_files), config.teacher_lora_strength
-        guidance, negative_prompt = _guidance(recorded.get("guidance"), config.guidance_weights), config.negative_prompt
-    else:
-        fine_tune = recorded.get("fine_tune") or {}
-        loras = [_find_lora(file, checksum, source) for file, checksum in fine_tune.get("files", {}).items()]
-        name, strength = _name_of_teacher(source, student), float(fine_tune.get("strength", 1.0))
-        guidance, negative_prompt = _guidance(recorded.get("guidance")), recorded.get("negative_prompt")
-    teacher = find_teacher(name, recorded, source.name, source.moved_teacher)
-    is_named_by_run = run is not None and teacher.name == name
-    overrides = teacher.overrides if is_named_by_run else {**teacher.overrides, **recorded_overrides(student)}
-    merged_loras = Layer(Origin.TRAINING, {"lora": loras, "lora_strength": strength} if loras else {})
+    run = run_of(source)
+    setup = _setup_from_run(run, student) if run else _setup_from_student(source, student)
+    teacher = find_teacher(setup.name, student.teacher, source.name, source.moved_teacher)
+
+    overrides = teacher.overrides
+    is_named_by_run = run is not None and teacher.name == setup.name
+    if not is_named_by_run:  # training may have had a folder of settings on top of this model
+        overrides = {**overrides, **recorded_overrides(student)}
+    lora_settings = {"lora": setup.loras, "lora_strength": setup.lora_strength} if setup.loras else {}
+    merged_loras = Layer(Origin.TRAINING, lora_settings)
     teacher = replace(teacher, overrides=overrides, layers=(merged_loras,), teacher_of=source)
-    negative_prompt = None if negative_prompt is None else str(negative_prompt)
-    return teacher.with_options(Origin.TRAINING, scheduler=EULER, guidance=guidance, negative_prompt=negative_prompt)
+
+    negative_prompt = None if setup.negative_prompt is None else str(setup.negative_prompt)
+    return teacher.with_options(
+        Origin.TRAINING, scheduler=EULER, guidance=setup.guidance, negative_prompt=negative_prompt
+    )
+
+
+def _setup_from_run(run: Path, student: StudentFile) -> _TrainingSetup:
+    """Return the teacher's setup for a student that lies in its run, from the run's config.json."""
+    config, _ = read_config(run)
+    check_fine_tune_is_there(run, config)
+    return _TrainingSetup(
+        name=config.teacher,
+        loras=list(config.lora_files),
+        lora_strength=config.teacher_lora_strength,
+        guidance=_read_guidance(student.teacher.get("guidance"), config.guidance_weights),
+        negative_prompt=config.negative_prompt,
+    )
+
+
+def _setup_from_student(source: ModelSource, student: StudentFile) -> _TrainingSetup:
+    """Return the teacher's setup for a student that has left its run, from the names and checksums that it records."""
+    recorded = student.teacher
+    fine_tune = recorded.get("fine_tune") or {}
+    loras = [_find_lora(file, checksum, source) for file, checksum in fine_tune.get("files", {}).items()]
+    return _TrainingSetup(
+        name=_name_of_teacher(source, student),
+        loras=loras,
+        lora_strength=float(fine_tune.get("strength", 1.0)),
+        guidance=_read_guidance(recorded.get("guidance")),
+        negative_prompt=recorded.get("negative_prompt"),
+    )
 
 
 def _base_of(source: ModelSource) -> ModelSource:
     """The base at the size of the model that is built on it, and with the same prompts."""
-    model = source.alias_of or source
-    shared = {key: value for key, value in source.overrides.items() if key in SHARED_WITH_BASE}
+    base = source.alias_of or source  # `alias_of` is the model that a folder of settings names
+
+    # The settings of the model itself. "call" holds arguments for its pipeline, which may state the size too.
+    overrides = {key: value for key, value in source.overrides.items() if key in SHARED_WITH_BASE}
     call = source.overrides.get("call") or {}
-    if size := {name: value for name, value in call.items() if name in ("height", "width", *LENGTH_ARGUMENTS)}:
-        shared["call"] = {**(model.settings.get("call") or {}), **size}
-    public = recognised(model.name, model.files.class_name, source.loras)
-    layers = [layer.only("scheduler", "timesteps") for layer in model.layers]
-    layers += [layer.only("prompt_suffix") for layer in public.layers] if public else []
+    size_arguments = {name: value for name, value in call.items() if name in ("height", "width", *LENGTH_ARGUMENTS)}
+    if size_arguments:
+        overrides["call"] = {**(base.settings.get("call") or {}), **size_arguments}
+
+    # The options for sampling: the base's scheduler, but the prompts, the noise and the size of `source`.
+    public_student = recognised(base.name, base.files.class_name, source.loras)
+    layers = [layer.only("scheduler", "timesteps") for layer in base.layers]
+    if public_student:
+        layers += [layer.only("prompt_suffix") for layer in public_student.layers]
     layers += [layer.only("prompt_suffix", "noise", *SIZE_KEYS) for layer in source.layers]
-    return replace(model, student=None, alias_of=model, overrides=shared, layers=tuple(layers))
+    return replace(base, student=None, alias_of=base, overrides=overrides, layers=tuple(layers))
 
 
 def check_unchanged(teacher: Teacher, origin: ModelSource) -> None:
@@ -97,8 +138,11 @@ def check_unchanged(teacher: Teacher, origin: ModelSource) -> None:
     assert source.student
     recorded, identity = source.student.teacher, teacher.identity()
     checksum = recorded.get("sha256")
-    if all(keys.get("sha256") != checksum for keys in chain([identity], teacher.earlier_identities())):
-        changed, advice = origin.name, "restore it, or name the right model with --teacher FOLDER"
+    identities = chain([identity], teacher.earlier_identities())  # earlier versions hashed the same files differently
+    has_same_weights = any(candidate.get("sha256") == checksum for candidate in identities)
+    if not has_same_weights:
+        changed = origin.name
+        advice = "restore it, or name the right model with --teacher FOLDER"
     elif not _same_adapters(recorded.get("fine_tune") or {}, identity.get("fine_tune") or {}):
         changed = ", ".join(origin.loras) or "the fine-tune"
         advice = "restore it, or name a teacher with --model in place of --with-teacher"
@@ -107,20 +151,20 @@ def check_unchanged(teacher: Teacher, origin: ModelSource) -> None:
     raise UserError(f"{changed} is not what {source.name} was distilled from (its checksum differs); {advice}")
 
 
-def _same_adapters(then: dict[str, Any], now: dict[str, Any]) -> bool:
+def _same_adapters(recorded: dict[str, Any], current: dict[str, Any]) -> bool:
     """Whether two fine-tunes have the same files, under any names. Earlier releases recorded no PEFT configurations."""
-    if "peft_configs" in then and then["peft_configs"] != now.get("peft_configs"):
+    if "peft_configs" in recorded and recorded["peft_configs"] != current.get("peft_configs"):
         return False
-    return list(then.get("files", {}).values()) == list(now.get("files", {}).values())
+    return list(recorded.get("files", {}).values()) == list(current.get("files", {}).values())
 
 
-def _guidance(recorded: Any, default: Guidance | None = None) -> Guidance | None:
+def _read_guidance(recorded: Any, default: Guidance | None = None) -> Guidance | None:
     if recorded is None:
         return default
     return tuple(map(float, recorded)) if isinstance(recorded, list) else float(recorded)
 
 
-def _places(name: str, source: ModelSource) -> list[Path]:
+def _candidate_paths(name: str, source: ModelSource) -> list[Path]:
     """Where a file or folder of this name may be: in the working folder, or beside the student."""
     return [folder / Path(name).name for folder in (Path(), source.folder.parent)]
 
@@ -134,7 +178,7 @@ def _name_of_teacher(source: ModelSource, student: StudentFile) -> str:
     name = stated_name(student.teacher)
     if name in EMBEDDED or HUB_ID.fullmatch(name):
         return name
-    for folder in _places(name, source):
+    for folder in _candidate_paths(name, source):
         if folder.exists() and folder.resolve() != source.folder.resolve():
             return str(folder)
     moved = source.moved_teacher
@@ -144,7 +188,7 @@ def _name_of_teacher(source: ModelSource, student: StudentFile) -> str:
 
 
 def _find_lora(name: str, checksum: str, source: ModelSource) -> str:
-    for file in _places(name, source):
+    for file in _candidate_paths(name, source):
         if file.is_file() and sha256(file) == checksum:
             return str(file)
     raise UserError(

@@ -48,18 +48,21 @@ class OwnTrainer:
 
     def check_same_as_in(self, run: Run, warn: Log) -> None:
         """Raises UserError if the run began with another class. Warns if the class's code has changed."""
-        begun, now = run.trainer, self.record
-        if begun is None:
-            if now:
-                raise UserError(f"{run.folder} began without {now.name}; leave out --trainer, or choose another --out")
-        elif now is None or now.name != begun.name:
+        recorded, current = run.trainer, self.record
+        if recorded is None:
+            if current:
+                raise UserError(
+                    f"{run.folder} began without {current.name}; leave out --trainer, or choose another --out"
+                )
+            return
+        if current is None or current.name != recorded.name:
             raise UserError(
-                f"{run.folder} trains with {begun.name}, and a run's folder alone never runs code; choose another "
+                f"{run.folder} trains with {recorded.name}, and a run's folder alone never runs code; choose another "
                 f"--out, or name that trainer again: {run.resume_command}"
             )
-        elif now.sha256 != begun.sha256:
+        if current.sha256 != recorded.sha256:
             warn(
-                f"the code of {now.name} has changed since {run.folder} began; to use it from the first update, "
+                f"the code of {current.name} has changed since {run.folder} began; to use it from the first update, "
                 "choose another --out"
             )
 
@@ -72,19 +75,23 @@ class OwnTrainer:
         except (UserError, Interrupted):
             raise
         except Exception as error:
-            mistake = "" if processes.lost_peer(error) else self._mistake(error)
+            if processes.lost_peer(error):
+                raise
+            mistake = self._mistake_in_users_file(error)
             if not mistake:
                 raise
             raise UserError(f"{mistake}; --debug shows the traceback") from error
 
-    def _mistake(self, error: Exception) -> str:
+    def _mistake_in_users_file(self, error: Exception) -> str:
         """Where the user's file has caused an error, and how; empty if nothing points to that file."""
         if not (self.record and self.record.file):
             return ""
-        file, cause = self.record.file, f"{type(error).__name__}: {first_line(error)}"
+        file = self.record.file
+        cause = f"{type(error).__name__}: {first_line(error)}"
         frames = traceback.extract_tb(error.__traceback__)
-        if lines := [frame.lineno for frame in frames if frame.filename == file]:
-            return f"{file}, line {lines[-1]}: {cause}"
+        lines_in_file = [frame.lineno for frame in frames if frame.filename == file]
+        if lines_in_file:
+            return f"{file}, line {lines_in_file[-1]}: {cause}"
 
         # What a method has returned may fail after that method has ended.
         in_optimizer = any(frame.filename == inspect.getfile(torch.optim.Optimizer) for frame in frames)
@@ -105,7 +112,10 @@ def find_trainer(trainer: object) -> OwnTrainer:
     cls = function_in(Path(match[1]), match[2], "class") if match else trainer
     if not (isinstance(cls, type) and issubclass(cls, Trainer)):
         raise refusal("trainer", trainer, "a subclass of pdmd.trainer.Trainer, as FILE.py:CLASS or the class itself")
-    name, file = (match[2], str(Path(match[1]))) if match else (cls.__name__, "")
+    if match:
+        name, file = match[2], str(Path(match[1]))
+    else:
+        name, file = cls.__name__, ""
     return OwnTrainer(cls, TrainerRecord(name, code_sha256(cls), file))
 
 
@@ -120,7 +130,8 @@ def code_sha256(subclass: type[Trainer]) -> str:
             function = inspect.unwrap(value)
             if inspect.isfunction(function):
                 file = Path(function.__code__.co_filename)
-                parts.append([name, sha256(file) if file.is_file() else _without_location(function.__code__)])
+                code_identity = sha256(file) if file.is_file() else _without_location(function.__code__)
+                parts.append([name, code_identity])
             elif isinstance(value, int | float | str | tuple) and not name.startswith("__"):
                 parts.append([name, repr(value)])
     return json_sha256(parts)
@@ -130,4 +141,6 @@ def _without_location(code: object) -> object:
     """Bytecode or one of its constants, in a form that is the same in any cell and any process."""
     if isinstance(code, CodeType):
         return [code.co_code.hex(), code.co_names, *map(_without_location, code.co_consts)]
-    return sorted(map(repr, code)) if isinstance(code, frozenset) else repr(code)
+    if isinstance(code, frozenset):  # its order differs between processes
+        return sorted(map(repr, code))
+    return repr(code)

@@ -6,6 +6,7 @@ with its own random stream. By default a block is a batch, and each step replace
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -43,22 +44,27 @@ class Pool:
 def has_pool(config: Config, phase: Phase) -> bool:
     """Whether the phase starts from a pool. That requires the experts before it to be frozen."""
     plan = config.plan()
-    before = {p.expert for p in plan.before(phase)}
-    in_training = {p.expert for phases in plan.stages if phase in phases for p in phases}
-    return bool(before and config.pool and not in_training & before)
+    earlier_experts = {earlier.expert for earlier in plan.before(phase)}
+    experts_in_training: set[int] = set()
+    for stage_phases in plan.stages:
+        if phase in stage_phases:
+            experts_in_training.update(trained.expert for trained in stage_phases)
+    return bool(earlier_experts and config.pool and earlier_experts.isdisjoint(experts_in_training))
 
 
 def block_sizes(config: Config) -> list[int]:
     """The number of samples in each block. If `pool_refresh` is set, the last block may be smaller than the others."""
     if config.pool_refresh is None:
-        return [config.batch] * -(-config.pool // config.batch)
+        return [config.batch] * math.ceil(config.pool / config.batch)
     return [min(BLOCK, config.pool - start) for start in range(0, config.pool, BLOCK)]
 
 
-def streams(config: Config, step: int, drawn: int) -> list[tuple[int, ...]]:
+def streams(config: Config, step: int, earlier_draws: int) -> list[tuple[int, ...]]:
     """The random stream of each block at a step. `drawn` counts the steps before it that took samples from the pool."""
-    blocks = len(block_sizes(config))
-    if config.pool_refresh is not None:
-        return [(step // config.pool_refresh if config.pool_refresh else 0, i * BLOCK) for i in range(blocks)]
-    newest = blocks + drawn
-    return [(newest - (newest - i) % blocks,) for i in range(blocks)]
+    block_count = len(block_sizes(config))
+    if config.pool_refresh is None:
+        newest_key = block_count + earlier_draws
+        ages = [(newest_key - i) % block_count for i in range(block_count)]
+        return [(newest_key - age,) for age in ages]
+    refills = step // config.pool_refresh if config.pool_refresh else 0
+    return [(refills, i * BLOCK) for i in range(block_count)]

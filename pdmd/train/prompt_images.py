@@ -92,16 +92,20 @@ def images_for(teacher: Teacher, rows: Sequence[Row], folder: Path) -> ImageFile
 
 def column_warning(teacher: Teacher, rows: Sequence[Row], path: Path) -> str:
     """A warning about the columns with images that the teacher does not get; empty if there are none."""
-    used: dict[str, None] = {}
+    used: dict[str, None] = {}  # an ordered set
     if teacher.first_frames:
         for columns in image_columns(rows, teacher.edits):
             used |= dict.fromkeys(columns)
     unused = unused_columns(rows, used)
     if path.is_dir() or path.suffix.lower() == ".txt" or not unused:  # captions name their files in no column
         return ""
-    reason = f"the teacher starts from {_quoted(list(used))}" if used else "the teacher takes only prompts"
-    advice = TI2V_ADVICE if not used and getattr(teacher, "is_5b", False) else ""
-    return f"{path}: the files in {_quoted(unused)} are not used, because {reason}{advice}"
+    if used:
+        reason = f"the teacher starts from {_quoted(list(used))}"
+    else:
+        reason = "the teacher takes only prompts"
+        if getattr(teacher, "is_5b", False):  # Wan2.2-TI2V-5B, which can also be set up to start from images
+            reason += TI2V_ADVICE
+    return f"{path}: the files in {_quoted(unused)} are not used, because {reason}"
 
 
 def _quoted(columns: Sequence[str]) -> str:
@@ -122,18 +126,28 @@ def in_shape_of_images(config: Config, teacher: Teacher, resumed: bool, warn: Lo
     `aspect_ratio` is set for a teacher that does not edit.
     """
     check_aspect_ratio(config, teacher)
-    ratios: dict[str, float] = {}
-    if config.prompts and teacher.first_frames and not resumed:
-        path = Path(config.prompts)
-        images = image_files(read_rows(path), path.parent, teacher.edits)
-        ratios = {where: aspect_ratio(images[row]) for row, (where, _) in enumerate(images.files)}
+    ratios = {} if resumed else _aspect_ratios(config, teacher)
     if ratios and teacher.edits and not (config.aspect_ratio or teacher.size_is_set):
         config = replace(config, aspect_ratio=median_low(ratios.values()))
     if config.aspect_ratio:
         teacher.set_aspect_ratio(config.aspect_ratio)
     if ratios and warn:
-        outcome = "pdmd crops them at their centre" if config.sizes else MAY_STRETCH
-        for size in parse_sizes(config) or [teacher.size]:
-            if warning := other_shapes(ratios, size, outcome):
-                warn(warning)
+        _warn_of_other_shapes(ratios, config, teacher, warn)
     return config
+
+
+def _aspect_ratios(config: Config, teacher: Teacher) -> dict[str, float]:
+    """Return the aspect ratio of each prompt's image, by the prompt's place in its file; empty without images."""
+    if not (config.prompts and teacher.first_frames):
+        return {}
+    path = Path(config.prompts)
+    images = image_files(read_rows(path), path.parent, teacher.edits)
+    return {where: aspect_ratio(images[index]) for index, (where, _) in enumerate(images.files)}
+
+
+def _warn_of_other_shapes(ratios: dict[str, float], config: Config, teacher: Teacher, warn: Log) -> None:
+    """Warn, for each size that the run trains on, about the images that have another aspect ratio."""
+    outcome = "pdmd crops them at their centre" if config.sizes else MAY_STRETCH
+    for size in parse_sizes(config) or [teacher.size]:
+        if warning := other_shapes(ratios, size, outcome):
+            warn(warning)

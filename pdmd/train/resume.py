@@ -21,22 +21,24 @@ def amended(folder: Path, config: Config, changes: Mapping[str, Any]) -> Config:
 
     Raises UserError if a file is missing, or if the run cannot be given this length.
     """
-    total = changes.get("generator_steps", config.generator_steps)
-    if total != config.generator_steps:
-        _check_length(folder, config, total)
+    total_updates = changes.get("generator_steps", config.generator_steps)
+    if total_updates != config.generator_steps:
+        _check_length(folder, config, total_updates)
         if len(config.plan().stages) > 1 and not config.phase_steps:
-            config = replace(config, early_steps=config.stage_lengths[0])
+            config = replace(config, early_steps=config.stage_lengths[0])  # the earlier phases keep their length
+
     if "attention" in changes:  # as in a new run, the user's choice replaces the tuner's
         config = replace(config, tune=False)
     elif config.attention == "flash3" and changes.get("tune", config.tune):  # an earlier release's tuner chose it
         warn_once(f"{folder} continues without flash3, which is code from the hub; to keep it, add --set tune=false")
         config = replace(config, attention="torch")
+
     config = resolved(replace(config, **changes))
     if "prompts" in changes:
         check_files(config)
     elif "teacher_lora" in changes:  # a finished run no longer needs its prompts
         check_files(replace(config, prompts=""))
-    config.plan()
+    config.plan()  # raises if the settings do not make a method
     return config
 
 
@@ -44,9 +46,13 @@ def unused_changes(folder: Path, config: Config, changes: Mapping[str, Any]) -> 
     """The learning rates and numbers of critic updates among the `changes` that no remaining update of the run uses.
     `config` has the changes already."""
     done = last_step(folder / CHECKPOINTS)
-    used = {"warm_start_lr"} if done < config.warm_start else set()
+    used = set()
+    if done < config.warm_start:
+        used.add("warm_start_lr")
     if done < config.generator_steps:
-        used |= {"lr", "fake_lr", "fits", "image_fits"} if config.plan().has_fake else {"lr"}
+        used.add("lr")
+        if config.plan().has_fake:  # the method has a critic
+            used |= {"fake_lr", "fits", "image_fits"}
     return [setting for setting in RECORDED_CHANGES if setting in changes and setting not in used]
 
 

@@ -21,7 +21,7 @@ from pdmd.train.run_trainer import RunTrainer
 #: The layers whose parameters autocast rounds. Norms and tables compute with their float32 values.
 ROUNDED_LAYERS = (nn.Linear, nn.Conv1d, nn.Conv2d, nn.Conv3d, nn.ConvTranspose2d, nn.MultiheadAttention)
 #: This many numbers of float32 lie between two neighbours in bfloat16.
-STEP = 2**16
+BFLOAT16_SPACING = 2**16
 #: The offsets repeat after this many weights. It is a prime, so that no two rows of a matrix get the same.
 PERIOD = 65537
 
@@ -48,19 +48,22 @@ def keep_small_updates(trainer: RunTrainer) -> None:
 def dither(net: nn.Module, rng: torch.Generator) -> None:
     """Move the trained weights that lie on a value of bfloat16 within their rounding interval, in place. The result
     does not depend on the device, or on how the network is sharded."""
-    offsets = torch.randint(1 - STEP // 2, STEP // 2, (PERIOD,), generator=rng, dtype=torch.int32)
+    half_spacing = BFLOAT16_SPACING // 2
+    offsets = torch.randint(1 - half_spacing, half_spacing, (PERIOD,), generator=rng, dtype=torch.int32)
     for layer in net.modules():
         if not isinstance(layer, ROUNDED_LAYERS):
             continue
         for parameter in layer.parameters(recurse=False):
             if parameter.requires_grad:
-                shard, first = sharding.own_shard(parameter.data)
-                start = int(torch.randint(PERIOD, (), generator=rng)) + first
+                shard, shard_start = sharding.own_shard(parameter.data)
+                start = int(torch.randint(PERIOD, (), generator=rng)) + shard_start
                 _add_offsets(shard, offsets.roll(-start % PERIOD).to(shard.device))
 
 
-def _add_offsets(weights: Tensor, period: Tensor) -> None:
+def _add_offsets(weights: Tensor, one_period: Tensor) -> None:
     """Add the repeated offsets to the bits of the float32 weights. Zeros stay, since no update of them is lost."""
     bits = weights.view(torch.int32)
-    offsets = period.repeat(math.ceil(bits.numel() / PERIOD))[: bits.numel()].view(bits.shape)
-    bits += offsets * ((bits % STEP == 0) & (weights != 0))
+    repeats = math.ceil(bits.numel() / PERIOD)
+    offsets = one_period.repeat(repeats)[: bits.numel()].view(bits.shape)
+    mask = (bits % BFLOAT16_SPACING == 0) & (weights != 0)  # the low 16 bits of a bfloat16 value are zero
+    bits += offsets * mask

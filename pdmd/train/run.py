@@ -50,8 +50,10 @@ from pdmd.version import __version__
 LIBRARIES = ("torch", "diffusers", "peft", "numpy")
 #: A file in a folder best-STEP, with the gap between the student's validation metrics and the teacher's.
 PROBE_FILE = "probe.json"
-#: The names of a run's own logs and best students. Earlier versions began a new log every 100,000 steps.
-LOG_NAME, BEST_NAME = re.compile(r"metrics(-\d+)?\.jsonl"), re.compile(r"best-\d{6,}")
+#: The name of a run's log. Earlier versions began a new log, with a number, every 100,000 steps.
+LOG_NAME = re.compile(r"metrics(-\d+)?\.jsonl")
+#: The name of the folder of a best student.
+BEST_NAME = re.compile(r"best-\d{6,}")
 #: Marks the runs that began after version 0.5.0. They keep small updates in bfloat16, and Wan's shift follows the size.
 RULES = 2
 
@@ -95,6 +97,13 @@ class Run:
         return cls(folder, *read_config(folder, teacher=teacher))
 
     @property
+    def _is_writer(self) -> bool:
+        """Whether this process writes into the folder. That is rank 0, which holds the lock."""
+        return self._lock is not None
+
+    # The command that continues the run
+
+    @property
     def resume_command(self) -> str:
         """The command that continues this run."""
         return self.resume_command_with()
@@ -102,25 +111,47 @@ class Run:
     def resume_command_with(self, **settings: float) -> str:
         """The command that continues this run with other settings, in as many processes. On several machines, the
         options of torchrun are left to the user."""
-        words, count = ["train", "--resume", "--out", str(self.folder)], processes.world_size()
-        trainer, names_file = self.trainer, FUNCTION_NAME.fullmatch(self.config.teacher)
-        is_in_memory = trains_module(self.content) and not names_file
-        if is_in_memory or (trainer and not trainer.file):
-            teacher = "teacher" if is_in_memory else repr(self.config.teacher)
-            keywords = "".join(f", {key}={_rounded(value)!r}" for key, value in settings.items())
-            if trainer:
-                argument = repr(f"{trainer.file}:{trainer.name}") if trainer.file else trainer.name
-                keywords += f", trainer={argument}"
-            return f"pdmd.distill({teacher}, out={str(self.folder)!r}{keywords})"
-        if names_file:  # a run's folder alone never runs code
+        trainer = self.trainer
+        teacher_is_in_memory = trains_module(self.content) and not FUNCTION_NAME.fullmatch(self.config.teacher)
+        trainer_is_in_memory = trainer is not None and not trainer.file
+        if teacher_is_in_memory or trainer_is_in_memory:  # a shell command could not name them
+            return self._python_call(settings, trainer, teacher_is_in_memory)
+        return self._shell_command(settings, trainer)
+
+    def _shell_command(self, settings: Mapping[str, float], trainer: TrainerRecord | None) -> str:
+        """Return the `pdmd train` command that continues the run in as many processes as it has now.
+
+        On several machines it is a torchrun command, whose options are left to the user.
+        """
+        words = ["train", "--resume", "--out", str(self.folder)]
+        if FUNCTION_NAME.fullmatch(self.config.teacher):  # FILE.py:FUNCTION; a run's folder alone never runs code
             words += ["--teacher", self.config.teacher]
         if trainer:
             words += shlex.split(trainer.option)
         for key, value in settings.items():
-            words += ["--set", f"{key}={value:.3g}" if isinstance(value, float) else f"{key}={str(value).lower()}"]
-        if count > int(os.environ.get("LOCAL_WORLD_SIZE", count)):
+            text = f"{value:.3g}" if isinstance(value, float) else str(value).lower()
+            words += ["--set", f"{key}={text}"]
+
+        process_count = processes.world_size()
+        processes_on_this_machine = int(os.environ.get("LOCAL_WORLD_SIZE", process_count))
+        if process_count > processes_on_this_machine:
             return f"torchrun ... -m pdmd {shlex.join(words)}"
-        return shlex.join(["pdmd", *words, *(["--processes", str(count)] if count > 1 else [])])
+        if process_count > 1:
+            words += ["--processes", str(process_count)]
+        return shlex.join(["pdmd", *words])
+
+    def _python_call(
+        self, settings: Mapping[str, float], trainer: TrainerRecord | None, teacher_is_in_memory: bool
+    ) -> str:
+        """Return the call of `pdmd.distill` that continues the run."""
+        teacher = "teacher" if teacher_is_in_memory else repr(self.config.teacher)
+        keywords = "".join(f", {key}={_rounded(value)!r}" for key, value in settings.items())
+        if trainer:
+            argument = repr(f"{trainer.file}:{trainer.name}") if trainer.file else trainer.name
+            keywords += f", trainer={argument}"
+        return f"pdmd.distill({teacher}, out={str(self.folder)!r}{keywords})"
+
+    # config.json: what the run began with, and the settings that changed since
 
     @property
     def trainer(self) -> TrainerRecord | None:
@@ -148,17 +179,17 @@ class Run:
         Returns warnings about other versions or threads. Raises UserError if the teacher or the prompts changed.
         """
         versions = {name: version_of(name) for name in LIBRARIES if version_of(name)}
-        now = {
+        current = {
             "teacher": without_path(teacher),
             "prompts": prompts,
             "versions": versions,
             "threads": torch.get_num_threads(),
         }
-        now = json.loads(json.dumps(now))  # tuples become lists, as in the file
+        current = json.loads(json.dumps(current))  # tuples become lists, as in the file
         if self.begun_with:
             self.check_same(teacher, prompts, earlier)
-            return self._differences(now)
-        self.content["made_of"] = now | {"with_configuration": True, "rules": RULES} | pin_record(pin)
+            return self._environment_warnings(current)
+        self.content["made_of"] = current | {"with_configuration": True, "rules": RULES} | pin_record(pin)
         self._write_content()
         return []
 
@@ -176,14 +207,16 @@ class Run:
             "again with another --out"
         )
 
-    def _differences(self, now: dict[str, Any]) -> list[str]:
+    def _environment_warnings(self, current: dict[str, Any]) -> list[str]:
         """Warnings about library versions and the number of threads, if they changed since the run began."""
-        begun = self.begun_with
-        before = begun.get("versions", {}) | {"threads": begun.get("threads", now["threads"])}
+        recorded = self.begun_with
+        recorded_threads = recorded.get("threads", current["threads"])  # the first release did not record them
+        old_values = recorded.get("versions", {}) | {"threads": recorded_threads}
+        new_values = current["versions"] | {"threads": current["threads"]}
         return [
-            f"begun with {name} {before.get(name)}, this is {value}: the run continues, but not bit for bit"
-            for name, value in (now["versions"] | {"threads": now["threads"]}).items()
-            if before.get(name) != value
+            f"begun with {name} {old_values.get(name)}, this is {value}: the run continues, but not bit for bit"
+            for name, value in new_values.items()
+            if old_values.get(name) != value
         ]
 
     @property
@@ -202,26 +235,41 @@ class Run:
         changes = [dataclasses.replace(change, step=min(change.step, last_checkpoint)) for change in self.changes]
         if config == self.config and changes == self.changes:
             return
+        self._record_changes(config, changes, last_checkpoint)
+
+        was_finished = last_checkpoint == self.config.generator_steps
+        if was_finished and config.generator_steps > self.config.generator_steps:
+            self.content["finished_at"] = last_checkpoint
+            if self._is_writer and self.student.exists():
+                self.student.rename(self.folder / f"{STUDENT}-{last_checkpoint:06d}")
+
+        self.config = config
+        self.content |= {"config": dataclasses.asdict(config), "started_in": str(Path.cwd())}
+        if self._is_writer:
+            self._write_content()
+
+    def _record_changes(self, config: Config, earlier_changes: list[SettingChange], step: int) -> None:
+        """Note in `content` how `config` differs from the run's settings, from this step on.
+
+        The key "changes" lists the settings that change what the run learns. The key "replaced" lists the old values of
+        the settings that pdmd's advice changes, so that a requeued job does not undo the change with its first command.
+        """
+        changes = list(earlier_changes)
         for setting in RECORDED_CHANGES:
             old, new = getattr(self.config, setting), getattr(config, setting)
             if old != new:
-                changes.append(SettingChange(last_checkpoint, setting, old, new))
+                changes.append(SettingChange(step, setting, old, new))
         for setting in ADVISED_CHANGES:
-            if getattr(self.config, setting) != getattr(config, setting):
-                self.content.setdefault("replaced", []).append([setting, getattr(self.config, setting)])
+            old, new = getattr(self.config, setting), getattr(config, setting)
+            if old != new:
+                self.content.setdefault("replaced", []).append([setting, old])
         if changes:
             self.content["changes"] = [dataclasses.asdict(change) for change in changes]
-        if last_checkpoint == self.config.generator_steps < config.generator_steps:
-            self.content["finished_at"] = last_checkpoint
-            if self._lock and self.student.exists():
-                self.student.rename(self.folder / f"{STUDENT}-{last_checkpoint:06d}")
-        self.config = config
-        self.content |= {"config": dataclasses.asdict(config), "started_in": str(Path.cwd())}
-        if self._lock:
-            self._write_content()
 
     def _write_content(self) -> None:
         write_bytes(self.folder / "config.json", (json.dumps(self.content, indent=1) + "\n").encode())
+
+    # The log and the previews
 
     @property
     def logs(self) -> list[Path]:
@@ -238,7 +286,7 @@ class Run:
 
     def rewind(self, step: int) -> None:
         """Remove what was logged after a step, so that a resumed run has the log of an uninterrupted one."""
-        if self._lock is None:
+        if not self._is_writer:
             return
         for path in self.logs:
             lines = path.read_bytes().splitlines(keepends=True)
@@ -260,7 +308,7 @@ class Run:
 
     def log(self, step: int, **row: float) -> None:
         """Append a row to metrics.jsonl and TensorBoard."""
-        if self._lock is None:
+        if not self._is_writer:
             return
         with self.metrics.open("a", encoding="utf-8") as file:
             file.write(json.dumps({"step": step, **row}) + "\n")
@@ -269,7 +317,7 @@ class Run:
 
     def log_later(self, step: int, **row: float) -> None:
         """Store a step's row until it is logged, so that a resumed run can make up for the step's validation."""
-        if self._lock is not None:
+        if self._is_writer:
             write_bytes(self._pending, json.dumps({"step": step, **row}).encode())
 
     def pending_row(self, step: int) -> dict[str, float]:
@@ -284,7 +332,7 @@ class Run:
 
     def add_to_log(self, step: int, **values: float) -> None:
         """Log further values for the step that the log was rewound to. They join its row, since a step has one line."""
-        if self._lock is None:
+        if not self._is_writer:
             return
         lines = self.metrics.read_bytes().splitlines(keepends=True) if self.metrics.exists() else []
         row = {"step": step}
@@ -296,8 +344,9 @@ class Run:
     def _plot(self, step: int, row: Mapping[str, float]) -> None:
         if self._tensorboard is None:
             self._open_tensorboard()
-        for name, value in row.items() if self._tensorboard else ():
-            self._tensorboard.add_scalar(name, value, step)
+        if self._tensorboard:
+            for name, value in row.items():
+                self._tensorboard.add_scalar(name, value, step)
 
     def _open_tensorboard(self, purge_step: int | None = None) -> None:
         """Without TensorBoard, a run has only metrics.jsonl. The light install leaves it out, so only a version that is
@@ -313,19 +362,25 @@ class Run:
 
     def preview(self, name: str, pixels: np.ndarray) -> None:
         """Write a contact sheet of clips uint8 (n, frames, H, W, 3), with up to five frames of each clip in a row."""
-        if self._lock is not None:
+        if self._is_writer:
             sheet = contact_sheet(list(pixels), columns=min(5, pixels.shape[1]), gap=0)
             write_png(self.folder / "previews" / f"{name}.png", sheet)
 
+    # The best students so far
+
     def best(self) -> tuple[Path, float] | None:
         """The folder of the best student so far, and its gap; None if there is none."""
-        gaps = {path: float(parse_json((path / PROBE_FILE).read_bytes())["gap"]) for path in self.best_students()}
+        gaps = {}
+        for path in self.best_students():
+            validation = parse_json((path / PROBE_FILE).read_bytes())
+            gaps[path] = float(validation["gap"])
         return min(gaps.items(), key=lambda item: item[1], default=None)
 
     def forget_best(self, later_than: int = -1) -> None:
         """Remove the best students of later steps. A resumed run makes them again."""
-        for path in self.best_students(later_than) if self._lock else ():
-            shutil.rmtree(path)
+        if self._is_writer:
+            for path in self.best_students(later_than):
+                shutil.rmtree(path)
 
     def best_students(self, later_than: int = -1) -> list[Path]:
         """Return the folders best-STEP that validation has written after this step."""
@@ -348,8 +403,8 @@ def _changed_keys(recorded: object, teacher: Mapping[str, Any]) -> list[str]:
     """The keys of a teacher's identity that have another value in the `recorded` identity."""
     if not isinstance(recorded, dict):
         return []
-    now = _as_recorded(teacher)
-    return [key for key in now if key in recorded and now[key] != recorded[key]]
+    current = _as_recorded(teacher)
+    return [key for key in current if key in recorded and current[key] != recorded[key]]
 
 
 def _as_recorded(teacher: Mapping[str, Any]) -> dict[str, Any]:
@@ -366,8 +421,8 @@ def is_same_teacher(
 ) -> bool:
     """Whether a run began with the teacher of this identity. `earlier` are the teacher's `earlier_identities`."""
     current = _as_recorded(teacher)
-    for keys in chain([{}], earlier):
-        identity = current | keys
+    for earlier_keys in chain([{}], earlier):  # today's identity first, then that of each earlier version
+        identity = current | earlier_keys
         if not begun_with.get("with_configuration"):  # earlier versions did not identify a teacher's configuration
             identity.pop(CONFIGURATION, None)
         if _without_lora_names(identity) == _without_lora_names(begun_with.get("teacher")):

@@ -36,26 +36,36 @@ def read_config(folder: Path, check_plan: bool = True, teacher: str = "") -> tup
     path = folder / "config.json"
     try:
         content = parse_json(path.read_bytes())
-        values, made_by, newer = content["config"], str(content.get("pdmd")), content["version"] > VERSION
+        settings = content["config"]
+        pdmd_version = str(content.get("pdmd"))
+        needs_newer_pdmd = content["version"] > VERSION
     except OSError as error:
         raise UserError(f"{folder} is not a run folder: it has no readable config.json") from error
     except (ValueError, KeyError, TypeError, AttributeError) as error:
         raise UserError(f"{path} is damaged; start the run again with another --out") from error
+
     try:
-        config = from_dict(with_missing_settings(values), str(path))
+        config = from_dict(with_missing_settings(settings), str(path))
         config = _with_resolved_paths(folder, config, content)
-        earlier = earlier_settings(teacher or config.teacher, made_by)
-        unset = {key: value for key, value in earlier.items() if getattr(config, key) is None}
-        config = dataclasses.replace(config, **unset)
+        config = _with_earlier_defaults(config, teacher or config.teacher, pdmd_version)
         if check_plan:
             config.plan()
     except UserError:
-        if not (newer or is_newer(made_by)):
+        # A newer pdmd may have written settings that this one refuses. Then the advice is to upgrade.
+        needs_newer_pdmd = needs_newer_pdmd or is_newer(pdmd_version)
+        if not needs_newer_pdmd:
             raise
-        newer = True
-    if newer:
+    if needs_newer_pdmd:
         raise UserError(f"{folder} was made by a newer pdmd; upgrade pdmd")
     return config, content
+
+
+def _with_earlier_defaults(config: Config, teacher: str, pdmd_version: str) -> Config:
+    """Return the configuration with its unset CFG settings at the teacher's defaults in the version that made the
+    run."""
+    defaults = earlier_settings(teacher, pdmd_version)
+    unset = {key: value for key, value in defaults.items() if getattr(config, key) is None}
+    return dataclasses.replace(config, **unset)
 
 
 def _with_resolved_paths(folder: Path, config: Config, content: Mapping[str, Any]) -> Config:
@@ -64,9 +74,12 @@ def _with_resolved_paths(folder: Path, config: Config, content: Mapping[str, Any
     loras = []
     for file in map(resolve, config.lora_files):
         loras.append(file if os.path.exists(file) else _copy_of_lora(file, folder, content))
-    teacher, prompts, start_from = resolve(config.teacher), resolve(config.prompts), resolve(config.start_from)
     return dataclasses.replace(
-        config, teacher=teacher, prompts=prompts, start_from=start_from, teacher_lora=",".join(loras)
+        config,
+        teacher=resolve(config.teacher),
+        prompts=resolve(config.prompts),
+        start_from=resolve(config.start_from),
+        teacher_lora=",".join(loras),
     )
 
 
@@ -127,7 +140,9 @@ class TrainerRecord:
 
 def recorded_trainer(folder: Path, content: Mapping[str, Any]) -> TrainerRecord | None:
     """The subclass in the `content` of a run's config.json, if it has one. Raises UserError if it is damaged."""
-    return read(TrainerRecord, content["trainer"], str(folder / "config.json")) if "trainer" in content else None
+    if "trainer" not in content:
+        return None
+    return read(TrainerRecord, content["trainer"], str(folder / "config.json"))
 
 
 def recorded_changes(folder: Path, content: Mapping[str, Any]) -> list[SettingChange]:
@@ -143,34 +158,61 @@ def changed_settings(folder: Path, stated: Stated) -> dict[str, Any]:
     settings = (stated.recipe or {}) | stated.options
     config, content = read_config(folder, check_plan=False, teacher=settings.get("teacher", ""))
     changes = {key: value for key, value in settings.items() if value != getattr(config, key)}
-    if changes.get("dtype") == "auto":  # the run keeps what that has chosen
+    if changes.get("dtype") == "auto":  # the run keeps the dtype that "auto" has chosen
         del changes["dtype"]
-    if fixed := [key for key in changes if key not in ON_RESUME]:
-        has_weights = has_student(folder / STUDENT) or names_checkpoint(str(folder))
-        start = f" and --set {quote(f'start_from={folder}')}" if has_weights else ""
-        raise UserError(
-            f"{folder} has {fixed[0]} = {getattr(config, fixed[0])}, and {fixed[0]} cannot change; for other "
-            f"settings, start a new run with another --out{start} (docs/train.md)"
-        )
+    _check_may_change(folder, config, changes)
+
+    # Look at each change that would take a setting back to a value that the run had before.
     earlier = _earlier_values(folder, content)
     has_new_length = "generator_steps" in changes and ["generator_steps", changes["generator_steps"]] not in earlier
     for key, value in list(changes.items()):
         if [key, value] not in earlier:
             continue
-        now = getattr(config, key)
-        # A requeued job never has a new length, so a command with a new length is deliberate. But if only its options
-        # set the length, the earlier values in its recipe still do not count as changes.
-        is_restated = key in RECORDED_CHANGES and (key in stated.options or "generator_steps" not in stated.options)
-        if not (has_new_length and is_restated) and _is_from_first_command(key, stated, config, content):
+        current = getattr(config, key)
+        is_deliberate = has_new_length and _comes_with_new_length(key, stated)  # a requeued job never has a new length
+        if not is_deliberate and _is_from_first_command(key, stated, config, content):
             del changes[key]
-            teacher = f" --teacher {quote(config.teacher)}" if FUNCTION_NAME.fullmatch(config.teacher) else ""
-            command = f"pdmd train --resume --out {quote(str(folder))}{teacher} --set {key}={str(value).lower()}"
-            if trainer := recorded_trainer(folder, content):
-                command += f" {trainer.option}"
-            _warn_once(f"{folder} keeps {key}={now}, which replaced this command's {value}; to go back: {command}")
+            command = _command_to_set(key, value, folder, config, content)
+            _warn_on_rank_0(
+                f"{folder} keeps {key}={current}, which replaced this command's {value}; to go back: {command}"
+            )
         elif key in RECORDED_CHANGES:
-            _warn_once(f"{folder} goes back to {key}={value}, which it had replaced with {now}")
+            _warn_on_rank_0(f"{folder} goes back to {key}={value}, which it had replaced with {current}")
     return changes
+
+
+def _check_may_change(folder: Path, config: Config, changes: Mapping[str, Any]) -> None:
+    """Raise UserError for the first of the `changes` that a resumed run does not allow."""
+    for key in changes:
+        if key not in ON_RESUME:
+            has_weights = has_student(folder / STUDENT) or names_checkpoint(str(folder))
+            start_option = f" and --set {quote(f'start_from={folder}')}" if has_weights else ""
+            raise UserError(
+                f"{folder} has {key} = {getattr(config, key)}, and {key} cannot change; for other "
+                f"settings, start a new run with another --out{start_option} (docs/train.md)"
+            )
+
+
+def _comes_with_new_length(key: str, stated: Stated) -> bool:
+    """Return whether a command that gives the run a new length also means to state this setting.
+
+    That can hold only for learning rates and numbers of critic updates. If the command's options set the length, the
+    setting must be among the options too: the earlier values in its recipe still do not count as changes.
+    """
+    if key not in RECORDED_CHANGES:
+        return False
+    return key in stated.options or "generator_steps" not in stated.options
+
+
+def _command_to_set(key: str, value: object, folder: Path, config: Config, content: Mapping[str, Any]) -> str:
+    """Return the command that resumes the run with one setting deliberately changed."""
+    command = f"pdmd train --resume --out {quote(str(folder))}"
+    if FUNCTION_NAME.fullmatch(config.teacher):  # FILE.py:FUNCTION
+        command += f" --teacher {quote(config.teacher)}"
+    command += f" --set {key}={str(value).lower()}"
+    if trainer := recorded_trainer(folder, content):
+        command += f" {trainer.option}"
+    return command
 
 
 def _earlier_values(folder: Path, content: Mapping[str, Any]) -> list[list[Any]]:
@@ -178,7 +220,8 @@ def _earlier_values(folder: Path, content: Mapping[str, Any]) -> list[list[Any]]
     replaced = content.get("replaced", [])
     if not isinstance(replaced, list):
         raise UserError(f'{folder / "config.json"} is damaged; remove its key "replaced"')
-    return [*replaced, *([change.setting, change.old] for change in recorded_changes(folder, content))]
+    changed = [[change.setting, change.old] for change in recorded_changes(folder, content)]
+    return replaced + changed
 
 
 def _is_from_first_command(key: str, stated: Stated, config: Config, content: Mapping[str, Any]) -> bool:
@@ -198,7 +241,7 @@ def _is_from_first_command(key: str, stated: Stated, config: Config, content: Ma
     return names_method or "teacher" in stated.options
 
 
-def _warn_once(text: str) -> None:
+def _warn_on_rank_0(text: str) -> None:
     """Warn in the first process only. It does not ask torch, which is not loaded yet."""
     if os.environ.get("RANK", "0") == "0":
         warn(text)

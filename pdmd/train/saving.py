@@ -36,75 +36,99 @@ class Saver:
     nothing, since that checkpoint may yet prove damaged."""
 
     def __init__(self, run: Run, keep: int) -> None:
-        self.folder, self.spare_folder, self.keep = run.checkpoints, run.checkpoints / checkpoints.SPARE, keep
+        self.folder = run.checkpoints
+        self.spare_folder = run.checkpoints / checkpoints.SPARE
+        self.keep = keep
         self._recover_spare()
-        #: The step of the newest checkpoint, spare or not, and how long it took to write.
+        #: The step of the newest checkpoint, spare or not.
         self.step: int = processes.broadcast(checkpoints.last_step(self.folder))
+        #: How long that checkpoint took to write.
         self.seconds = 0.0
-        #: The critic's steps in the current update, and how many of them came with the checkpoint.
-        self.critic_steps = self.saved_critic_steps = 0
+        #: The number of the critic's optimiser steps in the current update so far.
+        self.critic_steps = 0
+        #: How many of those steps the checkpoint that the run resumed from has already. They are skipped.
+        self.saved_critic_steps = 0
         #: Whether stopping now would lose finished updates.
         self.must_finish_update = False
         #: The subclass's state before the current update.
-        self._of_subclass = b""
+        self._subclass_bytes = b""
         self._has_large_state = False
 
     @contextmanager
     def watching(self, trainer: RunTrainer, is_short: bool) -> Iterator[None]:
         """Follow the optimiser steps of the update in this block. If it `is_short`, a signal leaves it time to end."""
-        self._of_subclass = b""
-        if trainer.done > self.step:
-            self.must_finish_update = processes.any_rank(is_short and self._has_large_state)
-            if not self.must_finish_update:
-                self._of_subclass = subclass_state.packed(trainer, verify=False)
-                self._has_large_state = len(self._of_subclass) > LARGE_STATE
-        critic_settings: list[Group] = []
-        depth = 0  # torch calls the hooks again if an optimiser's step calls that of its parent class
+        self._subclass_bytes = b""
+        if self._has_unsaved_updates(trainer):
+            self._copy_subclass_state(trainer, is_short)
 
         def before_student_step(*_: object) -> None:
-            self.must_finish_update = trainer.done > self.step
-
-        def before_critic_step(optimizer: Optimizer, *_: object) -> None:
-            nonlocal depth
-            depth += 1
-            if depth > 1:
-                return
-            self.critic_steps += 1
-            if self._of_subclass:
-                critic_settings[:] = group_settings(optimizer)
-            if self.critic_steps <= self.saved_critic_steps:
-                optimizer.zero_grad(set_to_none=True)  # it skips parameters without a gradient
-
-        def after_critic_step(optimizer: Optimizer, *_: object) -> None:
-            nonlocal depth
-            depth -= 1
-            if depth == 0 and self._of_subclass and any(changed_settings(optimizer, critic_settings)):
-                self.must_finish_update = True  # a skipped step would not change the groups in the same way
+            # Once the student changes, the finished updates can no longer be saved without this update.
+            self.must_finish_update = self._has_unsaved_updates(trainer)
 
         with ExitStack() as hooks:
             hooks.enter_context(trainer.student.optimizer.register_step_pre_hook(before_student_step))
             if trainer.critic:
-                hooks.enter_context(trainer.critic.optimizer.register_step_pre_hook(before_critic_step))
-                hooks.enter_context(trainer.critic.optimizer.register_step_post_hook(after_critic_step))
+                self._count_critic_steps(trainer.critic.optimizer, hooks)
             yield
-        self._of_subclass = b""
+
+        # The update is finished. If it was interrupted, these values stay, and `save` puts them into the checkpoint.
+        self._subclass_bytes = b""
         self.critic_steps = self.saved_critic_steps = 0
         self.must_finish_update = False
 
+    def _has_unsaved_updates(self, trainer: RunTrainer) -> bool:
+        return trainer.done > self.step
+
+    def _copy_subclass_state(self, trainer: RunTrainer, is_short: bool) -> None:
+        """Copy the subclass's state before an update. If the state is large, decide to finish a short update
+        instead."""
+        self.must_finish_update = processes.any_rank(is_short and self._has_large_state)
+        if not self.must_finish_update:
+            self._subclass_bytes = subclass_state.packed(trainer, verify=False)
+            self._has_large_state = len(self._subclass_bytes) > LARGE_STATE
+
+    def _count_critic_steps(self, critic_optimizer: Optimizer, hooks: ExitStack) -> None:
+        """Count the optimiser's steps until `hooks` is closed, and skip the steps that the checkpoint has already."""
+        settings_before_step: list[Group] = []
+        depth = 0  # torch calls the hooks again if an optimiser's step calls that of its parent class
+
+        def before_step(optimizer: Optimizer, *_: object) -> None:
+            nonlocal depth, settings_before_step
+            depth += 1
+            if depth > 1:
+                return
+            self.critic_steps += 1
+            if self._subclass_bytes:
+                settings_before_step = group_settings(optimizer)
+            if self.critic_steps <= self.saved_critic_steps:
+                optimizer.zero_grad(set_to_none=True)  # an optimiser skips parameters without a gradient
+
+        def after_step(optimizer: Optimizer, *_: object) -> None:
+            nonlocal depth
+            depth -= 1
+            # A user's optimiser may change its groups' settings in a step. A skipped step would not do the same.
+            if depth == 0 and self._subclass_bytes and any(changed_settings(optimizer, settings_before_step)):
+                self.must_finish_update = True
+
+        hooks.enter_context(critic_optimizer.register_step_pre_hook(before_step))
+        hooks.enter_context(critic_optimizer.register_step_post_hook(after_step))
+
     def save(self, trainer: RunTrainer, spare: bool = False) -> None:
         """Save the finished updates, unless they are saved already. All ranks must call this."""
-        if trainer.done > self.step:
-            start = time.monotonic()
-            self._make_room()
-            processes.barrier()
-            folder, keep = (self.spare_folder, 1) if spare else (self.folder, self.keep)
-            with during("saving"):
-                checkpoints.save(trainer, folder, keep, self.critic_steps, self._of_subclass)
-            if not spare:
-                self.remove_spare()
-            self.step, self.seconds = trainer.done, time.monotonic() - start
-        elif not spare:
-            self.keep_spare()
+        if not self._has_unsaved_updates(trainer):
+            if not spare:  # they may be saved only in the spare checkpoint
+                self.keep_spare()
+            return
+        start = time.monotonic()
+        self._make_room()
+        processes.barrier()
+        folder, keep = (self.spare_folder, 1) if spare else (self.folder, self.keep)
+        with during("saving"):
+            checkpoints.save(trainer, folder, keep, self.critic_steps, self._subclass_bytes)
+        if not spare:
+            self.remove_spare()
+        self.step = trainer.done
+        self.seconds = time.monotonic() - start
 
     def _make_room(self) -> None:
         """Remove the spare checkpoint early if the disk is nearly full: a run asks for room for only `keep` + 1."""

@@ -32,4 +32,5 @@ def share_of_start(config: Config) -> float:
     is 0, since the EMA then starts from a student."""
     if config.warm_start:
         return 0.0
-    return max(config.plan().ema ** length for length in config.stage_lengths if length)
+    decay = config.plan().ema
+    return max(decay**length for length in config.stage_lengths if length)

@@ -18,7 +18,7 @@ HANGUP = getattr(signal, "SIGHUP", None)  # Windows has none
 class Signals:
     """Catches these signals while a run trains, so that the run can finish its step and save its state."""
 
-    since = math.inf  # when the first signal came
+    first_signal_time = math.inf  # by time.monotonic; infinite until a signal comes
 
     def __enter__(self) -> Signals:
         numbers = [signal.SIGINT, signal.SIGTERM]
@@ -28,16 +28,17 @@ class Signals:
             numbers = []
         self._restore = ExitStack()
         for number in numbers:
-            self._restore.callback(signal.signal, number, signal.signal(number, self._catch))
+            earlier_handler = signal.signal(number, self._catch)
+            self._restore.callback(signal.signal, number, earlier_handler)
         self._restore.enter_context(warnings_as_sigterm())
         return self
 
     def _catch(self, number: int, frame: FrameType | None) -> None:
-        self.since = min(self.since, time.monotonic())
+        self.first_signal_time = min(self.first_signal_time, time.monotonic())
 
     def waiting(self, seconds: float = 0.0) -> bool:
         """Whether any rank got a signal at least this many seconds ago."""
-        return processes.any_rank(time.monotonic() - self.since >= seconds)
+        return processes.any_rank(time.monotonic() - self.first_signal_time >= seconds)
 
     def __exit__(self, *_: object) -> None:
         self._restore.close()

@@ -52,7 +52,8 @@ def size_of_step(config: Config, step: int) -> int:
     """The index of the size that a step trains on. It depends on the step alone, so all processes agree on it, and
     even a short run has nearly the stated shares."""
     borders = list(accumulate(size_shares(config)))[:-1]
-    return bisect(borders, step * GOLDEN_RATIO % 1)
+    position = step * GOLDEN_RATIO % 1
+    return bisect(borders, position)
 
 
 def size_settings(config: Config, source: ModelSource) -> list[dict[str, int]]:
@@ -60,11 +61,12 @@ def size_settings(config: Config, source: ModelSource) -> list[dict[str, int]]:
     the run keeps the teacher's own. Raises UserError for bad sizes, and for a teacher that cannot change its size."""
     length = {"frames": config.frames} if config.frames else {}
     sizes = [{"height": height, "width": width} | length for height, width in parse_sizes(config)]
-    size_shares(config)
+    size_shares(config)  # raises if the shares do not match the sizes
     if (sizes or length) and not has_own_code(source):
         advice = "set one size in its pdmd.json" if source.kind == PIPELINE else "leave it out"
+        setting = "sizes" if sizes else "frames"
         raise UserError(
-            f"teacher {source.name} takes no {'sizes' if sizes else 'frames'}, which is for the families with their "
+            f"teacher {source.name} takes no {setting}, which is for the families with their "
             f"own code (docs/train.md); {advice}"
         )
     return sizes or [length]

@@ -23,7 +23,8 @@ LOWEST, HIGHEST = 0.8, 1.25
 
 def report_spread(trainer: RunTrainer, report: Reporter) -> None:
     """Print the spread of a finished student, if its teacher is a module without pixels. All ranks must call this."""
-    module = trainer.task.source and trainer.task.source.module
+    source = trainer.task.source
+    module = source.module if source else None
     if not module or module.has_pixels:
         return
     share = spread_share(trainer)
@@ -37,10 +38,13 @@ def report_spread(trainer: RunTrainer, report: Reporter) -> None:
 def spread_share(trainer: RunTrainer) -> float:
     """The student's mean standard deviation over seeds, divided by the teacher's. Both get the same noise."""
     teacher, plan, batches = trainer.teacher, trainer.plan, trainer.task.batches
-    split = replace(batches.split, at_once=trainer.config.rows_at_once(processes.world_size()), before_part=nothing)
-    grid, count = teacher.grid(teacher.steps), max(trainer.batch, MIN_SAMPLES)
+    micro_batch_size = trainer.config.rows_at_once(processes.world_size())
+    split = replace(batches.split, at_once=micro_batch_size, before_part=nothing)  # training is over: no signal checks
+    grid = teacher.grid(teacher.steps)
+    count = max(trainer.batch, MIN_SAMPLES)
     run_student = partial(simulate, teacher.velocity, trainer.experts, plan.phases)
     run_teacher = partial(guided_flow, teacher, grid=grid)
+
     rng = random_stream(trainer.seed, Stream.VALIDATION)
     student_stds, teacher_stds = [], []
     for prompt in torch.randint(len(batches.main_prompts.prompts), (PROMPTS,), generator=rng):

@@ -31,16 +31,30 @@ Group = dict[str, Any]
 
 def check_all_used(subclass: type[Trainer], run_trainer: type[Trainer]) -> None:
     """A run must be able to construct the subclass, and must not ignore or replace anything that it defines."""
-    arguments = [field.name for field in fields(Trainer) if field.name != "loss"]
+    trainer_arguments = [field.name for field in fields(Trainer) if field.name != "loss"]
+    _check_nothing_is_ignored(subclass, run_trainer, trainer_arguments)
+    saves_state = subclass.state_dict is not Trainer.state_dict
+    loads_state = subclass.load_state_dict is not Trainer.load_state_dict
+    if saves_state != loads_state:
+        raise UserError(f"{subclass.__name__} has only one of state_dict and load_state_dict; resuming needs both")
+    _check_constructor(subclass, trainer_arguments)
+
+
+def _check_nothing_is_ignored(
+    subclass: type[Trainer], run_trainer: type[Trainer], trainer_arguments: Sequence[str]
+) -> None:
+    """Refuse a subclass that defines a method that a run never calls or replaces, or a default that a run sets."""
     replaced = [name for name in vars(run_trainer) if not name.startswith("__") and name != "begin_stage"]
-    unused = NOT_CALLED | dict.fromkeys(arguments, "use the run's settings (docs/settings.md)")
-    unused |= dict.fromkeys(replaced, "docs/extend.md lists the methods to override")
-    for name, advice in unused.items():
+    advice_by_name = NOT_CALLED | dict.fromkeys(trainer_arguments, "use the run's settings (docs/settings.md)")
+    advice_by_name |= dict.fromkeys(replaced, "docs/extend.md lists the methods to override")
+    for name, advice in advice_by_name.items():
         if getattr(subclass, name, None) is not getattr(Trainer, name, None):
             raise UserError(f"a run would not use {subclass.__name__}.{name}; {advice}")
-    if (subclass.state_dict is Trainer.state_dict) != (subclass.load_state_dict is Trainer.load_state_dict):
-        raise UserError(f"{subclass.__name__} has only one of state_dict and load_state_dict; resuming needs both")
-    keywords = [name for name in arguments if name not in ("teacher", "plan", "cond")]
+
+
+def _check_constructor(subclass: type[Trainer], trainer_arguments: Sequence[str]) -> None:
+    """Refuse a subclass whose constructor does not accept the arguments that a run passes, or needs others."""
+    keywords = [name for name in trainer_arguments if name not in ("teacher", "plan", "cond")]
     try:
         inspect.signature(subclass).bind("teacher", "plan", **dict.fromkeys(keywords))
     except TypeError as error:
@@ -76,7 +90,7 @@ def checked_metrics(trainer: Trainer, metrics: object, done_before: int) -> dict
     if (
         not isinstance(metrics, Mapping)
         or "gradient_norm" not in metrics
-        or {"fake_loss", "gradient"}.isdisjoint(metrics)
+        or {"fake_loss", "gradient"}.isdisjoint(metrics)  # it has neither of them
     ):
         raise UserError(f"{name} must return the dict of super().update(), to which it may add numbers")
     numbers = {}
@@ -101,14 +115,14 @@ def check_stage_ended(trainer: Trainer) -> None:
 
 def group_settings(optimizer: Optimizer) -> list[Group]:
     """A copy of the settings of each group, with Python's numbers and lists for numpy's."""
-    return [_copied({**group, "params": None}) for group in optimizer.param_groups]
+    return [_plain_copy({**group, "params": None}) for group in optimizer.param_groups]
 
 
-def _copied(value: Any) -> Any:
+def _plain_copy(value: Any) -> Any:
     if isinstance(value, dict):
-        return {key: _copied(item) for key, item in value.items()}
+        return {key: _plain_copy(item) for key, item in value.items()}
     if type(value) in (list, tuple):
-        return type(value)(map(_copied, value))
+        return type(value)(map(_plain_copy, value))
     if isinstance(value, Tensor):
         return value.detach().clone()
     return value.tolist() if isinstance(value, np.generic | np.ndarray) else value
@@ -183,24 +197,31 @@ def _check_can_be_sharded(optimizer: Optimizer) -> None:
 
 def _trial_error(optimizer: Optimizer, sharded: bool) -> Exception | None:
     """The error in a step of the optimiser's copy, if any. The copy has no hooks, and tiny stand-ins as parameters."""
+    stand_ins = _tiny_parameters(optimizer, sharded)
+    try:
+        copy.deepcopy(optimizer, memo=stand_ins).step()  # deepcopy takes what the memo has, instead of copying it
+    except Exception as error:
+        if processes.lost_peer(error):
+            raise
+        return error
+    return None
+
+
+def _tiny_parameters(optimizer: Optimizer, sharded: bool) -> dict[int, Any]:
+    """Return a tiny stand-in for each of the optimiser's parameters, by the parameter's id."""
     from torch.distributed.tensor import DTensor, distribute_tensor
 
     stand_ins: dict[int, Any] = {}
-    tried_kinds = set()
-    for index, group in enumerate(optimizer.param_groups):
+    kinds_with_gradient = set()
+    for group_index, group in enumerate(optimizer.param_groups):
         for weights in group["params"]:
             shape = [processes.world_size() if axis == 0 else 2 for axis in range(weights.ndim)]
             ones = torch.ones(shape, dtype=weights.dtype, device=weights.device)
             if sharded and isinstance(weights, DTensor):
                 ones = distribute_tensor(ones, weights.device_mesh, weights.placements, src_data_rank=None)
             stand_ins[id(weights)] = nn.Parameter(ones)
-            if weights.requires_grad and (index, weights.ndim) not in tried_kinds:  # one of a kind is enough
-                tried_kinds.add((index, weights.ndim))
+            kind = (group_index, weights.ndim)
+            if weights.requires_grad and kind not in kinds_with_gradient:  # a step on one of each kind is enough
+                kinds_with_gradient.add(kind)
                 stand_ins[id(weights)].grad = ones.clone()
-    try:
-        copy.deepcopy(optimizer, stand_ins).step()
-    except Exception as error:
-        if processes.lost_peer(error):
-            raise
-        return error
-    return None
+    return stand_ins

@@ -86,9 +86,9 @@ def packed(trainer: RunTrainer, verify: bool = True) -> bytes:
     if trainer._pdmd_has_late_schedule:
         content |= {"has_late_schedule": True, "rate_factors": dict(trainer._pdmd_rate_factors)}
     try:
-        return _stored(content, verify)
+        return _to_bytes(content, verify)
     except NOT_STORABLE as error:
-        where = _unstorable(state, f"{type(trainer).__name__}.state_dict()")
+        where = _find_unstorable(state, f"{type(trainer).__name__}.state_dict()")
         raise UserError(
             f"a checkpoint cannot hold {where or first_line(error)}; convert it to tensors, Python's numbers, strings, "
             "lists or dicts, or give its state_dict()"
@@ -109,7 +109,7 @@ def _plain_settings(trainer: RunTrainer, group: Group) -> Group:
     return plain
 
 
-def _stored(value: object, verify: bool = True) -> bytes:
+def _to_bytes(value: object, verify: bool = True) -> bytes:
     file = io.BytesIO()
     torch.save(value, file)
     if verify:
@@ -118,14 +118,15 @@ def _stored(value: object, verify: bool = True) -> bytes:
     return file.getvalue()
 
 
-def _unstorable(value: object, path: str) -> str:
+def _find_unstorable(value: object, path: str) -> str:
     """The path and the type of the first value inside this one that cannot be stored; empty if all can."""
     try:
-        _stored(value)
+        _to_bytes(value)
     except NOT_STORABLE:
         if isinstance(value, Mapping | list | tuple):
-            for key, item in value.items() if isinstance(value, Mapping) else enumerate(value):
-                if inner := _unstorable(item, f"{path}[{key!r}]"):
+            items = value.items() if isinstance(value, Mapping) else enumerate(value)
+            for key, item in items:
+                if inner := _find_unstorable(item, f"{path}[{key!r}]"):
                     return inner
         return f"{path}, a {type(value).__name__}"
     return ""
@@ -136,40 +137,68 @@ def _unstorable(value: object, path: str) -> str:
 
 def restore(trainer: RunTrainer, checkpoint: Path) -> None:
     """Give a trainer, whose networks are loaded, the rest of its state. Warns of anything that is not restored."""
-    name, warn = type(trainer).__name__, trainer._pdmd_overrides.warn_once
-    count = len(list(checkpoint.glob("trainer-*.pt")))
-    content = _read(checkpoint / file_name(processes.rank() % count), trainer.teacher.device) if count else {}
-    state = content.get("state")
+    saved_ranks = len(list(checkpoint.glob("trainer-*.pt")))
+    content: dict[str, Any] = {}
+    if saved_ranks:  # if the run has more processes than before, several ranks read the same file
+        content = _read(checkpoint / file_name(processes.rank() % saved_ranks), trainer.teacher.device)
 
     trainer._pdmd_rate_factors = content.get("rate_factors", {})
-    has_changed_rate = False
-    for role, groups in content.get("groups", {}).items():
-        optimizer, initial_groups = trainer.trainees[role].optimizer, trainer._pdmd_initial_groups[role]
-        old_rates = content["base_rates"][role]
-        if not len(optimizer.param_groups) == len(groups) == len(old_rates):
-            warn("an optimiser has other groups than in the checkpoint, so its settings start over")
-            continue
-        for changed, initial_group, old_rate in zip(groups, initial_groups, old_rates, strict=True):
-            is_rescaled = _rescale_rates(changed, old_rate, _base_rate(initial_group))
-            has_changed_rate |= is_rescaled and "initial_lr" in initial_group
-        if content.get("has_late_schedule"):
-            _restore_at_first_step(trainer, role, groups)
-        else:
-            _restore_groups(optimizer, groups)
+    has_rescaled_schedule = _restore_optimizers(trainer, content)
+
+    name = type(trainer).__name__
+    warn = trainer._pdmd_overrides.warn_once
+    state = content.get("state")
     if not state:
         if has_state_dict(trainer):
             warn(f"{checkpoint} was saved without {name}.state_dict, so that state starts over")
         return
-
-    if count != processes.world_size():
-        if any(hasattr(value, "to_local") for value in tree_leaves(state)):
-            raise UserError(f"{name}'s state in {checkpoint} has sharded tensors; resume with {count} processes")
-        warn(
-            f"{checkpoint} has {name}'s state for {count} process(es), not {processes.world_size()}; what differs "
-            "between processes does not continue exactly"
-        )
-    if has_changed_rate:
+    _check_process_count(trainer, state, checkpoint, saved_ranks)
+    if has_rescaled_schedule:
         warn(f"if {name} restores a scheduler, that may keep the earlier learning rate; metrics.jsonl shows the rates")
+    _load_state(trainer, state, checkpoint)
+
+
+def _restore_optimizers(trainer: RunTrainer, content: Mapping[str, Any]) -> bool:
+    """Restore the settings of the optimisers' groups from the `content` of a rank's file.
+
+    Returns whether the run resumes with a new learning rate in a group that has a scheduler.
+    """
+    has_rescaled_schedule = False
+    for role, saved_groups in content.get("groups", {}).items():
+        optimizer = trainer.trainees[role].optimizer
+        initial_groups = trainer._pdmd_initial_groups[role]
+        old_rates = content["base_rates"][role]
+        if not len(optimizer.param_groups) == len(saved_groups) == len(old_rates):
+            trainer._pdmd_overrides.warn_once(
+                "an optimiser has other groups than in the checkpoint, so its settings start over"
+            )
+            continue
+        for saved_group, initial_group, old_rate in zip(saved_groups, initial_groups, old_rates, strict=True):
+            is_rescaled = _rescale_rates(saved_group, old_rate, _base_rate(initial_group))
+            if is_rescaled and "initial_lr" in initial_group:  # torch's schedulers add that key
+                has_rescaled_schedule = True
+        if content.get("has_late_schedule"):
+            _restore_at_first_step(trainer, role, saved_groups)
+        else:
+            _restore_groups(optimizer, saved_groups)
+    return has_rescaled_schedule
+
+
+def _check_process_count(trainer: RunTrainer, state: Mapping[str, Any], checkpoint: Path, saved_ranks: int) -> None:
+    """Warn if another number of processes has saved the state. Raises UserError if it then has sharded tensors."""
+    if saved_ranks == processes.world_size():
+        return
+    name = type(trainer).__name__
+    if any(hasattr(value, "to_local") for value in tree_leaves(state)):
+        raise UserError(f"{name}'s state in {checkpoint} has sharded tensors; resume with {saved_ranks} processes")
+    trainer._pdmd_overrides.warn_once(
+        f"{checkpoint} has {name}'s state for {saved_ranks} process(es), not {processes.world_size()}; what differs "
+        "between processes does not continue exactly"
+    )
+
+
+def _load_state(trainer: RunTrainer, state: Mapping[str, Any], checkpoint: Path) -> None:
+    """Pass the saved state to the subclass's `load_state_dict`, and warn of the keys whose values do not come back."""
     saved_values = {key: values_in(value, is_saved=True) for key, value in state.items()}
     if has_state_dict(trainer):
         with _without_base_state(trainer):
@@ -177,7 +206,10 @@ def restore(trainer: RunTrainer, checkpoint: Path) -> None:
     restored = added_state(trainer)
     lost = [repr(key) for key, values in saved_values.items() if values != values_in(restored.get(key), is_saved=True)]
     if lost:
-        warn(f"{name}.load_state_dict has not restored {', '.join(lost)} from {checkpoint}; the run continues without")
+        trainer._pdmd_overrides.warn_once(
+            f"{type(trainer).__name__}.load_state_dict has not restored {', '.join(lost)} from {checkpoint}; the run "
+            "continues without"
+        )
 
 
 def _read(file: Path, device: torch.device) -> dict[str, Any]:
@@ -204,35 +236,46 @@ def _restore_groups(optimizer: Optimizer, changes: list[Group]) -> None:
             group[key] = np.array(value) if isinstance(group.get(key), np.ndarray) else value
 
 
-def _restore_at_first_step(trainer: RunTrainer, role: str, changes: list[Group]) -> None:
+def _restore_at_first_step(trainer: RunTrainer, role: str, saved_groups: list[Group]) -> None:
     """Restore only what the subclass has not set by then. If it makes a schedule in its first update, and winds it
     forward to `done`, it would take a restored learning rate for the initial one, and decay it twice."""
-    optimizer, initial_groups = trainer.trainees[role].optimizer, trainer._pdmd_initial_groups[role]
-    factors = dict(enumerate(trainer._pdmd_rate_factors.get(role, [])))
+    optimizer = trainer.trainees[role].optimizer
+    initial_groups = trainer._pdmd_initial_groups[role]
+    last_factors = dict(enumerate(trainer._pdmd_rate_factors.get(role, [])))
 
     def restore_once(*_: object) -> None:
-        if not changes:
+        if not saved_groups:
             return
-        groups = zip(changes, changed_settings(optimizer, initial_groups), initial_groups, strict=False)
-        for index, (changed, set_again, initial) in enumerate(groups):
-            saved_rate, rate = changed.get("lr"), set_again.get("lr")
-            for key in set_again:
-                changed.pop(key, None)
-            if not saved_rate or not rate or _is_same_rate(rate, saved_rate):
-                continue
-            if initial.get("lr") and not _is_same_rate(factors.get(index, 1), 1):
-                changed["lr"] = _continued_rate(rate, initial["lr"], saved_rate, factors[index])
-        _restore_groups(optimizer, changes)
-        changes.clear()
+        groups = zip(saved_groups, changed_settings(optimizer, initial_groups), initial_groups, strict=False)
+        for index, (saved, set_again, initial) in enumerate(groups):
+            _drop_settings_set_again(saved, set_again, initial, last_factors.get(index, 1))
+        _restore_groups(optimizer, saved_groups)
+        saved_groups.clear()
 
     optimizer.register_step_pre_hook(restore_once)
 
 
-def _continued_rate(set_again: Any, initial: Any, saved: Any, last_factor: float) -> Any:
+def _drop_settings_set_again(saved: Group, set_again: Group, initial: Group, last_factor: float) -> None:
+    """Remove from a group's `saved` settings those that the subclass has `set_again` since the run resumed.
+
+    If the subclass has set another learning rate than the saved one, `saved` may get a corrected learning rate instead.
+    That needs a trend: the last update before the checkpoint must have changed the rate, by `last_factor`.
+    """
+    saved_rate, new_rate = saved.get("lr"), set_again.get("lr")
+    for key in set_again:
+        saved.pop(key, None)
+    if not saved_rate or not new_rate or _is_same_rate(new_rate, saved_rate):
+        return
+    if initial.get("lr") and not _is_same_rate(last_factor, 1):
+        saved["lr"] = _continued_rate(new_rate, initial["lr"], saved_rate, last_factor)
+
+
+def _continued_rate(new_rate: Any, initial_rate: Any, saved_rate: Any, last_factor: float) -> Any:
     """The learning rate of a resumed run's first step. A subclass may have set the right rate, or have multiplied the
     initial rate where it means the last rate. The right candidate continues the trend of the last update."""
-    expected, multiplied = saved * last_factor, saved * (set_again / initial)
-    return min(set_again, multiplied, key=lambda rate: abs(rate - expected))
+    expected = saved_rate * last_factor
+    applied_to_saved = saved_rate * (new_rate / initial_rate)
+    return min(new_rate, applied_to_saved, key=lambda rate: abs(rate - expected))
 
 
 def _is_same_rate(rate: Any, other: Any) -> bool:

@@ -29,19 +29,20 @@ SAMPLED_ELEMENTS = 64
 
 def values_in(value: object, skipped: Iterable[object] = (), is_saved: bool = False) -> Set[Hashable]:
     """The numbers inside a value, without the `skipped` objects. What `is_saved` is read whatever its size."""
-    values: set[Hashable] = set()
+    numbers: set[Hashable] = set()
     seen = {id(item): item for item in skipped}  # it keeps temporary objects alive, so that no id is used twice
-    waiting: list[Any] = [value]
-    while waiting:
-        item = waiting.pop()
+    to_visit: list[Any] = [value]
+    while to_visit:
+        item = to_visit.pop()
         if isinstance(item, Number):
-            if item == item:  # NaN would differ from itself
-                values.add(item)
+            if item == item:  # leave out NaN, which would differ from itself
+                numbers.add(item)
         elif id(item) not in seen:
             seen[id(item)] = item
             with suppress(Exception):  # what cannot be read, such as a lazy module's weights, must not end the run
-                waiting += _parts_of(item) if is_saved or not _is_data(item) else []
-    return values
+                if is_saved or not _is_data(item):
+                    to_visit += _parts_of(item)
+    return numbers
 
 
 def _is_data(item: object) -> bool:
@@ -74,7 +75,9 @@ def _state_of(rng: Generator | np.random.Generator | np.random.RandomState | ran
     """A random generator's state, as a `state_dict` would hold it."""
     if isinstance(rng, np.random.Generator):
         return rng.bit_generator.state
-    return rng.getstate() if isinstance(rng, random.Random) else rng.get_state()
+    if isinstance(rng, random.Random):
+        return rng.getstate()
+    return rng.get_state()
 
 
 def _items_of(item: Any) -> Any:
@@ -91,4 +94,5 @@ def _sampled_elements(x: Tensor) -> list[object]:
 
 def _stride(size: int) -> int:
     """It is odd, so that the sampled elements do not all lie in one column of a matrix."""
-    return size // SAMPLED_ELEMENTS | 1
+    stride = size // SAMPLED_ELEMENTS
+    return stride if stride % 2 == 1 else stride + 1

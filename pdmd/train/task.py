@@ -81,9 +81,9 @@ def write_student(task: Task, trainer: Trainer, to: Path, gap: float | None = No
         if processes.rank() > 0:
             processes.barrier()  # writing can take longer than the timeout of a collective on GPUs
             return
-        teacher = teacher.for_saving(
-            teacher_of(config, replace(config.compute, device="cpu"), check_parity=False, source=task.source)
-        )
+        # The networks in training are sharded, so rank 0 builds whole copies on the CPU, and writes those.
+        on_cpu = replace(config.compute, device="cpu")
+        teacher = teacher.for_saving(teacher_of(config, on_cpu, check_parity=False, source=task.source))
         experts = first_experts(teacher, config)
         for net, trained in zip(experts, weights, strict=True):
             net.load_state_dict(trained)

@@ -28,12 +28,14 @@ def read_teacher_option(teacher: FlowModel | str | None) -> tuple[ModelSource | 
         source = find_model(teacher)
     except UserError as error:
         raise type(error)(f"--teacher {teacher}: {error}") from error
-    if source.kind == PIPELINE and not (source.files.index or (source.alias_of or source).student):
-        raise UserError(f"--teacher {teacher} has no model_index.json; name the folder of the model itself")
     if source.kind == PIPELINE:
-        return None, MovedTeacher(source, source.may_have_weights)
+        model = source.alias_of or source  # `alias_of` is the model that a folder of settings names
+        if not source.files.index and not model.student:
+            raise UserError(f"--teacher {teacher} has no model_index.json; name the folder of the model itself")
+        return None, MovedTeacher(source, has_weights=source.may_have_weights)
     if source.kind == UNCONDITIONAL:
-        return None, MovedTeacher(source, _checksums_of_unet(source).__contains__)
+        checksums = _checksums_of_unet(source)
+        return None, MovedTeacher(source, has_weights=checksums.__contains__)
     raise UserError(f"--teacher {teacher} is built in, so it never moves; leave it out, or name it as the model")
 
 
@@ -52,7 +54,8 @@ def check_is_used(moved: MovedTeacher | None, models: Sequence[ModelSource]) -> 
     """Raises UserError unless the moved teacher has the weights that one of the models was distilled from."""
     if moved is None:
         return
-    name, students = moved.source.name, [model for model in models if model.student]
+    name = moved.source.name
+    students = [model for model in models if model.student]
     if not students:
         raise UserError(
             f"--teacher {name} says where a student's teacher is, but no student is named; to sample or "

@@ -43,5 +43,8 @@ def with_each_checkpoint(names: Iterable[str]) -> list[str]:
             from pdmd.train.checkpoints import list_checkpoints
 
             saved = list_checkpoints(Path(name))
-        expanded += [str(checkpoint) for checkpoint in saved] or [name]
+        if saved:
+            expanded += [str(checkpoint) for checkpoint in saved]
+        else:
+            expanded.append(name)
     return expanded

@@ -71,30 +71,39 @@ def prompts_of(
         raise UserError(no_prompts)
     if teacher.domain == MIXTURE and warn:  # no error, because earlier releases ran such a command
         warn(no_prompts)
+
     path = Path(config.prompts)
-    if resumed_sha256 and (begun := _as_begun(path, teacher, lengths, warn, resumed_sha256)):
-        return begun
+    if resumed_sha256:
+        begun_with = _read_as_begun(path, teacher, lengths, warn, resumed_sha256)
+        if begun_with:
+            return begun_with
+    return dict.fromkeys(lengths, _read_prompts(path, teacher, warn))
+
+
+def _read_prompts(path: Path, teacher: Teacher, warn: Log | None) -> Prompts:
+    """Read and check a file of prompts. `warn` gets warnings about text and images that are not trained on."""
     rows = read_rows(path, warn)
     prompts = _prompts_in(rows, path, teacher)
     domain_of(teacher.domain).check_prompts(prompts.texts, f"prompts {path}")
     if warn:
-        placed = [(where, row["text"]) for where, row in rows]
-        warnings = prompt_warnings(placed, teacher.token_limits(), teacher.negative_prompt_text)
-        for warning in filter(None, [column_warning(teacher, rows, path), *warnings]):
-            warn(warning)
-    return dict.fromkeys(lengths, prompts)
+        texts_with_places = [(where, row["text"]) for where, row in rows]
+        about_texts = prompt_warnings(texts_with_places, teacher.token_limits(), teacher.negative_prompt_text)
+        for warning in [column_warning(teacher, rows, path), *about_texts]:
+            if warning:
+                warn(warning)
+    return prompts
 
 
 def _prompts_in(rows: Sequence[Row], path: Path, teacher: Teacher) -> Prompts:
     return Prompts([row["text"] for _, row in rows], images_for(teacher, rows, path.parent))
 
 
-def _as_begun(
+def _read_as_begun(
     path: Path, teacher: Teacher, lengths: Sequence[int], warn: Log | None, sha256: str
 ) -> dict[int, Prompts] | None:
     """The prompts of a file as the version read them that gives this checksum; None if no version does."""
 
-    def matching(rows: Sequence[Row]) -> dict[int, Prompts] | None:
+    def prompts_if_matching(rows: Sequence[Row]) -> dict[int, Prompts] | None:
         with contextlib.suppress(UserError):  # the caller reads the file again, and reports the error
             prompts = dict.fromkeys(lengths, _prompts_in(rows, path, teacher))
             if checksum(prompts.values()) == sha256:
@@ -106,9 +115,12 @@ def _as_begun(
             rows = read_as(path)
         except UserError:
             continue
-        if prompts := matching(rows):
+        if prompts := prompts_if_matching(rows):
             return prompts
-        if teacher.first_frames and (prompts := matching(with_only_image(rows))):
+        if not teacher.first_frames:
+            continue
+        # Up to 0.4.0, a prompt's image came from a fixed column, whatever other columns there were.
+        if prompts := prompts_if_matching(with_only_image(rows)):
             if warn:
                 warn(
                     f"begun with an older pdmd, which took the results in {path} for the images to edit: the run "
@@ -122,34 +134,51 @@ def _default_prompts(
     config: Config, teacher: Teacher, lengths: Sequence[int], warn: Log | None, resumed_sha256: str
 ) -> dict[int, Prompts]:
     """The teacher's own prompts, or those of the earlier version with which a resumed run began."""
+    prompts = {}
+    for frames in lengths:
+        is_for_stills = frames < teacher.frames
+        prompts[frames] = teacher.training_prompts(config.prompt_count, config.seed, is_for_stills)
+    if resumed_sha256 and checksum(prompts.values()) != resumed_sha256:
+        begun_with = _earlier_default_prompts(config, teacher, lengths, resumed_sha256)
+        if begun_with:
+            return begun_with
+    if warn and teacher.kind != MODULE:  # a module's prompts are the user's own
+        _warn_about_captions(prompts[teacher.frames].texts, config.prompt_count, teacher, warn)
+    return prompts
+
+
+def _earlier_default_prompts(
+    config: Config, teacher: Teacher, lengths: Sequence[int], sha256: str
+) -> dict[int, Prompts] | None:
+    """Return the built-in captions of the earlier version whose captions have this checksum; None if there is none."""
     count, seed = config.prompt_count, config.seed
-    built_in = {frames: teacher.training_prompts(count, seed, frames < teacher.frames) for frames in lengths}
-    if resumed_sha256 and checksum(built_in.values()) != resumed_sha256:
-        whole_captions = compose(count, seed, clips=teacher.frames > 1)  # 0.4.0 did not shorten them
-        for captions in whole_captions, earlier_captions(count, seed):
-            earlier = dict.fromkeys(lengths, Prompts(captions))
-            if checksum(earlier.values()) == resumed_sha256:
-                return earlier
-    if not warn or teacher.kind == MODULE:  # its prompts are the user's own
-        return built_in
-    texts = built_in[teacher.frames].texts
+    whole_captions = compose(count, seed, clips=teacher.frames > 1)  # 0.4.0 did not shorten them
+    for captions in whole_captions, earlier_captions(count, seed):
+        prompts = dict.fromkeys(lengths, Prompts(captions))
+        if checksum(prompts.values()) == sha256:
+            return prompts
+    return None
+
+
+def _warn_about_captions(texts: Sequence[str], count: int, teacher: Teacher, warn: Log) -> None:
+    """Warn if pdmd has fewer than `count` built-in captions, and about their text as for a file of prompts."""
     if teacher.domain == "open" and len(texts) < count:
         warn(f"pdmd has only {len(texts):,} different captions, not prompt_count={count}; for more, --set prompts=FILE")
-    placed = [(f"pdmd's caption {i}", text) for i, text in enumerate(texts, start=1)]
-    for warning in prompt_warnings(placed, teacher.token_limits(), teacher.negative_prompt_text):
+    texts_with_places = [(f"pdmd's caption {i}", text) for i, text in enumerate(texts, start=1)]
+    for warning in prompt_warnings(texts_with_places, teacher.token_limits(), teacher.negative_prompt_text):
         warn(warning)
-    return built_in
 
 
-def encoded(teacher: Teacher, prompts: Prompts, show_progress: bool) -> EncodedPrompts:
+def encode_prompts(teacher: Teacher, prompts: Prompts, show_progress: bool) -> EncodedPrompts:
     """Encode the prompts. With `show_progress`, a bar appears if any of them are not cached."""
     with contextlib.ExitStack() as stack:
-        bar: list[Update] = []
+        update_bar: Update | None = None
 
         def progress(done: float, total: int) -> None:
-            if not bar:  # most runs find all prompts encoded
-                bar.append(add_bar(stack.enter_context(progress_bars()), "encoding prompts"))
-            bar[0](done, total)
+            nonlocal update_bar
+            if update_bar is None:  # the bar appears only now, since most runs find all prompts encoded
+                update_bar = add_bar(stack.enter_context(progress_bars()), "encoding prompts")
+            update_bar(done, total)
 
         return EncodedPrompts(teacher, prompts, progress if show_progress else None)
 
@@ -160,6 +189,7 @@ def checksum(prompt_sets: Iterable[Prompts]) -> str:
     for prompts in prompt_sets:
         for i, text in enumerate(prompts.texts):
             digest.update(f"{len(text)} {text}".encode())
-            for image in each_image(prompts.images[i]) if prompts.images else ():
-                digest.update(image.tobytes())
+            if prompts.images:
+                for image in each_image(prompts.images[i]):
+                    digest.update(image.tobytes())
     return digest.hexdigest()

@@ -51,7 +51,7 @@ def trials(teacher: Runner, cond: Cond) -> list[Trial]:
     plain = teacher.compute
     block, args, kwargs = _block_and_inputs(teacher, cond)
     backends = ["torch", "cudnn"] if teacher.device.type == "cuda" else ["torch"]
-    reference, seconds = _timed(_prepared(block, plain), args, kwargs, plain)
+    reference, seconds = _timed(_copy_of_block(block, plain), args, kwargs, plain)
     outcomes = [Trial(plain, seconds)]
     for attention in backends:
         for compiled in False, True:
@@ -59,31 +59,35 @@ def trials(teacher: Runner, cond: Cond) -> list[Trial]:
             if compute == plain:
                 continue
             try:
-                results, seconds = _timed(_prepared(block, compute), args, kwargs, compute)
+                results, seconds = _timed(_copy_of_block(block, compute), args, kwargs, compute)
             except Exception as error:  # a missing kernel or compiler may raise anything
                 outcomes.append(Trial(compute, problem=first_line(error)))
                 continue
-            agrees = all(_agrees(x, exact, plain) for x, exact in zip(results, reference, strict=True))
-            outcomes.append(Trial(compute, seconds) if agrees else Trial(compute, problem="its results differ"))
+            if all(_agrees(x, exact, plain) for x, exact in zip(results, reference, strict=True)):
+                outcomes.append(Trial(compute, seconds))
+            else:
+                outcomes.append(Trial(compute, problem="its results differ"))
     return outcomes
 
 
 def fastest(outcomes: list[Trial]) -> Trial:
     """The variant to use. The first trial must be plain torch."""
+    plain = outcomes[0]
     best = min(outcomes, key=lambda trial: trial.seconds)
-    return best if outcomes[0].seconds >= MIN_SPEEDUP * best.seconds else outcomes[0]
+    return best if plain.seconds >= MIN_SPEEDUP * best.seconds else plain
 
 
 def in_words(outcomes: list[Trial]) -> list[str]:
     """One line for each variant, and one for the choice."""
+    plain, *others = outcomes
     lines = []
-    for trial in outcomes[1:]:
-        outcome = f"not used: {trial.problem}" if trial.problem else f"{outcomes[0].seconds / trial.seconds:.2f} times"
+    for trial in others:
+        outcome = f"not used: {trial.problem}" if trial.problem else f"{plain.seconds / trial.seconds:.2f} times"
         lines.append(f"speed of a block with {trial.name}: {outcome}")
     return [*lines, f"training with {fastest(outcomes).name}"]
 
 
-class _ReachedError(Exception):
+class _BlockReachedError(Exception):
     """Stops a forward pass at the block whose inputs were wanted."""
 
 
@@ -94,18 +98,18 @@ def _block_and_inputs(teacher: Runner, cond: Cond) -> tuple[nn.Module, Any, Any]
     block = blocks[len(blocks) // 2]
 
     def stop(module: nn.Module, args: Any, kwargs: Any) -> None:
-        raise _ReachedError(args, kwargs)
+        raise _BlockReachedError(args, kwargs)
 
     x = torch.randn(1, *teacher.shape(teacher.frames), generator=torch.Generator().manual_seed(0)).to(teacher.device)
     with torch.no_grad(), block.register_forward_pre_hook(stop, with_kwargs=True):
         try:
             teacher.velocity(net, x, x.new_full((1,), 0.9), cond)
-        except _ReachedError as reached:
+        except _BlockReachedError as reached:
             return block, *reached.args
     raise AssertionError("a transformer runs all of its blocks")
 
 
-def _prepared(block: nn.Module, compute: Compute) -> nn.Module:
+def _copy_of_block(block: nn.Module, compute: Compute) -> nn.Module:
     """A copy of the block with these settings."""
     block = copy.deepcopy(block).to(compute.device)
     if backend := ATTENTION.get(compute.attention):
@@ -130,7 +134,8 @@ def _timed(block: nn.Module, args: Any, kwargs: Any, compute: Compute) -> tuple[
     queries = [p.requires_grad_() for name, p in block.named_parameters() if QUERIES.search(name)]
     for _ in range(1 + REPEATS):  # the first pass compiles
         fresh_args, fresh_kwargs = tree_map_only(Tensor, Tensor.detach, (args, kwargs))
-        hidden = next(x for x in tree_leaves((fresh_args, fresh_kwargs)) if isinstance(x, Tensor)).requires_grad_()
+        input_tensors = [x for x in tree_leaves((fresh_args, fresh_kwargs)) if isinstance(x, Tensor)]
+        hidden = input_tensors[0].requires_grad_()
         start = time.perf_counter()
         with torch.autocast(hidden.device.type, torch.bfloat16, enabled=compute.dtype == "bfloat16"):
             outputs = [x.float() for x in tree_leaves(block(*fresh_args, **fresh_kwargs))]
@@ -138,7 +143,8 @@ def _timed(block: nn.Module, args: Any, kwargs: Any, compute: Compute) -> tuple[
         gradients = torch.autograd.grad(loss, [hidden, *queries], materialize_grads=True)
         float(gradients[0].sum())  # reading a value waits for a GPU
         seconds.append(time.perf_counter() - start)
-    return [*(x.detach() for x in outputs), *(x.float() for x in gradients)], min(seconds[1:])
+    results = [x.detach() for x in outputs] + [x.float() for x in gradients]
+    return results, min(seconds[1:])
 
 
 def _agrees(x: Tensor, exact: Tensor, compute: Compute) -> bool:

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import shutil
 from functools import partial
+from pathlib import Path
 
 from pdmd.distributed import processes
 from pdmd.errors import OutOfMemory, UserError, during
 from pdmd.plan import WARM_START
 from pdmd.prompt_files.prompt_file import Log
-from pdmd.train.advice import HIGHER, lower_rates
+from pdmd.train.advice import LR_INCREASE, lower_rates
 from pdmd.train.run import Run
 from pdmd.train.run_trainer import RunTrainer
 from pdmd.train.task import write_student
@@ -27,16 +28,18 @@ class StageMonitor:
     once there is one. A warm start is not validated, because its experts get their weights only at its end."""
 
     def __init__(self, run: Run, trainer: RunTrainer, validation_set: ValidationSet | None, warn: Log) -> None:
-        task, stage = trainer.task, trainer.stage
-        validation_set = None if stage == WARM_START else validation_set
-        self.run, self.task, self.trainer, self.stage = run, task, trainer, stage
-        self.validation_set, self.warn = validation_set, warn
-        self.start, self.end = trainer.schedule[stage].start, trainer.schedule[stage].stop
+        self.run, self.trainer, self.warn = run, trainer, warn
+        self.task, self.stage = trainer.task, trainer.stage
+        self.validation_set = None if self.stage == WARM_START else validation_set
+        #: The number of finished updates at the stage's start and at its end.
+        self.start, self.end = trainer.schedule[self.stage].start, trainer.schedule[self.stage].stop
         self.critic_monitor = CriticMonitor()
+        #: Measures how far the student has moved; None without validation, or if the teacher has no guidance.
         self.guidance_progress = None
-        if validation_set and task.teacher.experts:
-            progress = GuidanceProgress(validation_set, trainer, task.keeps_small_updates)
+        if self.validation_set and self.task.teacher.experts:
+            progress = GuidanceProgress(self.validation_set, trainer, self.task.keeps_small_updates)
             self.guidance_progress = progress if progress.has_guidance else None
+        #: The reason to stop the run because its student hardly learns; empty while there is none.
         self.stuck = ""
 
     @property
@@ -47,29 +50,35 @@ class StageMonitor:
 
     def after_step(self, row: dict[str, float]) -> dict[str, float]:
         """Check the step that just ended, whose metrics are in `row`. Returns further metrics to log."""
-        step, metrics = self.trainer.done, {}
         if "fake_loss" in row and self.critic_monitor.diverges(row["fake_loss"]):
-            growth = self.critic_monitor.growth
-            command = self.run.resume_command_with(fake_lr=lower_rates(self.task, self.stage)["fake_lr"])
-            problem = f"step {step}: the critic diverges: its loss grew {growth:.0f} times"
-            self.warn(f"{problem}; if the previews get worse, stop the run and lower fake_lr with: {command}")
-        due = self.validation_is_due
-        first_check = step - self.start == FIRST_CHECK
-        if self.guidance_progress and (due or first_check):
+            self._warn_of_diverging_critic()
+
+        metrics = {}
+        step = self.trainer.done
+        is_due = self.validation_is_due
+        is_first_check = step - self.start == FIRST_CHECK
+        if self.guidance_progress and (is_due or is_first_check):
             metrics["moved"] = self.guidance_progress.measure()
-        if self.guidance_progress and first_check:
-            self._warn_or_stop(self.guidance_progress.warning(metrics["moved"], self.end - step), row["seconds"])
-        if due:
+            if is_first_check:
+                warning = self.guidance_progress.warning(metrics["moved"], self.end - step)
+                self._warn_or_stop(warning, row["seconds"])
+        if is_due:
             with during("validation"):
                 metrics |= _critic_lag_metric(self.trainer)
         return metrics
+
+    def _warn_of_diverging_critic(self) -> None:
+        growth = self.critic_monitor.growth
+        command = self.run.resume_command_with(fake_lr=lower_rates(self.task, self.stage)["fake_lr"])
+        problem = f"step {self.trainer.done}: the critic diverges: its loss grew {growth:.0f} times"
+        self.warn(f"{problem}; if the previews get worse, stop the run and lower fake_lr with: {command}")
 
     def _warn_or_stop(self, warning: str, step_seconds: float) -> None:
         if not warning:
             return
         config, step = self.task.config, self.trainer.done
         seconds_left = step_seconds * (config.generator_steps - step)
-        command = self.run.resume_command_with(lr=HIGHER * config.lr)
+        command = self.run.resume_command_with(lr=LR_INCREASE * config.lr)
         if config.stop_if_stuck and processes.any_rank(seconds_left > STUCK_SECONDS):
             self.stuck = f"{warning}; --resume continues anyway, or raise lr with: {command}"
         else:
@@ -124,13 +133,33 @@ def _keep_best(
     """Save the student if it is the best so far. At the end, keep the saved student only if it is better than the last
     student. A long run can get worse: its samples lose their diversity, or over-saturate."""
     best, gap = processes.broadcast((run.best(), metrics.gap(reference)))  # ranks that disagreed would deadlock
-    if not trainer.finished:
-        if best and gap >= best[1]:
-            return
-        write_student(trainer.task, trainer, run.folder / f"best-{trainer.done:06d}", gap)
-        if best and processes.rank() == 0:
-            shutil.rmtree(best[0])
-    elif best and has_declined(metrics, reference, best[1]):
-        warn(f"the student in {best[0]} may be better than the last one: its samples were closer to the teacher's")
+    if trainer.finished:
+        _keep_best_if_better(run, best, metrics, reference, warn)
     else:
-        run.forget_best()
+        _save_if_best(run, trainer, best, gap)
+
+
+def _save_if_best(run: Run, trainer: RunTrainer, best: tuple[Path, float] | None, gap: float) -> None:
+    """Save the student as best-STEP if its `gap` is the smallest so far, in place of the earlier `best` student."""
+    folder = run.folder / f"best-{trainer.done:06d}"
+    if best is None:
+        write_student(trainer.task, trainer, folder, gap)
+        return
+    best_folder, best_gap = best
+    if gap >= best_gap:
+        return
+    write_student(trainer.task, trainer, folder, gap)
+    if processes.rank() == 0:
+        shutil.rmtree(best_folder)
+
+
+def _keep_best_if_better(
+    run: Run, best: tuple[Path, float] | None, metrics: ValidationMetrics, reference: ValidationMetrics, warn: Log
+) -> None:
+    """At the end of a run, remove the `best` student unless it is clearly better than the last, which has `metrics`."""
+    if best is not None:
+        folder, best_gap = best
+        if has_declined(metrics, reference, best_gap):
+            warn(f"the student in {folder} may be better than the last one: its samples were closer to the teacher's")
+            return
+    run.forget_best()

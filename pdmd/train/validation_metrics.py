@@ -29,9 +29,11 @@ FLICKER = 16
 CLEAR_MOTION, CLEAR_FOLLOWING = 0.1 * GREY_LEVEL, 0.3
 #: A difference from the teacher counts only if it exceeds this many standard errors (reports/gates/validation.md).
 STANDARD_ERRORS = 1.5
-#: Marks the row of the teacher's metrics. Up to version 0.4.0, `motion` was measured in latents, and it had no mark.
-#: The mark is a number, like every value in the log. Version 0.5.0 wrote MOTION_IN_AS_TEXT.
-MOTION_IN, MOTION_IN_AS_TEXT = {"teacher/motion_in_pixels": 1}, {"teacher/motion_in": "pixels"}
+#: This entry in the log's row of the teacher's metrics says that `motion` is measured in pixels. Up to version 0.4.0 it
+#: was measured in latents, and the row had no such mark. The mark is a number, like every value in the log.
+MOTION_IN = {"teacher/motion_in_pixels": 1}
+#: The same mark as version 0.5.0 wrote it.
+MOTION_IN_AS_TEXT = {"teacher/motion_in": "pixels"}
 #: The run warns if the critic's mean loss over LOSS_WINDOW steps grows to MAX_LOSS_GROWTH times its lowest value.
 LOSS_WINDOW, MAX_LOSS_GROWTH = 8, 20.0
 #: The metrics that every validation has.
@@ -103,12 +105,12 @@ class ValidationMetrics:
             distance, motion, colour, contrast = (row[f"{prefix}/{name}"] for name in REQUIRED_METRICS)
         except KeyError:
             return None
-        in_pixels = any(mark.items() <= row.items() for mark in (MOTION_IN, MOTION_IN_AS_TEXT))
-        if motion and not in_pixels:
+        has_pixel_mark = MOTION_IN.items() <= row.items() or MOTION_IN_AS_TEXT.items() <= row.items()
+        if motion and not has_pixel_mark:
             return None
-        optional = row.get(f"{prefix}/fidelity"), row.get(f"{prefix}/following")
+        fidelity, following = row.get(f"{prefix}/fidelity"), row.get(f"{prefix}/following")
         errors = {name: row[f"{prefix}/{name}_error"] for name in LIMITS if f"{prefix}/{name}_error" in row}
-        return ValidationMetrics(distance, motion, colour, contrast, *optional, errors)
+        return ValidationMetrics(distance, motion, colour, contrast, fidelity, following, errors)
 
     def ratios(self, reference: ValidationMetrics, clear_only: bool = False) -> dict[str, float]:
         """The ratio of each metric to the reference's, by name. `clear_only` leaves out differences that the choice of
@@ -117,17 +119,17 @@ class ValidationMetrics:
         for name, value in self.values.items():
             if name not in reference.values:
                 continue
-            expected, floor = reference.values[name], LIMITS[name].floor
-            error = self.errors.get(name, 0.0)
-            error = math.hypot(error, reference.errors.get(name, error))
-            if clear_only and abs(value - expected) <= STANDARD_ERRORS * error:
+            expected = reference.values[name]
+            if clear_only and abs(value - expected) <= STANDARD_ERRORS * self._error_of_difference(name, reference):
                 continue
-            if expected < floor:
-                value, expected = max(value, floor), floor
-            if name == "following":  # anything between the teacher without CFG, which has 1, and with CFG is sound
-                expected = float(np.clip(value, min(expected, 1.0), max(expected, 1.0)))
-            ratios[name] = value / expected
+            ratios[name] = _ratio(name, value, expected)
         return ratios
+
+    def _error_of_difference(self, name: str, reference: ValidationMetrics) -> float:
+        """Return the standard error of a metric's difference from the reference's value."""
+        error = self.errors.get(name, 0.0)
+        reference_error = reference.errors.get(name, error)  # if it is unknown, it is taken to be equally large
+        return math.hypot(error, reference_error)
 
     def warnings(self, reference: ValidationMetrics) -> dict[str, str]:
         """A warning for each metric that clearly differs from the reference's and is outside its limits, by name."""
@@ -137,7 +139,10 @@ class ValidationMetrics:
             if limits.low <= ratio <= limits.high:
                 continue
             share = max(self.values[name], 0.0) / max(reference.values[name], limits.floor)
-            amount, cause = (f"{share:.0%} of", limits.below) if ratio < 1 else (f"{share:.1f} times", limits.above)
+            if ratio < 1:
+                amount, cause = f"{share:.0%} of", limits.below
+            else:
+                amount, cause = f"{share:.1f} times", limits.above
             warnings[name] = f"the {limits.label} is {amount} the teacher's; the student may be {cause}"
         return warnings
 
@@ -145,9 +150,21 @@ class ValidationMetrics:
         """How far these metrics are from the reference's: |log| of the ratio that is farthest from 1."""
         gap = 0.0
         for name, ratio in self.ratios(reference, clear_only).items():
-            if not (name in WELCOME_GAINS and 1 <= ratio <= LIMITS[name].high):
-                gap = max(gap, abs(math.log(max(ratio, GREY_LEVEL))))
+            is_welcome_gain = name in WELCOME_GAINS and 1 <= ratio <= LIMITS[name].high
+            if not is_welcome_gain:
+                log_ratio = math.log(max(ratio, GREY_LEVEL))
+                gap = max(gap, abs(log_ratio))
         return gap
+
+
+def _ratio(name: str, value: float, expected: float) -> float:
+    """Return the student's `value` of a metric, divided by the teacher's `expected` value."""
+    floor = LIMITS[name].floor
+    if expected < floor:  # too small to divide by, so only a student above the floor differs from the teacher
+        value, expected = max(value, floor), floor
+    if name == "following":  # anything between the teacher without CFG, which has 1, and with CFG is sound
+        expected = float(np.clip(value, min(expected, 1.0), max(expected, 1.0)))
+    return value / expected
 
 
 def standard_error(values: np.ndarray) -> float:
@@ -177,8 +194,8 @@ def pixel_motion(clip: np.ndarray) -> float:
     """The motion of a uint8 clip (frames, H, W, 3), from 0 to 1: the mean of how much more than FLICKER a pixel changes
     from one frame to the next. It is 0 for an image."""
     changes = []
-    for frame, following in pairwise(clip):
-        change = np.abs(following.astype(np.int16) - frame)
+    for frame, next_frame in pairwise(clip):
+        change = np.abs(next_frame.astype(np.int16) - frame)
         changes.append(np.maximum(change - FLICKER, 0).mean())
     return float(np.mean(changes) / 255) if changes else 0.0
 
@@ -187,13 +204,15 @@ class CriticMonitor:
     """Detects that the critic diverges before its loss becomes infinite, and reports it once per stage."""
 
     def __init__(self) -> None:
-        self.losses, self.lowest = deque[float](maxlen=LOSS_WINDOW), math.inf
-        self.growth = 1.0  # the ratio of the recent loss to the lowest
+        self.losses = deque[float](maxlen=LOSS_WINDOW)
+        self.lowest = math.inf  # the lowest mean of these recent losses so far
+        self.growth = 1.0  # their current mean, divided by the lowest
 
     def diverges(self, loss: float) -> bool:
         """Whether to warn after a step with this loss."""
         self.losses.append(loss)
-        if len(self.losses) < LOSS_WINDOW or self.growth > MAX_LOSS_GROWTH:
+        has_warned = self.growth > MAX_LOSS_GROWTH
+        if len(self.losses) < LOSS_WINDOW or has_warned:
             return False
         mean = sum(self.losses) / LOSS_WINDOW
         self.lowest = min(self.lowest, mean)
@@ -210,5 +229,6 @@ def critic_lag(
     for group, samples in fresh_samples(nets, plan, phase, batch, parts, before_part):
         with nets.teacher_on_device():
             for micro_batch, share, sample in zip(group.micro_batches, group.shares, samples, strict=True):
-                gaps.append(share * critic_errors(nets, plan, phase, micro_batch, sample)[1])
+                _, gap = critic_errors(nets, plan, phase, micro_batch, sample)
+                gaps.append(share * gap)
     return float(processes.mean(torch.stack(gaps).sum()))

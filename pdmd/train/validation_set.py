@@ -7,10 +7,12 @@ In the last phase the student's samples are cheap, so it also samples 32 other p
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import groupby, pairwise
+from typing import Any
 
 import numpy as np
 import torch
@@ -25,7 +27,13 @@ from pdmd.plan import Phase, by_expert
 from pdmd.rollout import simulate
 from pdmd.teachers import UNCONDITIONAL, Cond, Prompts, Teacher, expert_at
 from pdmd.teachers.solvers import guided_flow, noise
-from pdmd.train.validation_metrics import ValidationMetrics, colour_and_contrast, pixel_motion, standard_error
+from pdmd.train.validation_metrics import (
+    REQUIRED_METRICS,
+    ValidationMetrics,
+    colour_and_contrast,
+    pixel_motion,
+    standard_error,
+)
 from pdmd.trainees import finite
 from pdmd.trainer import Trainer
 
@@ -64,53 +72,67 @@ class ValidationSet:
     ) -> None:
         """`bars` shows the progress of the teacher's samples, which take hours for a large model."""
         self.teacher, self.split = teacher, split
-        #: The number of samples per prompt. Without prompts, all samples form one group.
-        self.seeds = PROMPTS * SEEDS if teacher.domain == UNCONDITIONAL else SEEDS
-        self.seeds = domain_of(teacher.domain).validation_seeds or self.seeds
-        # Prompts of medium length state some factors and leave others open.
-        texts = prompts.texts
-        middle = sorted(len(text.split()) for text in texts)[len(texts) // 2]
-        by_length = sorted(dict.fromkeys(texts), key=lambda text: (abs(len(text.split()) - middle), text))
-        rows = [texts.index(text) for text in by_length[:PROMPTS] for _ in range(self.seeds)]
+        #: The number of samples per prompt.
+        self.seeds = _seeds_per_prompt(teacher)
+
+        ranked_texts = _medium_lengths_first(prompts.texts)
+        rows = []
+        for text in ranked_texts[:PROMPTS]:
+            rows += [prompts.texts.index(text)] * self.seeds
+        #: The prompt of each of the n samples. The samples of one prompt follow each other.
         self.prompts = prompts[rows]
+
         seeds = [FIRST_SEED + i for i in range(len(rows))]
         if reference and not reference.errors:  # it is from before version 0.7.0, when all prompts shared their noise
             seeds = [i % self.seeds for i in range(len(rows))]
+        #: The noise (n, ...) and the encoded prompts of the samples.
         self.z = noise(teacher, seeds, teacher.frames)
         self.cond = teacher.encode(self.prompts.texts, self.prompts.images).to(teacher.device)
-        others = by_length[PROMPTS:]
+
+        other_texts = ranked_texts[PROMPTS:]
+        stride = max(1, len(other_texts) // EXTRA_PROMPTS)
         #: Prompts of all lengths that are not among the validation prompts.
-        self.extra_texts = others[:: max(1, len(others) // EXTRA_PROMPTS)][:EXTRA_PROMPTS]
+        self.extra_texts = other_texts[::stride][:EXTRA_PROMPTS]
+        #: The teacher's metrics.
         self.reference = reference or self._teacher_metrics(bars)
+
+    # Sampling
 
     def _teacher_metrics(self, bars: Bars) -> ValidationMetrics:
         grid = self.teacher.grid(self.teacher.steps)
-        return self.measure(self._guided(self.teacher.from_noise(self.z, grid[0]), grid, bars))
+        return self.measure(self._sample_with_teacher(self.teacher.from_noise(self.z, grid[0]), grid, bars))
 
-    def _guided(self, x: Tensor, grid: tuple[float, ...], bars: Bars = no_bars) -> Tensor:
+    def _sample_with_teacher(self, x: Tensor, grid: tuple[float, ...], bars: Bars = no_bars) -> Tensor:
         """The samples (n, ...) that the guided teacher generates from x. All samples pass through one of its experts
         before the next, which may be offloaded."""
-        by_expert = groupby(pairwise(grid), key=lambda step: expert_at(step[0], self.teacher.bounds))
-        expert_steps = [list(steps) for _, steps in by_expert]
-        updates = bars("the teacher's own samples", [len(steps) for steps in expert_steps])
-        for steps, update in zip(expert_steps, updates, strict=True):
-            levels = steps[0][0], *(s for _, s in steps)
+        grouped_steps = groupby(pairwise(grid), key=lambda step: expert_at(step[0], self.teacher.bounds))
+        steps_by_expert = [list(steps) for _, steps in grouped_steps]  # a step is a pair of noise levels (t, s)
+        expert_bars = bars("the teacher's own samples", [len(steps) for steps in steps_by_expert])
+        for steps, show_progress in zip(steps_by_expert, expert_bars, strict=True):
+            first_level, _ = steps[0]
+            levels = (first_level, *(s for _, s in steps))
             flow = partial(guided_flow, self.teacher, grid=levels, progress=lambda *_: self.split.before_part())
-            with self.teacher.hold_at(steps[0][0]):
-                x = self.split.sample(flow, x, self.cond, update)
+            with self.teacher.hold_at(first_level):
+                x = self.split.sample(flow, x, self.cond, show_progress)
         return x
 
     @torch.no_grad()
     def sample(self, trainer: Trainer, stage: int) -> Tensor:
         """The student's latents (n, ...), finished by the teacher if there are phases after this stage."""
         plan = trainer.plan
-        trained = plan.phases if plan.interleaved else plan.phases[: stage + 1]
-        x = self.run(trained, trainer)
-        if trained[-1].end > 0:
-            remaining = [t for t in self.teacher.grid(4 * FINISH_STEPS) if t < trained[-1].end]
-            grid = (trained[-1].end, *remaining[:: max(1, len(remaining) // FINISH_STEPS)], 0.0)
-            x = self._guided(x, tuple(dict.fromkeys(grid)))
+        trained_phases = plan.phases if plan.interleaved else plan.phases[: stage + 1]
+        x = self.run(trained_phases, trainer)
+        level = trained_phases[-1].end
+        if level > 0:
+            x = self._sample_with_teacher(x, self._finishing_grid(level))
         return x
+
+    def _finishing_grid(self, level: float) -> tuple[float, ...]:
+        """Return the noise levels of about FINISH_STEPS steps of the teacher, from `level` down to 0."""
+        lower_levels = [t for t in self.teacher.grid(4 * FINISH_STEPS) if t < level]
+        stride = max(1, len(lower_levels) // FINISH_STEPS)
+        grid = (level, *lower_levels[::stride], 0.0)
+        return tuple(dict.fromkeys(grid))  # 0 may be in it twice
 
     @torch.no_grad()
     def run(self, phases: Sequence[Phase], trainer: Trainer) -> Tensor:
@@ -121,8 +143,11 @@ class ValidationSet:
         x = self.teacher.from_noise(z, trainer.plan.grid[0])
         for phase in by_expert(phases):
             with self.teacher.hold(trainer.experts[phase.expert]):
-                x = self.split.sample(partial(simulate, self.teacher.velocity, trainer.experts, (phase,)), x, cond)
+                run_phase = partial(simulate, self.teacher.velocity, trainer.experts, (phase,))
+                x = self.split.sample(run_phase, x, cond)
         return x
+
+    # Measuring
 
     def student_metrics(
         self, trainer: Trainer, stage: int, show: Callable[[np.ndarray], object] | None = None
@@ -141,7 +166,7 @@ class ValidationSet:
         """
         following = self.following(x)
         if processes.rank() == 0:
-            return processes.broadcast(replace(self._measure(x, show), following=following))
+            return processes.broadcast(replace(self._measure_pixels(x, show), following=following))
         for _ in self._decode_batches(x):
             pass  # only joins rank 0 in checking for signals
         return processes.broadcast(None)
@@ -171,11 +196,14 @@ class ValidationSet:
         if not self.can_judge_prompts or len(self.extra_texts) < 2:
             return self.following(x)
         gain, difference = self._prompt_gain(x, self.cond, self.seeds)
-        for seeds in torch.arange(len(self.extra_texts)).tensor_split(-(-len(self.extra_texts) // len(x))):
-            cond = self.teacher.encode([self.extra_texts[i] for i in seeds]).to(self.teacher.device)
-            z = noise(self.teacher, (SEEDS + 1 + seeds).tolist(), self.teacher.frames)
+        batch_count = math.ceil(len(self.extra_texts) / len(x))  # so that no batch is larger than the validation set
+        for indices in torch.arange(len(self.extra_texts)).tensor_split(batch_count):
+            cond = self.teacher.encode([self.extra_texts[i] for i in indices]).to(self.teacher.device)
+            seeds = (SEEDS + 1 + indices).tolist()
+            z = noise(self.teacher, seeds, self.teacher.frames)
             extra_gain, extra_difference = self._prompt_gain(self._run(trainer.plan.phases, trainer, z, cond), cond, 1)
-            gain, difference = gain + extra_gain, difference + extra_difference
+            gain += extra_gain
+            difference += extra_difference
         return gain / max(difference, MIN_GUIDANCE_NORM**2)
 
     @torch.no_grad()
@@ -191,32 +219,51 @@ class ValidationSet:
 
         with teacher.hold(net):
             v_right = self.split.sample(velocity, x_t, cond)
-            v_wrong = self.split.sample(velocity, x_t, cond[torch.arange(len(x)).roll(per_prompt)])
-        gain = (v_wrong - (eps - x)).pow(2).sum() - (v_right - (eps - x)).pow(2).sum()
-        return float(gain), float((v_right - v_wrong).pow(2).sum())
+            wrong_rows = torch.arange(len(x)).roll(per_prompt)  # each sample gets the prompt before its own
+            v_wrong = self.split.sample(velocity, x_t, cond[wrong_rows])
+        error_wrong = (v_wrong - (eps - x)).pow(2).sum()  # eps - x is the true velocity
+        error_right = (v_right - (eps - x)).pow(2).sum()
+        return float(error_wrong - error_right), float((v_right - v_wrong).pow(2).sum())
 
-    def _measure(self, x: Tensor, show: Callable[[np.ndarray], object] | None) -> ValidationMetrics:
+    def _measure_pixels(self, x: Tensor, show: Callable[[np.ndarray], object] | None) -> ValidationMetrics:
         colours_and_contrasts, motions, fidelities, previews = [], [], [], []
-        reader = domain_of(self.teacher.domain).reader
+        reader = domain_of(self.teacher.domain).reader  # reads a clip's attributes; only a built-in test world has one
         for text, clip in zip(self.prompts.texts, self._decoded(x), strict=True):
             colours_and_contrasts.append(colour_and_contrast(clip[None]))
             motions.append(pixel_motion(clip))
             if reader and reader.size == clip.shape[1:3]:
                 fidelities.append(reader.fidelity(reader.stated(text), reader.read(clip)))
-            previews.append(clip[np.linspace(0, len(clip) - 1, min(PREVIEW_FRAMES, len(clip))).round().astype(int)])
+            previews.append(_preview_frames(clip))
         if show:
-            if self.teacher.domain != UNCONDITIONAL:
-                previews = [preview for row, preview in enumerate(previews) if row % self.seeds < SEEDS]
-            rows = PROMPTS if self.teacher.domain == UNCONDITIONAL else len(previews)
-            show(np.stack(previews).reshape(rows, -1, *previews[0].shape[1:]))
+            show(self._preview_rows(previews))
         colours, contrasts = np.transpose(colours_and_contrasts)
         by_sample = {"distance": self._distances(x), "motion": motions, "colour": colours, "contrast": contrasts}
-        distance, motion, colour, contrast = (float(np.mean(values)) for values in by_sample.values())
+        return self._summary(by_sample, fidelities)
+
+    def _preview_rows(self, previews: list[np.ndarray]) -> np.ndarray:
+        """Return the samples' preview frames as the rows of a contact sheet, (rows, frames, H, W, 3).
+
+        The first SEEDS samples of each prompt get a row each. Without prompts, all samples share PROMPTS rows.
+        """
+        if self.teacher.domain == UNCONDITIONAL:
+            row_count = PROMPTS
+        else:
+            previews = [preview for index, preview in enumerate(previews) if index % self.seeds < SEEDS]
+            row_count = len(previews)
+        return np.stack(previews).reshape(row_count, -1, *previews[0].shape[1:])
+
+    def _summary(self, by_sample: dict[str, Any], fidelities: list[float]) -> ValidationMetrics:
+        """Return the means and standard errors of the metrics, for which `by_sample` has a value per sample.
+
+        `fidelities` has the same for the metric `fidelity`, but it may be empty or contain NaN.
+        """
+        distance, motion, colour, contrast = (float(np.mean(by_sample[name])) for name in REQUIRED_METRICS)
         fidelity = None
         if np.isfinite(fidelities).any():
-            by_sample["fidelity"], fidelity = fidelities, float(np.nanmean(fidelities))
+            fidelity = float(np.nanmean(fidelities))
+            by_sample = by_sample | {"fidelity": fidelities}
         errors = {name: standard_error(np.reshape(values, (-1, self.seeds))) for name, values in by_sample.items()}
-        errors["distance"] *= 2  # each pair counts for both of its samples
+        errors["distance"] *= 2  # each pair of samples counts for both of its samples
         return ValidationMetrics(distance, motion, colour, contrast, fidelity, errors=errors)
 
     def _distances(self, x: Tensor) -> list[float]:
@@ -237,6 +284,27 @@ class ValidationSet:
         for first in range(0, len(x), count):
             self.split.before_part()
             yield slice(first, first + count)
+
+
+def _seeds_per_prompt(teacher: Teacher) -> int:
+    """Return the number of validation samples per prompt. Without prompts, all samples form one group."""
+    usual_seeds = PROMPTS * SEEDS if teacher.domain == UNCONDITIONAL else SEEDS
+    return domain_of(teacher.domain).validation_seeds or usual_seeds
+
+
+def _medium_lengths_first(texts: Sequence[str]) -> list[str]:
+    """Return the distinct prompts, sorted by how far their number of words is from the median.
+
+    Validation takes prompts of medium length, because they state some factors and leave others open.
+    """
+    median_words = sorted(len(text.split()) for text in texts)[len(texts) // 2]
+    return sorted(dict.fromkeys(texts), key=lambda text: (abs(len(text.split()) - median_words), text))
+
+
+def _preview_frames(clip: np.ndarray) -> np.ndarray:
+    """Return up to PREVIEW_FRAMES evenly spaced frames of a clip (frames, H, W, 3)."""
+    count = min(PREVIEW_FRAMES, len(clip))
+    return clip[np.linspace(0, len(clip) - 1, count).round().astype(int)]
 
 
 class GuidanceProgress:
@@ -279,8 +347,11 @@ class GuidanceProgress:
     @torch.no_grad()
     def measure(self) -> float:
         """The distance that the student's velocity has moved, as a fraction of the change that guidance makes."""
-        change, *repeated = (now - then for now, then in zip(self._velocities(self.net), self.unguided, strict=True))
-        distance = (change * repeated[0]).sum().clamp(min=0).sqrt() if repeated else change.norm()
+        changes = [now - initial for now, initial in zip(self._velocities(self.net), self.unguided, strict=True)]
+        if len(changes) == 1:
+            distance = changes[0].norm()
+        else:  # measured twice, so that the rounding errors cancel
+            distance = (changes[0] * changes[1]).sum().clamp(min=0).sqrt()
         return processes.broadcast(float(distance) / self.guidance_norm)
 
     def warning(self, moved: float, remaining: int) -> str:

@@ -292,8 +292,8 @@ def test_a_pool_that_is_kept_from_step_to_step_equals_a_new_one(size, refresh):
     batches, before = Batches(teacher, config), config.plan().phases[:1]
     trainer, kept, seen = trainer_at(teacher, config, 1, batches), None, set()
     for _ in range(5):
-        kept = batches.refilled(kept, trainer, before, batches.bucket(trainer.done))
-        new = batches.refilled(None, trainer, before, batches.bucket(trainer.done))
+        kept = batches.refill_pool(kept, trainer, before, batches.bucket(trainer.done))
+        new = batches.refill_pool(None, trainer, before, batches.bucket(trainer.done))
         torch.testing.assert_close((kept.x, kept.rows), (new.x, new.rows))
         seen.add(float(kept.x.sum()))
         trainer.done += 1

@@ -18,7 +18,7 @@ from pdmd.media import write_png
 from pdmd.prompt_files.prompt_summary import short_warning
 from pdmd.teachers import PIPELINE, UNCONDITIONAL
 from pdmd.train import loop
-from pdmd.train.advice import _next_saving
+from pdmd.train.advice import _setting_that_saves_memory
 from pdmd.train.run import Run
 from pdmd.train.validation_metrics import CriticMonitor
 from tests.support import stock_pipelines, wording
@@ -88,9 +88,9 @@ def test_a_lack_of_memory_gets_other_advice_each_time_until_none_is_left(type_in
 
 def test_offloading_is_offered_only_where_it_works():
     config = replace(make_config("phased", "mixture"), batch=1, checkpointing=True, dtype="bfloat16", device="cuda")
-    assert _next_saving(config, PIPELINE, "a training step") == {"offload": True}
-    assert _next_saving(config, UNCONDITIONAL, "a training step") == {}
-    assert _next_saving(config, PIPELINE, "sampling for the next phase") == {}
+    assert _setting_that_saves_memory(config, PIPELINE, "a training step") == {"offload": True}
+    assert _setting_that_saves_memory(config, UNCONDITIONAL, "a training step") == {}
+    assert _setting_that_saves_memory(config, PIPELINE, "sampling for the next phase") == {}
 
 
 @pytest.mark.parametrize(

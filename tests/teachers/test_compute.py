@@ -15,7 +15,7 @@ from pdmd.sample import noise
 from pdmd.teachers import Compute, Lora
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime import runner
-from pdmd.train.batches import answered
+from pdmd.train.batches import expert_range
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
@@ -164,7 +164,7 @@ def test_offloading_the_teachers_experts_keeps_the_gradients(tmp_path, monkeypat
 
             patch.setattr(runner.Runner, "hold", counted)
             phase, x = plan.phases[0], noise(teacher, range(4), 5)
-            batch = step.draw(plan, phase, x, cond, step.random_stream(0), answered(teacher.bounds, level))
+            batch = step.draw(plan, phase, x, cond, step.random_stream(0), expert_range(teacher.bounds, level))
             assert len({bool(one < teacher.bounds[0]) for one in batch.t}) == (1 if level else 2)
             patch.setattr(trainer, "_level", lambda phase: level)
             nets = trainer._nets(phase)

@@ -93,7 +93,7 @@ class _Batches(Batches):
         return _FirstMicroBatch(batch.start, batch.cond, self.plan.phases[-1].steps, batch.t, batch.eps)
 
     def _simulate(
-        self, experts: object, before: tuple[Phase, ...], z: Tensor, rows: Tensor, bucket: Bucket, at_once: int
+        self, experts: object, before: tuple[Phase, ...], z: Tensor, rows: Tensor, bucket: Bucket, block_size: int
     ) -> Tensor:
         return z
 
