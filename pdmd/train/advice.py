@@ -1,4 +1,9 @@
-"""What to change when a run fails. The advice follows the run's own settings, and a resumed run can take it."""
+"""Tells the user what to change after a training run has produced a NaN or run out of memory.
+
+loop.py and validation.py put this advice into their errors and warnings. The advice starts from the run's current
+settings, and names only settings that a resumed run may change, so it can end in a command that continues the run.
+Settings call the critic "fake", as in `fake_lr`.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +29,7 @@ LR_INCREASE = 4.0
 
 
 def after_nan(run: Run, task: Task, stage: int) -> str:
-    """Where a run goes back to after a NaN in this stage, and the command that continues it."""
+    """Return the advice after a NaN in this stage: which checkpoint to go back to, and the command to continue."""
     saved = checkpoints.list_checkpoints(run.checkpoints)
     command = run.resume_command_with(**lower_rates(task, stage))
     if not saved:
@@ -37,8 +42,12 @@ def after_nan(run: Run, task: Task, stage: int) -> str:
 
 
 def lower_rates(task: Task, stage: int) -> dict[str, float]:
-    """Lower values for the learning rates that a stage uses, and at most those of the teacher's recipe. The critic's
-    loss also overflows first if the student diverges, so a NaN does not show which learning rate is too high."""
+    """Return lower values for the learning rates that a stage uses, by the name of their setting.
+
+    Each learning rate is halved, and capped at the default in the teacher's recipe. The student's and the critic's
+    learning rates are both lowered, because a NaN does not show which is too high: the critic's loss also overflows
+    first when it is the student that diverges.
+    """
     config = task.config
     source = task.source or find_model(config.teacher)
     network_settings = f"student={config.student}", f"fake={config.fake}"
@@ -55,8 +64,10 @@ def lower_rates(task: Task, stage: int) -> dict[str, float]:
 
 @contextmanager
 def memory_advice(run: Run, kind: str) -> Iterator[None]:
-    """If the run lacks memory in this block, raise UserError with the command that continues it with less. `kind` is
-    its teacher's."""
+    """Turn an out-of-memory error in this block into a UserError with a command that continues with less memory.
+
+    `kind` is the kind of the run's teacher, such as PIPELINE.
+    """
     try:
         yield
     except Exception as error:
@@ -77,7 +88,11 @@ def memory_advice(run: Run, kind: str) -> Iterator[None]:
 
 
 def _setting_that_saves_memory(config: Config, kind: str, activity: str) -> dict[str, Any]:
-    """The first setting that the run does not have yet, and that saves memory during this activity."""
+    """Return the next setting to try after running out of memory, such as {"accumulate": 4}; empty if none is left.
+
+    `activity` names what the run was doing, as in `errors.during`, and `kind` is the kind of its teacher. The result is
+    the first setting that saves memory during that activity, and that the run does not have yet.
+    """
     micro_batch_size = config.rows_at_once(processes.world_size())
     if activity == "validation":
         return {"probe_every": 0}

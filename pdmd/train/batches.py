@@ -1,4 +1,12 @@
-"""Draws the batches of a run: they start from noise, or from samples of the frozen experts."""
+"""Makes the samples and prompts that each training step starts from. RunTrainer builds its batches from them.
+
+The student's sampling steps are split into phases, and each phase has a network, its "expert". The first phase starts
+from noise. A later phase starts from what the earlier experts make of noise. Those samples usually come from a cache,
+the "pool" (pool.py). If the earlier experts are still in training, new samples are generated for each batch.
+
+A run may train on several sizes, and on single frames as well as clips. A "bucket" is one such shape of samples
+(sizes.py), and each step trains on one bucket. Throughout, `rows` holds the index of each sample's prompt.
+"""
 
 from __future__ import annotations
 
@@ -28,12 +36,14 @@ from pdmd.trainer import Trainer
 
 
 class Batches:
-    """Draws the batches of a run. Each prompt is encoded once. The first phase starts from noise. A later phase starts
-    from a pool, unless the networks before it are still in training: then new samples are generated for each batch."""
+    """Holds a run's encoded prompts, and draws the noise or the earlier phases' samples that a batch starts from."""
 
     def __init__(self, teacher: Teacher, config: Config, warn: Log | None = None, resumed_sha256: str = "") -> None:
-        """`warn` gets warnings about the prompts; with it, slow encoding also shows a progress bar. For a resumed run,
-        `resumed_sha256` is the checksum of the prompts that it began with. All ranks must call this."""
+        """Read the run's prompts, and encode each of them once. All ranks must call this.
+
+        `warn` gets warnings about the prompts. If it is given, slow encoding also shows a progress bar. For a resumed
+        run, `resumed_sha256` is the checksum of the prompts that the run began with.
+        """
         self.teacher, self.config, self.plan = teacher, config, config.plan()
         saves_memory = config.accumulate > 1 or config.checkpointing  # then sampling uses micro-batches, too
         micro_batch_size = config.rows_at_once(processes.world_size()) if saves_memory else None
@@ -58,7 +68,11 @@ class Batches:
         self.bars: Bars = no_bars
 
     def _encode(self, prompts: Prompts, sized_teacher: Teacher, show_progress: bool) -> EncodedPrompts:
-        """Buckets share their encoded prompts, unless each has first frames of its own size."""
+        """Return the encoded prompts of a bucket.
+
+        Buckets with equal prompts share one encoding. Prompts with first frames are the exception in a run with
+        `sizes`, because their images are cropped to each bucket's size.
+        """
         if prompts.images and self.config.sizes:
             cropped = Cropped(prompts.images, *sized_teacher.size)
             return encode_prompts(sized_teacher, Prompts(prompts.texts, cropped), show_progress)
@@ -73,39 +87,44 @@ class Batches:
         return self.encoded_prompts[Bucket(self.teacher.frames)]
 
     def bucket(self, step: int) -> Bucket:
-        """The size that a step trains on, and its number of frames: 1, or the teacher's."""
+        """Return the bucket that a step trains on: its size, and its number of frames, which is 1 or the teacher's."""
         every = self.config.image_every
         is_on_stills = self.with_stills and step % every == every - 1
         frames = 1 if is_on_stills else self.teacher.frames
         return Bucket(frames, size_of_step(self.config, step))
 
     def _count_earlier_steps(self, bucket: Bucket, step: int) -> int:
-        """How many of the steps before `step` trained on this bucket."""
+        """Return how many of the steps before `step` trained on this bucket."""
         for new_step in range(len(self._step_buckets), step):
             self._step_buckets.append(self.bucket(new_step))
         return self._step_buckets[:step].count(bucket)
 
     def level(self, phase: Phase, *step: int) -> float | None:
-        """Pick the teacher's expert for this step, and return a noise level in its range. All t of the step then lie in
-        that range, so no other expert has to be loaded. None unless the critic has a network for each expert."""
+        """Pick one of the teacher's experts for a step at random, and return a noise level in that expert's range.
+
+        All t of the step are then drawn from that range (`expert_range`), so no other expert has to be loaded. The
+        numbers in `step` identify the step, and seed the choice. Returns None unless the teacher has several experts
+        and the critic has a network for each of them.
+        """
         if not (self.config.fake_experts and self.teacher.bounds):
             return None
         rng = random_stream(self.config.seed, Stream.TEACHER_EXPERT, *step)
-        return max(float(draw_t(self.plan, phase, torch.empty(1), rng)), phase.floor)  # float32 rounds 0.9 down
+        # The drawn t is float32, which rounds a floor such as 0.9 down, so the floor is applied again.
+        return max(float(draw_t(self.plan, phase, torch.empty(1), rng)), phase.floor)
 
     def own_rows(self, batch: Batch) -> Batch:
-        """This rank's rows of a batch. If its conditions are lazy, those of these rows are read now."""
+        """Return this rank's share of a batch. If the batch has LazyConditions, this reads the share's conditions."""
         return batch[self.split.own(len(batch))]
 
     def fresh_starts(
         self, experts: Sequence[nn.Module], before: tuple[Phase, ...], bucket: Bucket, rng: torch.Generator
     ) -> tuple[Tensor, Tensor]:
-        """New samples (batch, ...) at the end of the phases `before`, and the index of each sample's prompt."""
+        """Return a batch of new samples (batch, ...) at the end of the phases `before`, and their prompts' indices."""
         z, rows = self._noise(self.config.batch, bucket, rng)
         return self._simulate(experts, before, z, rows, bucket, len(z)), rows
 
     def _noise(self, n: int, bucket: Bucket, rng: torch.Generator) -> tuple[Tensor, Tensor]:
-        """Noise at the plan's first noise level, and the index of each sample's prompt."""
+        """Return noise (n, ...) at the plan's first noise level, and the index of a random prompt for each sample."""
         z = self.sized_teachers[bucket.size].initial_noise(n, self.plan.grid[0], rng, bucket.frames)
         return z, torch.randint(len(self.encoded_prompts[bucket].prompts), (n,), generator=rng)
 
@@ -118,9 +137,11 @@ class Batches:
         bucket: Bucket,
         block_size: int,
     ) -> Tensor:
-        """Run the noise z through the phases `before`. All samples pass through one expert before the next, since an
-        expert may be offloaded. A sample's last digits can depend on its batch, so blocks of `at_once` samples stay
-        together."""
+        """Run the noise z (n, ...) through the phases `before`, and return the resulting samples (n, ...).
+
+        All samples pass through one expert before the next, since an expert may be offloaded. A sample's last digits
+        can depend on the batch that it is in, so each block of `block_size` samples stays together.
+        """
         prompts = self.encoded_prompts[bucket]
         block_count = math.ceil(len(z) / block_size)
         bars = self.bars if block_count > 1 else no_bars  # a single block is quick
@@ -141,7 +162,11 @@ class Batches:
         return z
 
     def refill_pool(self, cached: Pool | None, trainer: Trainer, before: tuple[Phase, ...], bucket: Bucket) -> Pool:
-        """The pool of the trainer's next update. The blocks that are missing or outdated in `cached` are sampled."""
+        """Return the pool that the trainer's next update draws from.
+
+        `cached` is the bucket's pool so far, whose outdated blocks are sampled again and replaced in place. If `cached`
+        is None, all blocks are sampled. `before` are the phases that make the samples.
+        """
         # Find the blocks whose random stream is no longer the right one for this step.
         earlier_draws = self._count_earlier_steps(bucket, trainer.done)
         streams = pool.streams(self.config, trainer.done, earlier_draws)
@@ -171,7 +196,7 @@ class Batches:
 
 
 def trains_on_stills(config: Config, teacher: Teacher) -> bool:
-    """Whether some steps of a run on clips train on single frames."""
+    """Return whether a run on a video model trains some of its steps on single frames."""
     return config.image_every > 0 and teacher.frames > 1 and not teacher.first_frames
 
 
@@ -188,7 +213,11 @@ def teachers_at_sizes(config: Config, teacher: Teacher) -> list[Teacher]:
 
 
 def expert_range(bounds: Sequence[float], level: float | None) -> tuple[float, float]:
-    """The range of noise levels of the teacher's expert for `level`; all noise levels if `level` is None."""
+    """Return the lowest and the highest noise level of the teacher's expert that covers `level`.
+
+    `bounds` are the noise levels at which the teacher changes its expert. For example, with the bounds (0.9,), the
+    level 0.5 gives (0.0, 0.9). If `level` is None, the range covers all noise levels.
+    """
     if level is None:
         return EVERYWHERE
     edges = (1.0, *bounds, 0.0)

@@ -1,7 +1,10 @@
-"""The student in a checkpoint: what the run would give if it ended there.
+"""Extracts the student from a checkpoint: the student that the run would give if it ended at that step.
 
-It is written into a temporary folder by the code that writes a run's student, and is then loaded like any other. So a
-benchmark can go on after the run has removed the checkpoint. The run's folder is only read.
+This lets `pdmd sample`, `bench` and `export`, and the setting `start_from`, use a run that has not finished. The
+student is written into a temporary folder by the code that writes a run's finished student, and is then loaded like any
+other student. So a benchmark can go on after the run has removed the checkpoint. The run's folder is only read.
+
+A student consists of one or more networks, its "experts". In this file, `content` is the parsed config.json of the run.
 """
 
 from __future__ import annotations
@@ -52,8 +55,11 @@ from pdmd.train.task import teacher_for_inference
 def student_of(
     path: Path, device: str, warn: Log, module: FlowModel | None = None, moved: MovedTeacher | None = None
 ) -> ModelSource:
-    """The student in the checkpoint at `path`, or in the newest checkpoint of the run there. Warns of experts that have
-    not begun to train. `module` is the run's teacher, if that is the user's own, and `moved` is its new place.
+    """Return the student in the checkpoint at `path`. If `path` is a run, its newest checkpoint is used.
+
+    The run's teacher is loaded on `device` for a moment. If that teacher is the user's own module, it must be given as
+    `module`. If the teacher has moved since training, `moved` is its new place. `warn` gets a warning about experts
+    that have not begun to train.
 
     Raises UserError if the checkpoint is damaged or is removed meanwhile, or if the run's teacher has changed.
     """
@@ -69,6 +75,7 @@ def student_of(
 def _write_student(
     checkpoint: Path, folder: Path, device: str, warn: Log, module: FlowModel | None, moved: MovedTeacher | None
 ) -> None:
+    """Write the checkpoint's student into the new `folder`. The other arguments are those of `student_of`."""
     # Read the run's settings, and load its teacher.
     run = run_of_checkpoint(checkpoint)
     step = checkpoints.step_of(checkpoint)
@@ -115,7 +122,7 @@ def _load_teacher(
     module: FlowModel | None,
     moved: MovedTeacher | None,
 ) -> Teacher:
-    """The run's teacher as it was in training. Raises UserError if it is gone or has changed."""
+    """Return the run's teacher as it was in training. Raises UserError if the teacher is gone or has changed."""
     begun_with = content.get("made_of") or {}
     own_module = find_module(module) if trains_module(content) else None
     source = own_module or find_teacher(config.teacher, recorded_teacher(content), run, moved)
@@ -136,10 +143,11 @@ def _load_teacher(
 
 
 def _saved_groups(config: Config, teacher: Teacher, step: int, ended_here: bool) -> list[str]:
-    """For each expert, the group of tensors in the checkpoint that the student takes.
+    """Return for each expert the group of the checkpoint's tensors that holds its weights, such as "experts.0".
 
-    An expert in training has its EMA in "average". A stage ends with the EMA in place of the latest weights, so frozen
-    experts, and all experts where the run `ended_here`, have it in their own group.
+    The student takes the EMA of the weights. An expert that is in training has its EMA in the group "average". A stage
+    of training ends by putting the EMA in place of the latest weights, so a frozen expert has its EMA in the group
+    "experts.K". The same holds for all experts if the run `ended_here`.
     """
     plan = config.plan()
     stage, _ = stage_of(config, step)
@@ -155,7 +163,7 @@ def _saved_groups(config: Config, teacher: Teacher, step: int, ended_here: bool)
 
 
 def _untrained_experts_warning(config: Config, step: int) -> str:
-    """A warning about the experts whose first update comes after this step; empty if there are none."""
+    """Return a warning about the experts whose first update comes after this step; empty if there are none."""
     plan = config.plan()
     first_update: dict[int, int] = {}  # for each expert, the number of its first update, counted from 1
     for stage, steps in stage_steps(config).items():

@@ -1,8 +1,19 @@
-"""The checkpoints of a run. Any number of processes can resume from them.
+"""Writes, checks and loads the checkpoints of a run. Any number of processes can resume from a checkpoint.
 
-A checkpoint is a folder step-N of safetensors files. With torch.distributed.checkpoint, each rank writes its own shard
-of every tensor. Everything that is not a tensor, such as a learning rate, comes from the run's configuration. A
-subclass of Trainer adds a file for each rank (subclass_state.py). compat.py reads the single files of earlier versions.
+saving.py and loop.py decide when to save and to load. A checkpoint is a folder step-N in the run's checkpoints/. Its
+tensors are in safetensors files, and with torch.distributed.checkpoint each rank writes its own shard of every tensor.
+A tensor's name begins with its "group":
+
+    experts.K   the student's network K
+    fake        the critic
+    average     the EMA of the student's networks that are in training
+    optimizers  the optimisers' moments
+
+Everything that is not a tensor, such as a learning rate, comes from the run's configuration. A user's subclass of
+Trainer adds a file for each rank (subclass_state.py).
+
+A checkpoint is "complete" if it has its list of checksums, and "intact" if its files match that list. Earlier versions
+wrote a checkpoint as a single file step-N.pt, which compat.py reads.
 """
 
 from __future__ import annotations
@@ -30,19 +41,19 @@ from pdmd.train.pool import Pool
 from pdmd.train.run_trainer import RunTrainer
 from pdmd.train.sizes import Bucket
 
-#: The version of a folder; it rises when the content changes its meaning.
+#: The version of the checkpoints' format. It rises when the content changes its meaning.
 VERSION = 2
 #: The file with a checkpoint's version.
 NOTE = "checkpoint.json"
 #: The file with a checkpoint's pools, the cached samples that a later phase starts from (pool.py).
 POOLS = "pools.pt"
-#: The subfolder with the spare checkpoint (saving.py).
+#: The subfolder with the spare checkpoint, a precaution that joins the others only if the run stops (saving.py).
 SPARE = ".spare"
-#: A key in the note of a checkpoint that was written in the middle of an update.
+#: A key in NOTE. For a checkpoint from the middle of an update, it counts the critic's optimiser steps in that update.
 CRITIC_STEPS = "critic_steps"
-#: The approximate size of a file, which is assembled in host memory before it is written.
+#: The approximate size of a safetensors file. Each file is assembled in host memory before it is written.
 FILE_BYTES = 2**30
-#: The start of such a file's name. The files that differ only in it have the shards of the same tensors.
+#: The start of such a file's name. Files whose names differ only in this part hold shards of the same tensors.
 RANK_IN_NAME = re.compile(r"^shard-\d+-")
 
 
@@ -56,7 +67,7 @@ def _without_needless_warnings() -> Iterator[None]:
 
 
 def list_checkpoints(folder: Path) -> list[Path]:
-    """The complete checkpoints of a folder, oldest first."""
+    """Return the complete checkpoints in a folder, oldest first."""
     paths = [path for path in folder.glob("step-*") if CHECKPOINT_NAME.fullmatch(path.name)]
     return sorted((path for path in paths if _is_complete(path)), key=step_of)
 
@@ -74,15 +85,18 @@ def _is_single_file(checkpoint: Path) -> bool:
 
 
 def _is_complete(checkpoint: Path) -> bool:
-    """Whether a checkpoint has its checksums, which are written last and removed first."""
+    """Return whether a checkpoint has its checksums, which are written last and removed first."""
     if _is_single_file(checkpoint):
         return compat.checksum_file(checkpoint).exists()
     return (checkpoint / SUMS).exists()
 
 
 def named(path: Path, warn: Log) -> Path:
-    """The checkpoint at `path`, or the newest in that run or folder of checkpoints. Raises UserError if there is none,
-    or if it is of a newer version."""
+    """Return the checkpoint that the user means by `path`.
+
+    That is `path` itself if it is a checkpoint. For a run or its folder of checkpoints, it is the newest checkpoint,
+    and `warn` says so. Raises UserError if there is no complete checkpoint, or if its version cannot be read.
+    """
     if not CHECKPOINT_NAME.fullmatch(path.name):
         saved = list_checkpoints(path) or list_checkpoints(path / CHECKPOINTS)
         if not saved:
@@ -96,19 +110,21 @@ def named(path: Path, warn: Log) -> Path:
 
 
 def step_of(checkpoint: Path) -> int:
-    """The step after which a checkpoint was written."""
+    """Return the step after which a checkpoint was written, such as 50 for step-000050."""
     return int(checkpoint.stem.removeprefix("step-"))
 
 
 def last_step(folder: Path) -> int:
-    """The step of the newest checkpoint, which may be a spare one; 0 if there is none."""
+    """Return the step of the newest complete checkpoint, which may be the spare one; 0 if there is none."""
     saved = list_checkpoints(folder) + list_checkpoints(folder / SPARE)
     return max(map(step_of, saved), default=0)
 
 
 def newest(folder: Path) -> Path:
-    """The newest checkpoint. Raises UserError if there is none, if it is of a newer version, or if it is damaged. In
-    the last case the message names the newest intact checkpoint."""
+    """Return the newest checkpoint in a folder, after verifying its checksums. All ranks must call this.
+
+    Raises UserError if there is no checkpoint, if the newest is damaged, or if its version cannot be read.
+    """
     saved = list_checkpoints(folder)
     if not saved:
         raise UserError(f"nothing to resume: {folder} has no checkpoint")
@@ -130,7 +146,7 @@ def _advice_after_damage(older_checkpoints: list[Path]) -> str:
 
 
 def _check_version(path: Path) -> None:
-    """Raises UserError if a checkpoint is of a version that cannot be read."""
+    """Raise UserError if a checkpoint has a version that this pdmd cannot read."""
     compat.check_not_pickled(path)
     try:
         newer = json.loads((path / NOTE).read_bytes())["version"] > VERSION
@@ -141,19 +157,23 @@ def _check_version(path: Path) -> None:
 
 
 def _damaged_file_by_rank_0(path: Path) -> Path | None:
-    """The first file of a checkpoint that does not match its checksum; None if all match. Only rank 0 reads them."""
+    """Return `_damaged_file(path)` on all ranks. Only rank 0 reads the files."""
     return processes.broadcast(_damaged_file(path) if processes.rank() == 0 else None)
 
 
 def _damaged_file(path: Path) -> Path | None:
+    """Return the first file of a checkpoint that does not match its checksum; None if all files match."""
     if path.is_dir():
         return changed_file(path / SUMS)
     return None if compat.is_intact(path) else path
 
 
 def _damaged_file_of_groups(checkpoint: Path, groups: Collection[str]) -> Path | None:
-    """As `_damaged_file`, but of a folder it reads only the files with these groups of tensors. The critic and the
-    optimisers are many times as large as the student. Checksums are cached, so processes on one machine share them."""
+    """Return the first damaged file among those that hold these groups of tensors; None if they are all intact.
+
+    Reading only these files saves time, because the critic and the optimisers are many times as large as the student.
+    Checksums are cached, so the processes on one machine share them.
+    """
     from safetensors import SafetensorError
 
     path = checkpoint / SUMS  # always the file that is being read, which an error then blames
@@ -192,9 +212,11 @@ def _has_tensors_of(file: Path, groups: Collection[str]) -> bool:
 
 
 def check_intact(checkpoint: Path, groups: Collection[str] = ()) -> None:
-    """Raises UserError if a checkpoint is damaged, or has been removed. With `groups`, only these groups of tensors
-    count. Call it after reading a checkpoint of a run that may still be going: torch does not notice that the shards of
-    some ranks are missing."""
+    """Raise UserError if a checkpoint is damaged or has been removed. With `groups`, only those tensors count.
+
+    Call this after reading a checkpoint of a run that may still be going. The run may have removed the checkpoint
+    meanwhile, and torch does not notice that the shards of some ranks are missing.
+    """
     if groups and not _is_single_file(checkpoint):
         damaged_file = _damaged_file_of_groups(checkpoint, groups)
     else:
@@ -219,7 +241,7 @@ def prune(folder: Path, keep: int) -> None:
 
 
 def remove(checkpoint: Path) -> None:
-    """Remove a checkpoint, its checksums first."""
+    """Remove a checkpoint. Its checksums go first, so that a half-removed checkpoint does not count as complete."""
     if _is_single_file(checkpoint):
         compat.remove(checkpoint)
     else:
@@ -228,15 +250,25 @@ def remove(checkpoint: Path) -> None:
 
 
 def critic_steps_in(checkpoint: Path) -> int:
-    """How many steps of the next update the critic in an intact checkpoint has taken (saving.py)."""
+    """Return how many optimiser steps of the next update the critic in an intact checkpoint has taken already.
+
+    This is 0 unless the checkpoint was written in the middle of an update (saving.py).
+    """
     note = checkpoint / NOTE
     return int(json.loads(note.read_bytes()).get(CRITIC_STEPS, 0)) if note.is_file() else 0
 
 
 @_without_needless_warnings()
 def save(trainer: RunTrainer, folder: Path, keep: int, critic_steps: int = 0, subclass_bytes: bytes = b"") -> Path:
-    """Write a checkpoint and return its path. Only the newest `keep` remain. In the middle of an update,
-    `subclass_bytes` is the subclass's state from before it. Raises UserError on all ranks if any cannot write."""
+    """Write a checkpoint into `folder`, and return its path. Only the newest `keep` remain. All ranks must call this.
+
+    The files are written into a temporary folder, which is renamed at the end, so a checkpoint is whole or absent.
+
+    The last two arguments are for a checkpoint in the middle of an update. `critic_steps` counts the critic's optimiser
+    steps in that update, and `subclass_bytes` is the state of the user's subclass from before the update.
+
+    Raises UserError on all ranks if any rank cannot write.
+    """
     import torch.distributed.checkpoint as dcp  # slow to import
 
     path = folder / f"step-{trainer.done:06d}"
@@ -291,8 +323,10 @@ def _write_shared_files(checkpoint: Path, trainer: RunTrainer, critic_steps: int
 
 
 def _savable(tensors: Mapping[str, Tensor]) -> dict[str, Tensor]:
-    """The tensors as safetensors takes them: contiguous, and each with its own memory. A U-Net may have its channels
-    last, and a user's module may have tied weights."""
+    """Return the tensors as safetensors needs them: contiguous, and without memory that two tensors share.
+
+    A U-Net may have its channels last, and a user's module may have tied weights.
+    """
     savable = {}
     seen_storages: set[int] = set()
     for name, x in tensors.items():
@@ -334,7 +368,10 @@ def load_network(net: nn.Module, checkpoint: Path, group: str) -> None:
 
 
 def _load_pools(trainer: RunTrainer, stored: Mapping[Any, Any]) -> None:
-    """Restore the pools, which take half an hour to sample for a large model. Missing pools are sampled again later."""
+    """Restore the trainer's pools of cached samples, which take half an hour to sample for a large model.
+
+    `stored` has the fields of each Pool, by bucket. A missing pool is sampled again when it is needed.
+    """
     device = next(trainer.student.net.parameters()).device
     trainer.pools = {}
     for key, fields in stored.items():
@@ -343,9 +380,10 @@ def _load_pools(trainer: RunTrainer, stored: Mapping[Any, Any]) -> None:
 
 
 def _tensors(trainer: RunTrainer, optimizers: bool) -> dict[str, Tensor]:
-    """A trainer's tensors by name, without copies: loading into them changes the trainer.
+    """Return a trainer's tensors by their names in a checkpoint. Loading into them changes the trainer itself.
 
-    Before the first step `optimizers` must be False: torch creates the moments by a step, which would count.
+    With `optimizers`, they include the optimisers' moments. It must be False before the first step, because torch would
+    create the missing moments by taking a step, and the optimiser would count that step.
     """
     from torch.distributed.checkpoint.state_dict import get_model_state_dict, get_optimizer_state_dict
 
@@ -361,8 +399,11 @@ def _tensors(trainer: RunTrainer, optimizers: bool) -> dict[str, Tensor]:
 
 
 def _load_targets(trainer: RunTrainer, saved_names: Collection[str]) -> dict[str, Tensor]:
-    """The trainer's tensors that a checkpoint with the names `saved` is loaded into. Parameters that no loss depends on
-    have no optimiser moments in a checkpoint, so the moments that torch has created for them are removed."""
+    """Return the trainer's tensors that a checkpoint with these tensor names is loaded into.
+
+    A parameter that no loss depends on has no optimiser moments in a checkpoint. torch creates moments for every
+    parameter, so this also removes those moments from the optimiser again.
+    """
     has_moments = any(name.startswith("optimizers.") for name in saved_names)
     tensors = _tensors(trainer, optimizers=has_moments)
     for role, trainee in trainer.trainees.items():
@@ -405,7 +446,7 @@ def _load_folder(trainer: RunTrainer, folder: Path) -> None:
 
 
 def _cause(error: BaseException) -> str:
-    """The first line of an error. For an error of torch.distributed.checkpoint, it is that of the first failed rank."""
+    """Return the first line of an error. For an error of torch.distributed.checkpoint, use the first failed rank's."""
     failures = getattr(error, "failures", None)  # by rank: the error and its traceback
     if not failures:
         return first_line(error)

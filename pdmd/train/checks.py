@@ -1,4 +1,11 @@
-"""Whether a run's settings suit its teacher. Training checks the loaded teacher, and a dry run one without weights."""
+"""Checks that a run's settings suit its teacher, and adapts the settings that the teacher decides.
+
+Training checks the loaded teacher: preparation.py calls `check_samples` and `fit_to_teacher`. A dry run calls
+`check_without_weights`, which makes the same checks, as far as it can, on a teacher without weights.
+
+A "grid" lists the noise levels of the student's sampling steps. The setting `context` is the number of processes that
+share the tokens of one sample (context parallelism).
+"""
 
 from __future__ import annotations
 
@@ -26,16 +33,21 @@ from pdmd.train.training_prompts import prompts_of
 
 
 def fit_to_teacher(config: Config, teacher: Teacher) -> Config:
-    """The configuration on the teacher's noise levels and experts. Raises UserError if the teacher cannot have this
-    student."""
+    """Return the configuration with its grid and its networks adapted to the teacher's noise levels and experts.
+
+    Raises UserError if the teacher cannot have such a student.
+    """
     config = on_teachers_experts(on_teachers_grid(config, teacher), teacher.bounds)
     teacher.check_student(config.plan().grid, lora="lora" in (config.student, config.fake))
     return config
 
 
 def on_teachers_grid(config: Config, teacher: Teacher) -> Config:
-    """The configuration with the noise levels that the teacher's pipeline can sample a student at, if they are not
-    those of the method. Raises UserError if the configuration has others."""
+    """Return the configuration with a grid at which the teacher's pipeline can sample a student.
+
+    Usually the pipeline accepts the method's noise levels, and the setting `grid` is left empty. Otherwise `grid` gets
+    the pipeline's noise levels. Raises UserError if `grid` is set already, to other noise levels.
+    """
     method_grid = replace(config, grid=()).plan().grid
     teacher_grid = teacher.student_grid(method_grid)
     if config.grid and not torch.allclose(torch.tensor(config.grid), torch.tensor(teacher_grid)):
@@ -44,8 +56,10 @@ def on_teachers_grid(config: Config, teacher: Teacher) -> Config:
 
 
 def check_samples(config: Config, teacher: Teacher) -> None:
-    """Raises UserError unless the teacher makes samples of the run's sizes and length, and `context` processes can
-    share their tokens."""
+    """Raise UserError unless the teacher can make samples of the run's sizes and length.
+
+    With context parallelism, the processes must also be able to share the tokens and the attention heads.
+    """
     lengths = frame_counts(config, teacher)
     is_context_parallel = config.context > 1
     for sized_teacher in teachers_at_sizes(config, teacher):
@@ -58,7 +72,7 @@ def check_samples(config: Config, teacher: Teacher) -> None:
 
 
 def check_tokens(teacher: Teacher, config: Config, lengths: Iterable[int]) -> None:
-    """Raises UserError if `context` processes cannot share the tokens of clips of these lengths, in frames."""
+    """Raise UserError if `context` processes cannot share the tokens of clips of these `lengths`, in frames."""
     if config.compile:
         raise UserError("context does not work with compile; leave one of them out")
     for frames in lengths:
@@ -72,8 +86,10 @@ def check_tokens(teacher: Teacher, config: Config, lengths: Iterable[int]) -> No
 
 
 def check_without_weights(source: ModelSource, config: Config, has_begun: bool, warn: Log) -> None:
-    """Raises UserError for what training would refuse, as far as a pipeline's small files show it. The prompts and
-    `start_from` of a run that `has_begun` were accepted then."""
+    """Raise UserError for what training would refuse, as far as the pipeline's configuration files show it.
+
+    If the run `has_begun`, its prompts and its `start_from` were accepted then, and are not checked again.
+    """
     from pdmd.teachers.fine_tune import check_fit  # both load diffusers
     from pdmd.teachers.load_planned import planned_teacher
 
@@ -94,6 +110,7 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
 
 
 def _check_start(config: Config) -> None:
+    """Raise UserError if the initial weights that `start_from` names are missing, or cannot fit the student."""
     name = config.start_from
     if not name:
         return
@@ -112,7 +129,11 @@ def _check_start(config: Config) -> None:
 
 
 def _check_prompts(config: Config, teacher: Teacher, warn: Log) -> None:
-    """Missing prompts only get a warning, because people ask for the price before they collect images."""
+    """Raise UserError if the file of prompts cannot be used, or if an image that it names is missing.
+
+    If the teacher needs images and the run has no file of prompts, this only warns, because people ask what a run will
+    cost before they collect images.
+    """
     if config.prompts:
         prompts_by_frames = prompts_of(config, teacher, [teacher.frames])
         images = prompts_by_frames[teacher.frames].images

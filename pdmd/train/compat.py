@@ -1,7 +1,10 @@
-"""Checkpoints and run folders that earlier versions wrote.
+"""Keeps the checkpoints and run folders of earlier pdmd versions usable.
 
-A run in one process used to write each checkpoint as one file, step-N.pt, with its checksum in step-N.json.
-recipes/compat.py has the settings that the config.json of an earlier run leaves out.
+The first half serves checkpoints.py. In earlier versions, a run in one process wrote each checkpoint as a single file,
+step-N.pt, with its checksum in step-N.json. Today's checkpoints are folders.
+
+The second half is for resuming a run that an earlier version began. It keeps that version's time shift, and warns of
+mistakes that have been corrected since. recipes/compat.py supplies the settings that such a run's config.json lacks.
 """
 
 from __future__ import annotations
@@ -32,12 +35,12 @@ OPTIMIZER_KEYS = {"expert": "expert", "fake": "fake_optimizer"}
 
 
 def checksum_file(checkpoint: Path) -> Path:
-    """The file with the checksum of a single-file checkpoint. It was written last."""
+    """Return the file with the checksum of a single-file checkpoint. That file was written after the checkpoint."""
     return checkpoint.with_suffix(".json")
 
 
 def is_intact(checkpoint: Path) -> bool:
-    """Whether a single-file checkpoint matches its checksum."""
+    """Return whether a single-file checkpoint matches its checksum."""
     try:
         return bool(json.loads(checksum_file(checkpoint).read_bytes())["sha256"] == sha256(checkpoint))
     except (OSError, ValueError, KeyError, TypeError):
@@ -51,12 +54,15 @@ def remove(checkpoint: Path) -> None:
 
 
 def read(checkpoint: Path) -> dict[str, Any]:
-    """The content of a single-file checkpoint, mapped into memory."""
+    """Return the content of a single-file checkpoint. Its tensors are memory-mapped."""
     return torch.load(checkpoint, map_location="cpu", weights_only=True, mmap=True)
 
 
 def tensors_in(content: Mapping[str, Any], trainees: Mapping[str, Trainee]) -> dict[str, Tensor]:
-    """The tensors of a single-file checkpoint under the names that they have in today's checkpoints."""
+    """Return the tensors in the `content` of a single-file checkpoint, under their names in today's checkpoints.
+
+    The result includes the optimiser moments of the `trainees`, which are the networks in training, by role.
+    """
     groups = {f"experts.{k}": tensors for k, tensors in enumerate(content["experts"])}
     groups["fake"] = content["fake"]
     groups["average"] = content["average"] or {}
@@ -77,21 +83,24 @@ def flat_tensors(groups: Mapping[str, Mapping[str, Tensor]]) -> dict[str, Tensor
 
 
 def check_not_pickled(checkpoint: Path) -> None:
-    """Raises UserError for a checkpoint folder of version 1."""
+    """Raise UserError for a checkpoint folder of version 1, which cannot be read without unpickling."""
     if (checkpoint / PICKLED_METADATA).exists():
         advice = "resume the run with commit 151c83d in one process, then press Ctrl-C; this pdmd continues from there"
         raise UserError(f"checkpoint {checkpoint} was made by many processes of an older pdmd; {advice}")
 
 
 def keep_shift(teacher: Any) -> None:
-    """Give the teacher of an earlier version's run the shift that Wan had at every size."""
+    """Give the teacher the time shift that Wan had at every size in earlier versions, for a run that began with it."""
     if teacher.kind == PIPELINE:
         teacher.set_shift_for(CLIP.height, CLIP.width)
 
 
 def first_expert_warning(run: Run, bounds: Sequence[float]) -> str:
-    """Up to version 0.6, a first step that began just beside t = 1 could get the teacher's low-noise expert. Returns a
-    warning if that happened to this run, and otherwise ""."""
+    """Return a warning if an earlier version started this run's student from the wrong expert; otherwise "".
+
+    Up to version 0.6, a first step that began just beside t = 1 could get the teacher's low-noise expert. `bounds` are
+    the noise levels at which the teacher changes its expert.
+    """
     first = by_expert(run.config.plan().phases)[0]
     middle_level = max((first.start + first.end) / 2, first.floor)  # by which those versions chose the expert
     took_low_noise = first.start != 1 and expert_at(middle_level, bounds) > 0
@@ -105,7 +114,10 @@ def first_expert_warning(run: Run, bounds: Sequence[float]) -> str:
 
 
 def correction_warnings(run: Run, teacher: ModelSource | None = None) -> list[str]:
-    """Warnings for a resumed run that an earlier version began with formulas or weights that are now corrected."""
+    """Return warnings for a resumed run that an earlier version began with formulas or weights that were wrong.
+
+    Such a version is recognised by the keys that the run's config.json lacks.
+    """
     if not run.begun_with:
         return []
     config = run.config

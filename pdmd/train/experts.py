@@ -1,4 +1,12 @@
-"""Matches the student's networks to a teacher that has an expert for each range of noise levels, such as Wan2.2."""
+"""Matches the student's networks to a teacher that has an expert for each range of noise levels, such as Wan2.2.
+
+Each of the student's networks starts from one of the teacher's experts. With the setting `student_experts`, the student
+changes its network where the teacher changes its expert. For that, this module chooses the setting `boundary`, the
+number of sampling steps that the student's first network takes. Training and dry runs both call it.
+
+Throughout, `bounds` are the noise levels at which the teacher changes its expert. They are empty for a teacher with one
+network.
+"""
 
 from __future__ import annotations
 
@@ -13,8 +21,11 @@ from pdmd.teachers import expert_at
 
 
 def on_teachers_experts(config: Config, bounds: Sequence[float]) -> Config:
-    """With `student_experts`, the configuration with its `boundary` where the teacher changes its expert. `bounds` are
-    the teacher's boundaries. Raises UserError if no boundary puts each step on the expert for its noise level."""
+    """Return the configuration with a `boundary` that puts each step on the teacher's expert for its noise level.
+
+    Without `student_experts`, or if the steps follow the teacher's experts already, the configuration is unchanged. A
+    `boundary` that the user has set is kept. Raises UserError if the steps then do not follow the teacher's experts.
+    """
     if not config.student_experts or _follows_experts(config.plan(), bounds):
         return config
     experts = _teacher_expert_of_each_step(config.plan(), bounds)
@@ -31,8 +42,8 @@ def on_teachers_experts(config: Config, bounds: Sequence[float]) -> Config:
 
 
 def experts_warning(config: Config, bounds: Sequence[float]) -> str:
-    """A warning if a student with one network leaves out an expert of the teacher, or if `student_experts` has no
-    effect; otherwise empty."""
+    """Return a warning if `student_experts` has no effect, or if a student with one network leaves out an expert of the
+    teacher. Otherwise return an empty string."""
     plan = config.plan()
     if config.student_experts and not bounds:
         return f"student_experts has no effect, because teacher {config.teacher} has one network"
@@ -46,11 +57,11 @@ def experts_warning(config: Config, bounds: Sequence[float]) -> str:
 
 
 def _teacher_expert_of_each_step(plan: Plan, bounds: Sequence[float]) -> list[int]:
-    """The teacher's expert for the noise level of each step."""
+    """Return for each of the student's steps the index of the teacher's expert at the noise level where it starts."""
     return [expert_at(t, bounds) for t in plan.grid[:-1]]
 
 
 def _follows_experts(plan: Plan, bounds: Sequence[float]) -> bool:
-    """Whether each step's network starts from the teacher's expert for that step."""
+    """Return whether the network of every step is initialised from the teacher's expert for that step."""
     initialised_from = [expert_at(plan.level(network), bounds) for network in plan.experts]
     return initialised_from == _teacher_expert_of_each_step(plan, bounds)

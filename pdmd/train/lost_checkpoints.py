@@ -1,7 +1,8 @@
-"""Keeps what a resumed run would otherwise overwrite because its checkpoints are missing or incomplete.
+"""Keeps the files that a resumed run would overwrite because its checkpoints are missing or incomplete.
 
 That happens if a backup left out the checkpoints, if copying them was interrupted, or if a scratch disk was cleared.
-The run still starts, since job scripts pass --resume every time.
+The run still starts, since job scripts pass --resume every time. It goes back to its newest usable checkpoint, or to
+the beginning, and would drop the log and the best students of later steps. So loop.py calls this module first.
 """
 
 from __future__ import annotations
@@ -15,11 +16,13 @@ from pdmd.train.run import Run
 
 
 def keep_earlier_work(run: Run) -> str:
-    """Give the files that resuming would destroy the ending .earlier. Returns a warning that says so, or an empty
-    string if the run resumes as usual. Only rank 0 may call this."""
+    """Keep the files that resuming would destroy, under names that end in .earlier. Only rank 0 may call this.
+
+    Returns a warning that lists these files, or an empty string if the run resumes as usual.
+    """
     step = checkpoints.last_step(run.checkpoints)
     unusable = checkpoints.incomplete_after(run.checkpoints, step)
-    if run.checkpoints.is_symlink() and not run.checkpoints.exists():
+    if run.checkpoints.is_symlink() and not run.checkpoints.exists():  # a broken link
         unusable.append(run.checkpoints)
     has_lost_all = step == 0 and run.has_logged_updates
     if not unusable and not has_lost_all:
@@ -43,4 +46,5 @@ def keep_earlier_work(run: Run) -> str:
 
 
 def _earlier_path(path: Path) -> Path:
+    """Return an unused path for keeping a file, such as metrics.jsonl.earlier."""
     return free_place(path, f".{EARLIER}")

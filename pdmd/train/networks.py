@@ -1,7 +1,10 @@
-"""Makes the networks of a run: full copies of the teacher, or LoRA adapters on it.
+"""Makes the student's and the critic's networks for RunTrainer: full copies of the teacher, or LoRA adapters on it.
 
-Three models can have experts: the student has an expert for each phase, the teacher may have an expert for each range
-of noise levels, and the critic can have an expert for each of the teacher's.
+A model that consists of several networks calls them experts, and all three models can have them. The student has an
+expert for each phase, which is a range of its sampling steps. The teacher may have an expert for each range of noise
+levels, and the critic can have an expert for each of the teacher's.
+
+Settings call the critic "fake". A "stage" is the part of a run that trains one phase, or all phases together.
 """
 
 from __future__ import annotations
@@ -23,8 +26,11 @@ StateDict = dict[str, Tensor]
 
 
 def start_weights(teacher: Teacher, config: Config, source: ModelSource | None = None) -> list[StateDict]:
-    """The weights that `start_from` gives each expert. They are put together in host memory, because the teacher
-    is not sharded yet. `source` is that student, if it is resolved already. Raises UserError if it does not fit."""
+    """Return for each of the student's experts its initial weights, from the student that `start_from` names.
+
+    The weights are put together in host memory, because the teacher is not sharded yet. `source` is that student, if
+    its name is resolved already. Raises UserError if that student does not fit.
+    """
     with teacher.copies_on_cpu() if config.student == "full" else nullcontext():
         experts = first_experts(teacher, config)
     levels = [config.plan().level(k) for k in range(len(experts))]
@@ -36,15 +42,20 @@ def start_weights(teacher: Teacher, config: Config, source: ModelSource | None =
 
 
 def first_experts(teacher: Teacher, config: Config) -> list[nn.Module]:
-    """The student's networks before the first step. A teacher with several networks gives each expert the one for the
-    expert's noise levels."""
+    """Return the student's networks as they are before the first update.
+
+    If the teacher has several networks, each expert starts from the teacher's network for the expert's noise levels.
+    """
     plan = config.plan()
     return [teacher.network(plan.level(k), student_lora(config, k)) for k in range(max(plan.experts) + 1)]
 
 
 def first_critic(teacher: Teacher, config: Config, stage: int) -> nn.Module:
-    """The critic at the start of a stage: the teacher's network for the stage's noise levels. If these levels span
-    several of the teacher's experts, it is a ModuleDict with a network for each expert's index."""
+    """Return the sharded critic as it is at the start of a stage: the teacher's network for the stage's noise levels.
+
+    With `fake_experts`, these levels may span several of the teacher's experts. The critic is then a ModuleDict that
+    has a network for each of those experts, under the expert's index.
+    """
     lora = critic_lora(config, stage)
     bounds = teacher.bounds if config.fake_experts else ()
     levels = config.plan().fake_levels(stage, bounds)  # a noise level for each of the teacher's experts in the stage
@@ -57,7 +68,7 @@ def first_critic(teacher: Teacher, config: Config, stage: int) -> nn.Module:
 
 
 def student_lora(config: Config, expert: int) -> Lora | None:
-    """The LoRA settings of one of the student's experts; None for full fine-tuning."""
+    """Return the LoRA settings of one of the student's experts; None for full fine-tuning."""
     if config.student == "full":
         return None
     seed = random_stream(config.seed, Stream.STUDENT_LORA, expert).initial_seed()
@@ -65,7 +76,7 @@ def student_lora(config: Config, expert: int) -> Lora | None:
 
 
 def critic_lora(config: Config, stage: int) -> Lora | None:
-    """The LoRA settings of the critic in a stage; None for full fine-tuning."""
+    """Return the LoRA settings of the critic in a stage; None for full fine-tuning."""
     if config.fake == "full":
         return None
     seed = random_stream(config.seed, Stream.CRITIC_LORA, stage).initial_seed()
@@ -73,8 +84,12 @@ def critic_lora(config: Config, stage: int) -> Lora | None:
 
 
 def learning_rate_of(net: nn.Module, lr: float, width: int) -> float:
-    """The learning rate of a network. At a fixed learning rate, a transformer's output changes with the square root of
-    its width, so adapters on transformers narrower than `width` get a higher learning rate."""
+    """Return the learning rate of a network: for LoRA adapters, `lr` times sqrt(`width` / the transformer's width).
+
+    At a fixed learning rate, a transformer's output changes with the square root of its width, so adapters on a
+    transformer narrower than `width` get a higher learning rate. `lr` is returned unchanged if `width` is 0, or if the
+    network has no adapters.
+    """
     if not width:
         return lr
     from pdmd.teachers.runtime.lora import Adapted  # loads PEFT

@@ -1,8 +1,15 @@
-"""The model that a fast model was made from: a student's teacher as it was in training, or the base of a LoRA.
+"""Finds the model that a fast model was made from, so that the two can be compared, as in `bench --with-teacher`.
 
-A run's config.json says where the teacher and its fine-tune are. A student that has left its run has only names and
-checksums, so its teacher is looked for on the hub, in the working folder, and beside the student. In both cases
-the user can name the teacher's new place with --teacher.
+The "origin" of a pdmd student is its teacher, set up as it was in training. That includes the teacher's "fine-tune",
+the LoRA files that were merged into it. The origin of any other model is its "base": the model without the LoRAs or the
+folder of settings that were put on top of it.
+
+If a student still lies in its run, the run's config.json says where the teacher and its fine-tune are. A student that
+has left its run records only names and checksums, so its teacher is looked for on the hub, in the working folder, and
+beside the student. In both cases the user can name the teacher's new place with --teacher.
+
+Models are described by a ModelSource, and no weights are loaded here. A source's `overrides` change the model's own
+settings, such as its size. Its `layers` are options for sampling, each with a label that says where it comes from.
 """
 
 from __future__ import annotations
@@ -40,8 +47,10 @@ class _TrainingSetup(NamedTuple):
 
 
 def origin_of(source: ModelSource) -> ModelSource:
-    """A student's teacher, or the model to which a LoRA or a folder of settings adds its changes. Raises UserError if
-    a student's teacher or its fine-tune is gone."""
+    """Return a student's teacher, or for any other model the base to which its LoRAs or its settings were added.
+
+    Raises UserError if a student's teacher or the teacher's fine-tune is gone.
+    """
     if not source.student:
         return _base_of(source)
     if source.module:
@@ -57,7 +66,7 @@ def origin_of(source: ModelSource) -> ModelSource:
 
 
 def run_of(source: ModelSource) -> Path | None:
-    """The folder of the run that a student lies in, if it does."""
+    """Return the folder of the run that a student lies in; None if the student has left its run."""
     if source.checkpoint:
         return run_of_checkpoint(source.checkpoint)
     run = source.folder.parent
@@ -65,7 +74,7 @@ def run_of(source: ModelSource) -> Path | None:
 
 
 def _teacher_of(source: ModelSource, student: StudentFile) -> ModelSource:
-    """The teacher at its student's commit, with the fine-tune, the CFG and the Euler steps of training."""
+    """Return a student's teacher at the recorded commit, with training's fine-tune, CFG and Euler steps."""
     run = run_of(source)
     setup = _setup_from_run(run, student) if run else _setup_from_student(source, student)
     teacher = find_teacher(setup.name, student.teacher, source.name, source.moved_teacher)
@@ -112,7 +121,7 @@ def _setup_from_student(source: ModelSource, student: StudentFile) -> _TrainingS
 
 
 def _base_of(source: ModelSource) -> ModelSource:
-    """The base at the size of the model that is built on it, and with the same prompts."""
+    """Return the base of a model, set to make samples of the same size from the same prompts as that model."""
     base = source.alias_of or source  # `alias_of` is the model that a folder of settings names
 
     # The settings of the model itself. "call" holds arguments for its pipeline, which may state the size too.
@@ -132,7 +141,10 @@ def _base_of(source: ModelSource) -> ModelSource:
 
 
 def check_unchanged(teacher: Teacher, origin: ModelSource) -> None:
-    """Raises UserError if the teacher that was loaded from an `origin` has changed since its student was trained."""
+    """Raise UserError if a student's teacher or its fine-tune has changed since the student was trained.
+
+    `origin` is what `origin_of` returned for the student, and `teacher` is the model that was loaded from it.
+    """
     source = origin.teacher_of
     assert source
     assert source.student
@@ -152,25 +164,29 @@ def check_unchanged(teacher: Teacher, origin: ModelSource) -> None:
 
 
 def _same_adapters(recorded: dict[str, Any], current: dict[str, Any]) -> bool:
-    """Whether two fine-tunes have the same files, under any names. Earlier releases recorded no PEFT configurations."""
+    """Return whether two fine-tunes have files with the same checksums, under any names, and the same PEFT settings.
+
+    Earlier releases recorded no PEFT configurations, so these are compared only if they were recorded.
+    """
     if "peft_configs" in recorded and recorded["peft_configs"] != current.get("peft_configs"):
         return False
     return list(recorded.get("files", {}).values()) == list(current.get("files", {}).values())
 
 
 def _read_guidance(recorded: Any, default: Guidance | None = None) -> Guidance | None:
+    """Return the CFG scale that a student records: one number, or a number for each of the teacher's experts."""
     if recorded is None:
         return default
     return tuple(map(float, recorded)) if isinstance(recorded, list) else float(recorded)
 
 
 def _candidate_paths(name: str, source: ModelSource) -> list[Path]:
-    """Where a file or folder of this name may be: in the working folder, or beside the student."""
+    """Return where a file or folder of this name may be: in the working folder, or beside the student `source`."""
     return [folder / Path(name).name for folder in (Path(), source.folder.parent)]
 
 
 def _name_of_teacher(source: ModelSource, student: StudentFile) -> str:
-    """Return where to look for the teacher of a student that has left its run."""
+    """Return the built-in name, hub id or folder of the teacher of a student that has left its run."""
     from pdmd.teachers.students.model_card import stated_name  # loads diffusers
 
     if student.lora:
@@ -188,6 +204,7 @@ def _name_of_teacher(source: ModelSource, student: StudentFile) -> str:
 
 
 def _find_lora(name: str, checksum: str, source: ModelSource) -> str:
+    """Return the path of the fine-tune's file with this name and checksum. Raises UserError if it is not found."""
     for file in _candidate_paths(name, source):
         if file.is_file() and sha256(file) == checksum:
             return str(file)

@@ -1,4 +1,10 @@
-"""The user's subclass of Trainer: loading it, and its record in a run. That record never causes code to run."""
+"""Loads the user's subclass of Trainer, which changes the method: `pdmd train --trainer FILE.py:CLASS`.
+
+In Python, the class itself can be passed. A run records the class's name, its file and a checksum of its code, so that
+a resumed run can be checked against them. That record never causes code to run: the user must name the class again.
+
+This module also turns errors in the user's file into short messages that point to the line.
+"""
 
 from __future__ import annotations
 
@@ -36,18 +42,21 @@ GRAPH_ERRORS = {
 
 @dataclass(frozen=True)
 class OwnTrainer:
-    """The class that a job trains with, and what a run records of it. Trainer itself has no record."""
+    """The class that a job trains with, and what a run's config.json records of it.
+
+    Without a subclass, `cls` is Trainer itself and `record` is None.
+    """
 
     cls: type[Trainer] = Trainer
     record: TrainerRecord | None = None
 
     def check(self, plan: Plan) -> None:
-        """Raises UserError unless everything that the class overrides acts in a run with this plan."""
+        """Raise UserError unless everything that the class overrides has an effect in a run with this plan."""
         check_overrides(self.cls, Trainer, plan, strict=True)
         check_all_used(self.cls, RunTrainer)
 
     def check_same_as_in(self, run: Run, warn: Log) -> None:
-        """Raises UserError if the run began with another class. Warns if the class's code has changed."""
+        """Raise UserError if the resumed `run` began with another class. Warn if only the class's code has changed."""
         recorded, current = run.trainer, self.record
         if recorded is None:
             if current:
@@ -68,8 +77,10 @@ class OwnTrainer:
 
     @contextmanager
     def errors_explained(self) -> Iterator[None]:
-        """Turn an error in the file that the user named into a UserError with its line, since it is not a bug in pdmd.
-        A class that was passed in Python keeps its traceback."""
+        """Turn an error from the file that the user named into a UserError with its line, since it is no bug in pdmd.
+
+        An error from a class that was passed in Python keeps its traceback.
+        """
         try:
             yield
         except (UserError, Interrupted):
@@ -83,7 +94,7 @@ class OwnTrainer:
             raise UserError(f"{mistake}; --debug shows the traceback") from error
 
     def _mistake_in_users_file(self, error: Exception) -> str:
-        """Where the user's file has caused an error, and how; empty if nothing points to that file."""
+        """Return where and how the user's file has caused an error; empty if nothing points to that file."""
         if not (self.record and self.record.file):
             return ""
         file = self.record.file
@@ -93,7 +104,7 @@ class OwnTrainer:
         if lines_in_file:
             return f"{file}, line {lines_in_file[-1]}: {cause}"
 
-        # What a method has returned may fail after that method has ended.
+        # An optimiser or a loss that the user's method has returned may fail later, outside the user's file.
         in_optimizer = any(frame.filename == inspect.getfile(torch.optim.Optimizer) for frame in frames)
         if in_optimizer and self.cls.make_optimizer is not Trainer.make_optimizer:
             return f"{file}: the optimiser of {self.record.name}.make_optimizer cannot take a step: {cause}"
@@ -104,8 +115,10 @@ class OwnTrainer:
 
 
 def find_trainer(trainer: object) -> OwnTrainer:
-    """Resolve a subclass of Trainer, FILE.py:CLASS, or None. Such a name runs code, so it must come from the user.
-    Raises UserError for anything else."""
+    """Return the OwnTrainer for a subclass of Trainer, for a name FILE.py:CLASS, or for None, which means Trainer.
+
+    A name runs the code in its file, so it must come from the user. Raises UserError for any other argument.
+    """
     if trainer is None or trainer is Trainer:
         return OwnTrainer()
     match = FUNCTION_NAME.fullmatch(trainer) if isinstance(trainer, str) else None
@@ -120,8 +133,11 @@ def find_trainer(trainer: object) -> OwnTrainer:
 
 
 def code_sha256(subclass: type[Trainer]) -> str:
-    """A checksum of the plain attributes of a subclass and its bases, and of the files that define their methods. In a
-    notebook there is no such file, so a method's bytecode counts."""
+    """Return a checksum of the code of a subclass, and of its bases other than Trainer.
+
+    It covers their plain attributes, and the whole files that define their methods. A method from a notebook has no
+    such file, so its bytecode counts instead.
+    """
     parts = []
     for cls in subclass.__mro__:
         if cls in Trainer.__mro__:
@@ -138,7 +154,7 @@ def code_sha256(subclass: type[Trainer]) -> str:
 
 
 def _without_location(code: object) -> object:
-    """Bytecode or one of its constants, in a form that is the same in any cell and any process."""
+    """Return a code object, or one of its constants, in a form that is the same in any cell and any process."""
     if isinstance(code, CodeType):
         return [code.co_code.hex(), code.co_names, *map(_without_location, code.co_consts)]
     if isinstance(code, frozenset):  # its order differs between processes

@@ -1,7 +1,13 @@
-"""The pool: cached samples of the frozen experts, from which a later phase starts.
+"""The pool: cached samples of the student's frozen experts, from which a later phase of training starts.
 
-A pool depends only on the seed, the phase and the step, so a resumed run has the same pool. It consists of blocks, each
-with its own random stream. By default a block is a batch, and each step replaces the oldest block.
+A phase trains one network of the student, an "expert", on the samples that the experts of the earlier phases make from
+noise. Those experts are frozen, so their samples can be reused. batches.py generates the samples. This module holds
+them, and says which of them are due to be replaced.
+
+A pool consists of blocks, and each block is sampled from its own random stream. The streams depend only on the seed,
+the phase and the step, so a resumed run has the same pool. The setting `pool` is the number of samples. By default a
+block is a batch, and each step replaces the oldest block. With `pool_refresh`, the whole pool is replaced every
+`pool_refresh` steps instead, or never if that is 0.
 """
 
 from __future__ import annotations
@@ -22,27 +28,31 @@ BLOCK = 64
 
 @dataclass
 class Pool:
-    """The samples `x`, on the teacher's device. `rows` has the index of each sample's prompt, on the CPU, and `streams`
-    has the key of each block's random stream."""
+    """The cached samples of one phase.
+
+    x        the samples (n, ...), on the teacher's device
+    rows     the index of each sample's prompt (n,), on the CPU
+    streams  for each block, the key of the random stream that it was sampled from
+    """
 
     x: Tensor
     rows: Tensor
     streams: list[tuple[int, ...]]
 
     def draw(self, count: int, rng: torch.Generator) -> tuple[Tensor, Tensor]:
-        """`count` random samples, and the indices of their prompts."""
+        """Return `count` samples, drawn at random with replacement, and the indices of their prompts."""
         index = torch.randint(len(self.x), (count,), generator=rng)
         return self.x[index], self.rows[index]
 
     def replace(self, blocks: Sequence[int], x: Tensor, rows: Tensor, size: int) -> None:
-        """Put new samples into these blocks, which have `size` samples each."""
+        """Overwrite the blocks with these indices, of `size` samples each, with the new samples x and their rows."""
         for i, block, block_rows in zip(blocks, x.split(size), rows.split(size), strict=True):
             span = slice(i * size, i * size + len(block))
             self.x[span], self.rows[span] = block, block_rows
 
 
 def has_pool(config: Config, phase: Phase) -> bool:
-    """Whether the phase starts from a pool. That requires the experts before it to be frozen."""
+    """Return whether a phase starts from a pool. That needs earlier phases whose experts are frozen, and `pool` > 0."""
     plan = config.plan()
     earlier_experts = {earlier.expert for earlier in plan.before(phase)}
     experts_in_training: set[int] = set()
@@ -53,14 +63,19 @@ def has_pool(config: Config, phase: Phase) -> bool:
 
 
 def block_sizes(config: Config) -> list[int]:
-    """The number of samples in each block. If `pool_refresh` is set, the last block may be smaller than the others."""
+    """Return the number of samples in each block. With `pool_refresh`, the last block may be smaller."""
     if config.pool_refresh is None:
         return [config.batch] * math.ceil(config.pool / config.batch)
     return [min(BLOCK, config.pool - start) for start in range(0, config.pool, BLOCK)]
 
 
 def streams(config: Config, step: int, earlier_draws: int) -> list[tuple[int, ...]]:
-    """The random stream of each block at a step. `drawn` counts the steps before it that took samples from the pool."""
+    """Return the key of each block's random stream at a step. A block is sampled again whenever its key changes.
+
+    `earlier_draws` counts the earlier steps that took samples from the pool. By default, each of them gives the oldest
+    block the next key. For example, three blocks have the keys 3, 1, 2 at first, then 3, 4, 2, and then 3, 4, 5. With
+    `pool_refresh`, a key is the number of refills so far together with the index of the block's first sample.
+    """
     block_count = len(block_sizes(config))
     if config.pool_refresh is None:
         newest_key = block_count + earlier_draws

@@ -1,4 +1,12 @@
-"""The images that come with a run's prompts: their files, and the shape that they give to the samples."""
+"""Reads the images that come with a run's prompts, and gives the samples the shape of these images.
+
+Some teachers take images as well as a prompt (`teacher.first_frames`): the first frame of a clip, or the images to edit
+(`teacher.edits`). The run's file of prompts then names the image files in its columns. training_prompts.py, batches.py
+and preparation.py call this module.
+
+A `Row` is one prompt of that file: where it stands, such as "p.csv, line 3", and its values by column. `References` are
+the images of one prompt: an array, or a tuple of arrays if the prompt has several.
+"""
 
 from __future__ import annotations
 
@@ -23,8 +31,11 @@ from pdmd.train.sizes import parse_sizes
 
 @dataclass(frozen=True)
 class ImageFiles(Sequence[References]):
-    """Each prompt's images, which are read on demand: 200 images in full HD would take 1.2 GB of memory. `files` has
-    the line of each prompt, and the paths of its images."""
+    """Each prompt's images, which are read on demand: 200 images in full HD would take 1.2 GB of memory.
+
+    `files` has a pair for each prompt: where the prompt stands in its file, and the paths of its images. If a path is a
+    clip, its first frame is read.
+    """
 
     files: Sequence[tuple[str, Sequence[Path]]]
 
@@ -42,7 +53,7 @@ class ImageFiles(Sequence[References]):
         return images[0] if len(images) == 1 else tuple(images)
 
     def check_present(self) -> None:
-        """Raises UserError with the line if a file is missing. It reads none of them."""
+        """Raise UserError, with the prompt's line, if a file is missing. No file is read."""
         for where, paths in self.files:
             for path in paths:
                 if not path.exists():
@@ -70,8 +81,10 @@ class Cropped(Sequence[References]):
 
 
 def image_files(rows: Sequence[Row], folder: Path, edits: bool = False) -> ImageFiles:
-    """The images or clips that a file's rows name, relative to `folder`. With `edits`, they are the images to edit.
-    Raises UserError with the line if a row names no file."""
+    """Return the images or clips that the rows of a prompt file name, with paths relative to `folder`.
+
+    With `edits`, they are the images to edit. Raises UserError, with the line, if a row names no file.
+    """
     files = []
     for (where, row), columns in zip(rows, image_columns(rows, edits), strict=True):
         files.append((where, [typed_path(name, folder) for name in row_images(row, columns)]))
@@ -79,8 +92,10 @@ def image_files(rows: Sequence[Row], folder: Path, edits: bool = False) -> Image
 
 
 def images_for(teacher: Teacher, rows: Sequence[Row], folder: Path) -> ImageFiles | None:
-    """The images that the teacher starts from; None if it takes none. Raises UserError with the line if a row has no
-    image, or more images than the teacher takes."""
+    """Return the images that the teacher starts from; None if the teacher takes no images.
+
+    Raises UserError, with the line, if a row has no image or more images than the teacher takes.
+    """
     if not teacher.first_frames:
         return None
     images = image_files(rows, folder, teacher.edits)
@@ -91,7 +106,7 @@ def images_for(teacher: Teacher, rows: Sequence[Row], folder: Path) -> ImageFile
 
 
 def column_warning(teacher: Teacher, rows: Sequence[Row], path: Path) -> str:
-    """A warning about the columns with images that the teacher does not get; empty if there are none."""
+    """Return a warning about the file's columns of images that the teacher does not get; empty if there are none."""
     used: dict[str, None] = {}  # an ordered set
     if teacher.first_frames:
         for columns in image_columns(rows, teacher.edits):
@@ -113,17 +128,18 @@ def _quoted(columns: Sequence[str]) -> str:
 
 
 def check_aspect_ratio(config: Config, teacher: Teacher) -> None:
-    """Raises UserError if `aspect_ratio` is set for a teacher that does not edit."""
+    """Raise UserError if `aspect_ratio` is set for a teacher that does not edit images."""
     if config.aspect_ratio and not teacher.edits:
         raise UserError(f"teacher {teacher.name} edits no images: leave out aspect_ratio, and set a size in pdmd.json")
 
 
 def in_shape_of_images(config: Config, teacher: Teacher, resumed: bool, warn: Log | None) -> Config:
-    """Give the teacher's samples their aspect ratio, and return the configuration that records it.
+    """Set the aspect ratio of the teacher's samples, and return the configuration that records this ratio.
 
-    A new run for editing takes the median ratio of its images, unless the teacher's size is set. A `resumed` run keeps
-    the shape that it began with. `warn` gets a warning about images of another shape. Raises UserError if
-    `aspect_ratio` is set for a teacher that does not edit.
+    A new run for editing takes the median ratio of its images, unless `aspect_ratio` or the teacher's size is set. A
+    `resumed` run keeps the shape that it began with. `warn` gets a warning about images of another shape.
+
+    Raises UserError if `aspect_ratio` is set for a teacher that does not edit.
     """
     check_aspect_ratio(config, teacher)
     ratios = {} if resumed else _aspect_ratios(config, teacher)

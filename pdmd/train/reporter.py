@@ -1,4 +1,4 @@
-"""The callbacks through which a run reports its progress."""
+"""The callbacks through which a training run reports its progress. The caller passes a Reporter to `loop.train`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pdmd.io.progress import Bars, no_bars
 from pdmd.prompt_files.prompt_file import Log
 
-#: (step, total number of steps, index of the phase or -1 in a warm start, the step's metrics)
+#: Gets the step, the total number of steps, the index of the phase (-1 in a warm start), and the step's metrics.
 OnStep = Callable[[int, int, int, dict[str, float]], None]
 
 
@@ -23,7 +23,8 @@ class Reporter:
     on_step  is called after every student update
     warn     gets warnings
     log      gets other messages, such as the learning rates
-    bars     makes progress bars for slow sampling between steps: the validation reference and the pools
+    bars     makes progress bars for slow sampling between steps: the teacher's samples for validation, and the
+             cached samples that a later phase starts from
     """
 
     on_step: OnStep = ignore

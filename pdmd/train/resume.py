@@ -1,4 +1,9 @@
-"""What may change when a run is resumed: where its files are, how it is computed, its learning rates, its length."""
+"""Applies the settings that a user changes when resuming a run, as in `pdmd train --resume --set lr=5e-5`.
+
+A resumed run may change where its files are, how it is computed, its learning rates and its length. run_config.py finds
+the `changes`, a dict of new values by setting, and refuses all other settings. This module makes the new Config from
+them. The run's length is the setting `generator_steps`, the total number of student updates.
+"""
 
 from __future__ import annotations
 
@@ -16,10 +21,9 @@ from pdmd.train.checkpoints import last_step
 
 
 def amended(folder: Path, config: Config, changes: Mapping[str, Any]) -> Config:
-    """The `config` of the run in `folder`, with the `changes` from the command line. Additional updates go to the last
-    phase.
+    """Return the `config` of the run in `folder` with the `changes` applied. Additional updates go to the last phase.
 
-    Raises UserError if a file is missing, or if the run cannot be given this length.
+    Raises UserError if a file is missing, or if the run cannot be given the new length.
     """
     total_updates = changes.get("generator_steps", config.generator_steps)
     if total_updates != config.generator_steps:
@@ -43,8 +47,10 @@ def amended(folder: Path, config: Config, changes: Mapping[str, Any]) -> Config:
 
 
 def unused_changes(folder: Path, config: Config, changes: Mapping[str, Any]) -> list[str]:
-    """The learning rates and numbers of critic updates among the `changes` that no remaining update of the run uses.
-    `config` has the changes already."""
+    """Return the names of the changed learning rates and numbers of critic updates that no remaining update uses.
+
+    For example, `warm_start_lr` is unused once the warm start is over. `config` has the `changes` already.
+    """
     done = last_step(folder / CHECKPOINTS)
     used = set()
     if done < config.warm_start:
@@ -57,6 +63,7 @@ def unused_changes(folder: Path, config: Config, changes: Mapping[str, Any]) -> 
 
 
 def _check_length(folder: Path, config: Config, total: int) -> None:
+    """Raise UserError if the run in `folder` cannot continue to this `total` number of updates."""
     done = last_step(folder / CHECKPOINTS)
     if has_student(folder / STUDENT) and done < config.generator_steps:
         raise UserError(

@@ -1,10 +1,13 @@
-"""Lets small updates reach a network's forward pass in bfloat16.
+"""Keeps small updates from being rounded away when a network's forward pass is in bfloat16.
 
 Trained weights are float32, and autocast rounds them in every pass. A weight that starts exactly on a value of bfloat16
-is rounded back to it until its change is half a step of bfloat16, which takes hundreds of updates at a learning rate of
-4e-7. So each weight starts at a random place among the numbers that round to its value. The first forward pass stays
-the same, and afterwards the rounded weights follow the float32 weights on average (reports/lora). For adapters, see
-teachers/runtime/fused_lora.py.
+is rounded back to that value until it has moved half-way to the next one. That takes hundreds of updates at a learning
+rate of 4e-7.
+
+So the weights are dithered: each weight starts at a random place among the numbers that round to its value. The first
+forward pass stays the same, and afterwards the rounded weights follow the float32 weights on average (reports/lora).
+For LoRA adapters, see teachers/runtime/fused_lora.py. loop.py calls `keep_small_updates` whenever a stage of training
+begins.
 """
 
 from __future__ import annotations
@@ -22,12 +25,16 @@ from pdmd.train.run_trainer import RunTrainer
 ROUNDED_LAYERS = (nn.Linear, nn.Conv1d, nn.Conv2d, nn.Conv3d, nn.ConvTranspose2d, nn.MultiheadAttention)
 #: This many numbers of float32 lie between two neighbours in bfloat16.
 BFLOAT16_SPACING = 2**16
-#: The offsets repeat after this many weights. It is a prime, so that no two rows of a matrix get the same.
+#: The random offsets repeat after this many weights. It is a prime, so that no two rows of a matrix get the same
+#: offsets.
 PERIOD = 65537
 
 
 def keep_small_updates(trainer: RunTrainer) -> None:
-    """Prepare the networks of a stage that is about to begin, if the run guards its small updates."""
+    """Dither the fully fine-tuned networks of a stage that is about to begin, and fuse its LoRA adapters.
+
+    This does nothing in float32, or in a run that an earlier version began without it.
+    """
     if not trainer.task.keeps_small_updates:
         return
     config = trainer.config
@@ -41,13 +48,15 @@ def keep_small_updates(trainer: RunTrainer) -> None:
         dither(trainer.critic.net, rng)
     if config.student == "full":
         dither(trainer.student.net, rng)
-        trainer.update_ema(decay=0.0)
+        trainer.update_ema(decay=0.0)  # the EMA starts from the dithered weights
 
 
 @torch.no_grad()
 def dither(net: nn.Module, rng: torch.Generator) -> None:
-    """Move the trained weights that lie on a value of bfloat16 within their rounding interval, in place. The result
-    does not depend on the device, or on how the network is sharded."""
+    """Move each trained weight that lies on a value of bfloat16 to a random place in its rounding interval, in place.
+
+    The result does not depend on the device, or on how the network is sharded.
+    """
     half_spacing = BFLOAT16_SPACING // 2
     offsets = torch.randint(1 - half_spacing, half_spacing, (PERIOD,), generator=rng, dtype=torch.int32)
     for layer in net.modules():
@@ -61,7 +70,10 @@ def dither(net: nn.Module, rng: torch.Generator) -> None:
 
 
 def _add_offsets(weights: Tensor, one_period: Tensor) -> None:
-    """Add the repeated offsets to the bits of the float32 weights. Zeros stay, since no update of them is lost."""
+    """Add the offsets (PERIOD,), repeated as needed, to the bits of the float32 weights that lie on a bfloat16 value.
+
+    Zeros stay as they are, since no update of a zero is lost.
+    """
     bits = weights.view(torch.int32)
     repeats = math.ceil(bits.numel() / PERIOD)
     offsets = one_period.repeat(repeats)[: bits.numel()].view(bits.shape)

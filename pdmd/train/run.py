@@ -1,12 +1,14 @@
-"""A run's folder.
+"""A run's folder. The class Run creates or reopens it, keeps its config.json and its log, and finds its best student.
+
+A run is one job of `pdmd train` or `pdmd.distill`, which may be stopped and resumed many times. Its folder holds:
 
 config.json      all settings, the folder that their paths start from, the versions of libraries, and the checksums of
                  teacher and prompts, the teacher's commit on the hub, which learning rates changed at which step, and
                  the values that other settings had before; with --trainer, the name and checksum of that class
-metrics.jsonl    one line per step, with validation metrics at some steps; its key `stage` is the phase's index
-pending.json     the line of a step that is saved, until its validation has ended
-tensorboard/     the same as curves
-checkpoints/     the newest few, each a folder step-N
+metrics.jsonl    the log: a row per step, with validation metrics at some steps; its key `stage` is the phase's index
+pending.json     the row of a step that is saved, until its validation has ended
+tensorboard/     the log as curves
+checkpoints/     the newest few checkpoints, each a folder step-N
 previews/        contact sheets of the validation samples
 best-STEP/       the best student so far by validation; kept at the end only if it is better than the last student
 student/         the finished student, with checksums; written last
@@ -14,6 +16,10 @@ student-STEP/    the student that a run had finished before it was given more up
 NAME.earlier     a log, an incomplete checkpoint or a best student from before the run lost its checkpoints
 samples.png      points of a student of the teacher `mixture`
 .lock            held while a process works in the folder
+
+A teacher's "identity" is a dict with the checksum of its weights, by which a resumed run recognises its teacher.
+Earlier versions hashed the same files in other ways. The teacher's `earlier_identities` give the keys that differ for
+each such way, and the functions here take them as `earlier`.
 """
 
 from __future__ import annotations
@@ -54,7 +60,8 @@ PROBE_FILE = "probe.json"
 LOG_NAME = re.compile(r"metrics(-\d+)?\.jsonl")
 #: The name of the folder of a best student.
 BEST_NAME = re.compile(r"best-\d{6,}")
-#: Marks the runs that began after version 0.5.0. They keep small updates in bfloat16, and Wan's shift follows the size.
+#: config.json has this as "rules" if the run began after version 0.5.0. Such runs keep small updates from being rounded
+#: away in bfloat16, and Wan's time shift follows the size of the samples.
 RULES = 2
 
 
@@ -79,7 +86,7 @@ class Run:
 
     @classmethod
     def create(cls, folder: Path, config: Config, trainer: TrainerRecord | None = None) -> Run:
-        """A new folder. Raises UserError if it exists; nothing is overwritten."""
+        """Make a new run in `folder`. Raises UserError if the folder exists; nothing is overwritten."""
         if processes.rank() > 0:
             return cls(folder, config)
         check_new(folder)
@@ -92,8 +99,11 @@ class Run:
 
     @classmethod
     def reopen(cls, folder: Path, teacher: str = "") -> Run:
-        """An existing folder. Half-written files of a killed process are removed. Raises UserError if the folder holds
-        no run, or if it is damaged, in use, or of a newer version. `teacher` is where the teacher has moved to."""
+        """Open an existing run, and remove the half-written files of a killed process.
+
+        `teacher` is the teacher's new place, if it has moved. Raises UserError if the folder holds no run, or if the
+        run is damaged, in use, or of a newer version.
+        """
         return cls(folder, *read_config(folder, teacher=teacher))
 
     @property
@@ -109,8 +119,11 @@ class Run:
         return self.resume_command_with()
 
     def resume_command_with(self, **settings: float) -> str:
-        """The command that continues this run with other settings, in as many processes. On several machines, the
-        options of torchrun are left to the user."""
+        """Return the command that continues this run with these settings changed, for messages to the user.
+
+        It is usually a shell command, such as `pdmd train --resume --out runs/a --set lr=5e-05`. If the teacher or the
+        trainer is a Python object that was never named by its file, it is a call of `pdmd.distill`.
+        """
         trainer = self.trainer
         teacher_is_in_memory = trains_module(self.content) and not FUNCTION_NAME.fullmatch(self.config.teacher)
         trainer_is_in_memory = trainer is not None and not trainer.file
@@ -166,15 +179,16 @@ class Run:
 
     @property
     def has_earlier_rules(self) -> bool:
-        """Whether version 0.5.0 or an earlier one began the run."""
+        """Whether version 0.5.0 or an earlier one began the run, which then continues as it began (see RULES)."""
         return bool(self.begun_with) and "rules" not in self.begun_with
 
     def note_or_compare(
         self, teacher: dict[str, Any], prompts: str, pin: str = "", earlier: Iterable[dict[str, Any]] = ()
     ) -> list[str]:
-        """Record in config.json what a new run begins with: the teacher's identity and commit, the prompts' checksum,
-        the library versions and the number of threads. For a resumed run, compare them with the recorded values.
-        `earlier` are the teacher's `earlier_identities`.
+        """Record in config.json what a new run begins with. For a resumed run, compare it with that record instead.
+
+        The record has the `teacher`'s identity, its commit on the hub (`pin`), the checksum of the `prompts`, the
+        library versions and the number of threads.
 
         Returns warnings about other versions or threads. Raises UserError if the teacher or the prompts changed.
         """
@@ -194,7 +208,7 @@ class Run:
         return []
 
     def check_same(self, teacher: dict[str, Any], prompts: str, earlier: Iterable[dict[str, Any]]) -> None:
-        """Raises UserError if the run was started with other prompts or another teacher."""
+        """Raise UserError if the run began with another teacher's identity, or with another checksum of the prompts."""
         if not is_same_teacher(self.begun_with, teacher, earlier):
             changed = _changed_keys(self.begun_with.get("teacher"), teacher)
             difference = f"teacher (the {' and '.join(changed) or 'checksum'} in its config.json differs)"
@@ -208,7 +222,7 @@ class Run:
         )
 
     def _environment_warnings(self, current: dict[str, Any]) -> list[str]:
-        """Warnings about library versions and the number of threads, if they changed since the run began."""
+        """Return warnings about library versions and the number of threads, if they changed since the run began."""
         recorded = self.begun_with
         recorded_threads = recorded.get("threads", current["threads"])  # the first release did not record them
         old_values = recorded.get("versions", {}) | {"threads": recorded_threads}
@@ -230,7 +244,10 @@ class Run:
         return recorded_changes(self.folder, self.content)
 
     def adopt(self, config: Config, last_checkpoint: int) -> None:
-        """Continue with other settings, and record them in config.json. A finished student is kept as student-STEP."""
+        """Continue after the step `last_checkpoint` with the settings in `config`, and record them in config.json.
+
+        If a finished run is given more updates, its student is kept as student-STEP.
+        """
         # If later checkpoints were deleted, the settings that changed after them now hold from this one on.
         changes = [dataclasses.replace(change, step=min(change.step, last_checkpoint)) for change in self.changes]
         if config == self.config and changes == self.changes:
@@ -273,6 +290,7 @@ class Run:
 
     @property
     def logs(self) -> list[Path]:
+        """The run's log files: metrics.jsonl, and the numbered logs of earlier versions."""
         return self._entries(LOG_NAME)
 
     @property
@@ -298,7 +316,7 @@ class Run:
         self._open_tensorboard(purge_step=step + 1)
 
     def teacher_row(self) -> dict[str, Any]:
-        """The last row of the log that has the teacher's validation metrics; empty if none can be read."""
+        """Return the last row of the log that has the teacher's validation metrics; empty if none can be read."""
         try:
             with self.metrics.open(encoding="utf-8") as file:
                 lines = [line for line in file if '"teacher/' in line and line.endswith("\n")]
@@ -316,12 +334,12 @@ class Run:
         self._plot(step, row)
 
     def log_later(self, step: int, **row: float) -> None:
-        """Store a step's row until it is logged, so that a resumed run can make up for the step's validation."""
+        """Store a step's row in pending.json, so that a run that stops during validation can log the step later."""
         if self._is_writer:
             write_bytes(self._pending, json.dumps({"step": step, **row}).encode())
 
     def pending_row(self, step: int) -> dict[str, float]:
-        """The row that `log_later` has stored for this step; empty if there is none."""
+        """Return the row that `log_later` has stored for this step; empty if there is none."""
         if not self._pending.exists():
             return {}
         try:
@@ -349,8 +367,11 @@ class Run:
                 self._tensorboard.add_scalar(name, value, step)
 
     def _open_tensorboard(self, purge_step: int | None = None) -> None:
-        """Without TensorBoard, a run has only metrics.jsonl. The light install leaves it out, so only a version that is
-        too old gets a warning."""
+        """Open TensorBoard's log if TensorBoard can be used. It drops what was logged from `purge_step` on.
+
+        Without TensorBoard, a run has only metrics.jsonl. The light install leaves TensorBoard out on purpose, so only
+        a version that is too old gets a warning.
+        """
         if version_of("tensorboard") is None:
             return
         if problem := problem_of("tensorboard"):
@@ -369,7 +390,10 @@ class Run:
     # The best students so far
 
     def best(self) -> tuple[Path, float] | None:
-        """The folder of the best student so far, and its gap; None if there is none."""
+        """Return the folder of the best student so far, and its gap to the teacher; None if there is no such folder.
+
+        The gap says how far the student's validation metrics are from the teacher's, so smaller is better.
+        """
         gaps = {}
         for path in self.best_students():
             validation = parse_json((path / PROBE_FILE).read_bytes())
@@ -377,7 +401,7 @@ class Run:
         return min(gaps.items(), key=lambda item: item[1], default=None)
 
     def forget_best(self, later_than: int = -1) -> None:
-        """Remove the best students of later steps. A resumed run makes them again."""
+        """Remove the best students of the steps after `later_than`, by default all. A resumed run makes them again."""
         if self._is_writer:
             for path in self.best_students(later_than):
                 shutil.rmtree(path)
@@ -388,7 +412,7 @@ class Run:
         return [path for path in folders if int(path.name.removeprefix("best-")) > later_than]
 
     def _entries(self, name: re.Pattern[str]) -> list[Path]:
-        """The files and folders with such a name. Similar names, such as best-final, are the user's."""
+        """Return the files and folders whose whole name matches. Similar names, such as best-final, are the user's."""
         return [path for path in self.folder.iterdir() if name.fullmatch(path.name)]
 
     def close(self) -> None:
@@ -400,7 +424,7 @@ class Run:
 
 
 def _changed_keys(recorded: object, teacher: Mapping[str, Any]) -> list[str]:
-    """The keys of a teacher's identity that have another value in the `recorded` identity."""
+    """Return the keys of a teacher's identity that have another value in the `recorded` identity."""
     if not isinstance(recorded, dict):
         return []
     current = _as_recorded(teacher)
@@ -408,18 +432,19 @@ def _changed_keys(recorded: object, teacher: Mapping[str, Any]) -> list[str]:
 
 
 def _as_recorded(teacher: Mapping[str, Any]) -> dict[str, Any]:
-    """A teacher's identity as config.json holds it: without its path, and with lists for tuples."""
+    """Return a teacher's identity as config.json holds it: without its path, and with lists for tuples."""
     return dict(json.loads(json.dumps(without_path(teacher))))
 
 
 def _rounded(value: object) -> object:
+    """Return a float with three significant digits, and any other value unchanged."""
     return float(f"{value:.3g}") if isinstance(value, float) else value
 
 
 def is_same_teacher(
     begun_with: Mapping[str, Any], teacher: Mapping[str, Any], earlier: Iterable[dict[str, Any]]
 ) -> bool:
-    """Whether a run began with the teacher of this identity. `earlier` are the teacher's `earlier_identities`."""
+    """Return whether a run began with the teacher of this identity. `begun_with` is as in `Run.begun_with`."""
     current = _as_recorded(teacher)
     for earlier_keys in chain([{}], earlier):  # today's identity first, then that of each earlier version
         identity = current | earlier_keys
@@ -440,13 +465,13 @@ def _without_lora_names(identity: Any) -> Any:
 
 
 def new_folder(config: Config) -> Path:
-    """runs/TEACHER-METHOD, with a number if that exists."""
+    """Return an unused path for a run without --out: runs/TEACHER-METHOD, with a number such as -2 if that exists."""
     base = f"{Path(config.teacher).name.replace('.py:', '-')}-{config.method}"
     names = [base, *(f"{base}-{i}" for i in range(2, 10000))]
     return next(RUNS / name for name in names if not (RUNS / name).exists())
 
 
 def newest_finished() -> Path | None:
-    """The run that was finished last; None if there is none."""
+    """Return the folder of the run in runs/ that was finished last; None if there is none."""
     finished = [path.parent for path in RUNS.glob(f"*/{STUDENT}") if has_student(path)]
     return max(finished, key=lambda p: (p / STUDENT / STUDENT_FILE).stat().st_mtime, default=None)

@@ -1,4 +1,15 @@
-"""Reading a run's config.json, and which of its settings a resumed run may change."""
+"""Reads a run's config.json, and works out which settings a command changes when it resumes that run.
+
+run.py writes the file. In this module, `folder` is the run's folder, and `content` is the parsed file, with these keys
+among others:
+
+    config      the run's current settings
+    started_in  the working directory that the relative paths among the settings start from
+    made_of     what the run began with, such as the teacher's identity (its checksums); absent until it has begun
+    trainer     the user's subclass of Trainer, if there is one
+    changes     the learning rates and numbers of critic updates that changed, each with its step and its old value
+    replaced    the old values of the other settings that pdmd's advice changes, such as `accumulate`
+"""
 
 from __future__ import annotations
 
@@ -30,9 +41,11 @@ VERSION = 1
 
 
 def read_config(folder: Path, check_plan: bool = True, teacher: str = "") -> tuple[Config, dict[str, Any]]:
-    """A run's settings, with paths that work from here, and all that its config.json holds. Raises UserError if the
-    folder holds no run, or if it is damaged or of a newer version. `check_plan` also checks that the settings make a
-    method, which loads torch. `teacher` is where the teacher has moved to."""
+    """Return a run's settings, with paths that work from the current directory, and the content of its config.json.
+
+    `check_plan` also checks that the settings make a method, which loads torch. `teacher` is the teacher's new place,
+    if it has moved. Raises UserError if the folder holds no run, or if the run is damaged or of a newer version.
+    """
     path = folder / "config.json"
     try:
         content = parse_json(path.read_bytes())
@@ -61,8 +74,7 @@ def read_config(folder: Path, check_plan: bool = True, teacher: str = "") -> tup
 
 
 def _with_earlier_defaults(config: Config, teacher: str, pdmd_version: str) -> Config:
-    """Return the configuration with its unset CFG settings at the teacher's defaults in the version that made the
-    run."""
+    """Return the configuration with its unset CFG settings at the defaults of the version that made the run."""
     defaults = earlier_settings(teacher, pdmd_version)
     unset = {key: value for key, value in defaults.items() if getattr(config, key) is None}
     return dataclasses.replace(config, **unset)
@@ -94,7 +106,7 @@ def _copy_of_lora(file: str, folder: Path, content: Mapping[str, Any]) -> str:
 
 
 def check_fine_tune_is_there(folder: Path, config: Config) -> None:
-    """Raises UserError if a `teacher_lora` file of the run in `folder` is gone."""
+    """Raise UserError if a `teacher_lora` file, which the run in `folder` merged into its teacher, is gone."""
     for file in config.lora_files:
         if is_on_disk(file) and not os.path.exists(with_home(file)):
             raise UserError(
@@ -113,14 +125,13 @@ def recorded_teacher(content: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def teacher_pin(content: Mapping[str, Any]) -> str:
-    """The teacher's commit in the content of a run's config.json, as owner/name@commit; empty if it has none."""
+    """Return the teacher's commit on the hub, as owner/name@commit; empty if the run has recorded none."""
     begun_with = content.get("made_of")
     return str(begun_with.get(PIN, "")) if isinstance(begun_with, dict) else ""
 
 
 def trains_module(content: Mapping[str, Any]) -> bool:
-    """Whether the content of a run's config.json says that its teacher is the user's own module. A built-in
-    module has a domain."""
+    """Return whether the run's teacher is the user's own module. A built-in module differs by having a domain."""
     teacher = recorded_teacher(content)
     return teacher.get("family") == MODULE and "domain" not in teacher
 
@@ -135,26 +146,34 @@ class TrainerRecord:
 
     @property
     def option(self) -> str:
+        """The command-line option that names this class, with a placeholder if its file is unknown."""
         return f"--trainer {quote(self.file or 'FILE.py')}:{self.name}"
 
 
 def recorded_trainer(folder: Path, content: Mapping[str, Any]) -> TrainerRecord | None:
-    """The subclass in the `content` of a run's config.json, if it has one. Raises UserError if it is damaged."""
+    """Return the record of the user's subclass; None if the run has none. Raises UserError if the record is damaged."""
     if "trainer" not in content:
         return None
     return read(TrainerRecord, content["trainer"], str(folder / "config.json"))
 
 
 def recorded_changes(folder: Path, content: Mapping[str, Any]) -> list[SettingChange]:
-    """The changes of settings in the `content` of a run's config.json, oldest first. Raises UserError if they are
-    damaged."""
+    """Return the changes of learning rates and critic updates, oldest first. Raises UserError if they are damaged."""
     stored = check(StudentFile, {"changes": content.get("changes")}, str(folder / "config.json"))
     return stored["changes"] or []
 
 
 def changed_settings(folder: Path, stated: Stated) -> dict[str, Any]:
-    """Those of the `stated` settings that differ from the run's, except for those that would undo a change of the run.
-    Raises UserError if one of them may not change."""
+    """Return the new values of the settings that a command changes when it resumes the run in `folder`.
+
+    These are the `stated` settings, from the command's options and its recipe, that differ from the run's.
+
+    The exception protects a job that a cluster requeues, which repeats the command that began the run. For example, a
+    run began with `--teacher sprites --set lr=1e-4`, and the user has since lowered `lr`. If the first command comes
+    again, the run keeps the lower `lr`, and a warning says how to go back on purpose.
+
+    Raises UserError if the command changes a setting that a resumed run may not change.
+    """
     settings = (stated.recipe or {}) | stated.options
     config, content = read_config(folder, check_plan=False, teacher=settings.get("teacher", ""))
     changes = {key: value for key, value in settings.items() if value != getattr(config, key)}
@@ -216,7 +235,7 @@ def _command_to_set(key: str, value: object, folder: Path, config: Config, conte
 
 
 def _earlier_values(folder: Path, content: Mapping[str, Any]) -> list[list[Any]]:
-    """Each setting that the run has changed, with a value that it had before."""
+    """Return a pair [setting, value] for each value that the run has had and has since changed."""
     replaced = content.get("replaced", [])
     if not isinstance(replaced, list):
         raise UserError(f'{folder / "config.json"} is damaged; remove its key "replaced"')
@@ -225,12 +244,15 @@ def _earlier_values(folder: Path, content: Mapping[str, Any]) -> list[list[Any]]
 
 
 def _is_from_first_command(key: str, stated: Stated, config: Config, content: Mapping[str, Any]) -> bool:
-    """Whether a setting with an earlier value only repeats the command that began the run, as a requeued job does.
+    """Return whether a setting with an earlier value only repeats the command that began the run.
 
-    A command that could begin a run names a teacher, a method or a recipe. The user's own module must always be named,
-    so its name does not count. The settings of a call with a FlowModel are taken as deliberate.
+    A value from the recipe always counts as a repetition. An option counts only if it is a learning rate, a number of
+    critic updates or a shorter length, and if the command could begin a run: it names a teacher, a method or a recipe.
+
+    The user's own module must be named in every command, so its name does not count. If that module was passed in
+    Python as a FlowModel, the call's settings are taken as deliberate.
     """
-    if key not in stated.options:
+    if key not in stated.options:  # it comes from the recipe
         return True
     undoes_extension = key == "generator_steps" and stated.options[key] < config.generator_steps
     if key not in RECORDED_CHANGES and not undoes_extension:
@@ -242,6 +264,6 @@ def _is_from_first_command(key: str, stated: Stated, config: Config, content: Ma
 
 
 def _warn_on_rank_0(text: str) -> None:
-    """Warn in the first process only. It does not ask torch, which is not loaded yet."""
+    """Warn in the first process only. The rank comes from the environment, because torch is not loaded yet."""
     if os.environ.get("RANK", "0") == "0":
         warn(text)

@@ -1,12 +1,15 @@
-"""Saves a run's finished updates, whenever it stops, so that it resumes to the same weights.
+"""Saves a run's finished updates wherever the run stops, so that it resumes to the same weights.
 
-Most of an update goes to the critic's optimiser steps. A checkpoint from the middle of an update records how many the
-critic has taken. The resumed run repeats that update with the same random numbers, and skips those steps.
-A subclass's state is saved as it was before that update. If it is large, a short update is finished instead.
+loop.py asks the Saver for checkpoints, and checkpoints.py writes them. The Saver handles two difficulties.
 
-Saving afterwards is impossible if validation kills the process, and in an update without a critic, which changes the
-student several times. So a spare checkpoint comes first. It joins the others only if the run stops, since it would
-displace those that `keep` asks for.
+A run may stop in the middle of an update. An update consists of several optimiser steps of the critic, which take most
+of its time, and one step of the student. So a checkpoint from the middle of an update records how many steps the critic
+has taken. The resumed run repeats that update with the same random numbers, and skips those steps. The state of a
+user's subclass of Trainer is saved as it was before the update.
+
+Sometimes a run cannot save when it stops: validation may kill the process, and an update without a critic changes the
+student several times. So the run writes a "spare" checkpoint beforehand, into a separate folder. The spare checkpoint
+joins the others only if the run stops, since it would displace one of those that the setting `keep` asks for.
 """
 
 from __future__ import annotations
@@ -32,8 +35,11 @@ LARGE_STATE = 2**24
 
 
 class Saver:
-    """Writes a run's checkpoints. It first recovers the spare checkpoint of a process that was killed, but prunes
-    nothing, since that checkpoint may yet prove damaged."""
+    """Writes a run's checkpoints, and tracks whether the run can stop without losing work.
+
+    A new Saver recovers the spare checkpoint of a process that was killed. It removes no older checkpoint yet, since
+    the spare one may prove damaged.
+    """
 
     def __init__(self, run: Run, keep: int) -> None:
         self.folder = run.checkpoints
@@ -48,15 +54,18 @@ class Saver:
         self.critic_steps = 0
         #: How many of those steps the checkpoint that the run resumed from has already. They are skipped.
         self.saved_critic_steps = 0
-        #: Whether stopping now would lose finished updates.
+        #: Whether stopping now would lose finished updates. loop.py then finishes the update in spite of a signal.
         self.must_finish_update = False
-        #: The subclass's state before the current update.
+        #: The state of the user's subclass before the current update; empty without a subclass.
         self._subclass_bytes = b""
         self._has_large_state = False
 
     @contextmanager
     def watching(self, trainer: RunTrainer, is_short: bool) -> Iterator[None]:
-        """Follow the optimiser steps of the update in this block. If it `is_short`, a signal leaves it time to end."""
+        """Follow the optimiser steps of the update in this block, so that a stopped run can be saved.
+
+        `is_short` says that the update is quick enough to finish in the time that a signal leaves.
+        """
         self._subclass_bytes = b""
         if self._has_unsaved_updates(trainer):
             self._copy_subclass_state(trainer, is_short)
@@ -80,8 +89,7 @@ class Saver:
         return trainer.done > self.step
 
     def _copy_subclass_state(self, trainer: RunTrainer, is_short: bool) -> None:
-        """Copy the subclass's state before an update. If the state is large, decide to finish a short update
-        instead."""
+        """Copy the subclass's state before an update. If the state is large, a short update is finished instead."""
         self.must_finish_update = processes.any_rank(is_short and self._has_large_state)
         if not self.must_finish_update:
             self._subclass_bytes = subclass_state.packed(trainer, verify=False)
@@ -114,7 +122,10 @@ class Saver:
         hooks.enter_context(critic_optimizer.register_step_post_hook(after_step))
 
     def save(self, trainer: RunTrainer, spare: bool = False) -> None:
-        """Save the finished updates, unless they are saved already. All ranks must call this."""
+        """Save the finished updates, unless they are saved already. All ranks must call this.
+
+        With `spare`, they go into the spare checkpoint.
+        """
         if not self._has_unsaved_updates(trainer):
             if not spare:  # they may be saved only in the spare checkpoint
                 self.keep_spare()
@@ -145,6 +156,7 @@ class Saver:
             checkpoints.prune(self.folder, self.keep)
 
     def _recover_spare(self) -> None:
+        """Move the spare checkpoint into the folder of the other checkpoints."""
         if processes.rank() > 0:
             return
         for checkpoint in checkpoints.list_checkpoints(self.spare_folder):

@@ -1,6 +1,8 @@
-"""Which stage of training each step belongs to: the warm start, if there is one, and then the plan's stages.
+"""Says which stage of training each step of a run belongs to. A step is one update of the student.
 
-A stage is one phase, or all phases of an interleaved plan. Messages call it a phase.
+A run goes through its stages in order: the warm start, if there is one, and then the stages of the method's plan. The
+plan splits the student's sampling steps into phases. A stage trains one phase, or all phases if the plan interleaves
+them. The stages count from 0, and the warm start has the number WARM_START. Messages call a stage a phase.
 """
 
 from __future__ import annotations
@@ -10,26 +12,32 @@ from pdmd.plan import WARM_START, stage_at, training_schedule
 
 
 def stage_steps(config: Config) -> dict[int, range]:
-    """The steps of each stage, in the order of training. A stage may have none."""
+    """Return each stage's range of steps, in the order of training. Steps count from 0. A range may be empty."""
     return training_schedule(config.plan(), config.stage_lengths)
 
 
 def stage_of(config: Config, step: int) -> tuple[int, int]:
-    """The stage that a step belongs to, and the step at which that stage ends. Steps after the run's end belong to its
-    last stage that has any."""
+    """Return the stage that a step belongs to, and the step at which that stage ends.
+
+    A step after the run's end belongs to the last stage that has any steps.
+    """
     schedule = stage_steps(config)
     stage = stage_at(schedule, step)
     return stage, schedule[stage].stop
 
 
 def stage_name(stage: int) -> str:
-    """The name of a stage in messages, such as "phase 1"."""
+    """Return the name of a stage in messages, such as "phase 1" for stage 0."""
     return "warm start" if stage == WARM_START else f"phase {stage + 1}"
 
 
 def share_of_start(config: Config) -> float:
-    """The share of the teacher's weights in the EMA at the end of a stage, where it is largest. After a warm start it
-    is 0, since the EMA then starts from a student."""
+    """Return the share that the initial weights still have in the student's EMA at the end of a stage, from 0 to 1.
+
+    After n updates that share is decay ** n, so the result is that of the shortest stage. A large share means that the
+    exported student is still partly the teacher. After a warm start the result is 0, since the EMA then starts from a
+    student.
+    """
     if config.warm_start:
         return 0.0
     decay = config.plan().ema

@@ -1,4 +1,8 @@
-"""Signals that ask a run to stop: Ctrl-C, SIGTERM, a scheduler's warning, and SIGHUP from a closed terminal."""
+"""Catches the signals that ask a run to stop: Ctrl-C, SIGTERM, a scheduler's warning, and a closed terminal's SIGHUP.
+
+loop.py trains inside `with Signals()`. A signal is only noted there, and the loop asks `waiting` wherever it can stop
+and save. A job scheduler's warning is a signal that it sends before it ends a job, and is treated like SIGTERM.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +41,7 @@ class Signals:
         self.first_signal_time = min(self.first_signal_time, time.monotonic())
 
     def waiting(self, seconds: float = 0.0) -> bool:
-        """Whether any rank got a signal at least this many seconds ago."""
+        """Return whether any rank got a signal at least this many seconds ago. All ranks must call this."""
         return processes.any_rank(time.monotonic() - self.first_signal_time >= seconds)
 
     def __exit__(self, *_: object) -> None:

@@ -1,6 +1,8 @@
-"""The sizes of a run's samples, and which of them each step trains on.
+"""Reads the sizes that a run trains on, and picks the size of each step.
 
-The first of `sizes` becomes the teacher's own, so the run is validated at that size, and its student is sampled at it.
+The setting `sizes` lists them as HEIGHTxWIDTH, and `size_shares` says how often each is used. Without `sizes`, a run
+trains at the teacher's default size. With `sizes`, the teacher is loaded at the first of them, so the run is validated
+at that size, and its student is sampled at that size.
 """
 
 from __future__ import annotations
@@ -16,19 +18,19 @@ from pdmd.errors import UserError
 from pdmd.teachers import PIPELINE
 from pdmd.teachers.sources.model_source import ModelSource
 
-#: The fractional parts of its multiples cover the interval from 0 to 1 evenly, and have no period.
+#: The fractional parts of this number's multiples cover the interval from 0 to 1 evenly, and have no period.
 GOLDEN_RATIO = (1 + math.sqrt(5)) / 2
 
 
 class Bucket(NamedTuple):
-    """The samples of an update all have this many `frames`, and the size with the index `size` in the run's sizes."""
+    """The shape of all samples of an update: their number of `frames`, and their `size` as an index into `sizes`."""
 
     frames: int
     size: int = 0
 
 
 def parse_sizes(config: Config) -> list[tuple[int, int]]:
-    """The height and width of each of `sizes`. Raises UserError if one is not written as HEIGHTxWIDTH."""
+    """Return the height and width of each of `sizes`. Raises UserError if a size is not written as HEIGHTxWIDTH."""
     sizes = []
     for text in config.sizes:
         match = re.fullmatch(r"([1-9]\d{0,3})x([1-9]\d{0,3})", text)
@@ -39,7 +41,10 @@ def parse_sizes(config: Config) -> list[tuple[int, int]]:
 
 
 def size_shares(config: Config) -> list[float]:
-    """Each size's fraction of the steps. Raises UserError unless `size_shares` is empty or has a number for each."""
+    """Return each size's fraction of the steps. The fractions add up to 1, and are equal by default.
+
+    Raises UserError if `size_shares` is set, but does not have a number for each size.
+    """
     if config.size_shares and len(config.size_shares) != len(config.sizes):
         raise UserError(
             f"size_shares has {len(config.size_shares)} numbers; give one for each of {len(config.sizes)} sizes"
@@ -49,16 +54,22 @@ def size_shares(config: Config) -> list[float]:
 
 
 def size_of_step(config: Config, step: int) -> int:
-    """The index of the size that a step trains on. It depends on the step alone, so all processes agree on it, and
-    even a short run has nearly the stated shares."""
+    """Return the index of the size that a step trains on.
+
+    The interval from 0 to 1 is divided among the sizes by their shares, and each step gets a position in it. That
+    position depends on the step alone, so all processes agree on it. Even a short run has nearly the stated shares.
+    """
     borders = list(accumulate(size_shares(config)))[:-1]
     position = step * GOLDEN_RATIO % 1
     return bisect(borders, position)
 
 
 def size_settings(config: Config, source: ModelSource) -> list[dict[str, int]]:
-    """For each of the run's sizes, the keys as in a pdmd.json that give the teacher this size. It is one empty table if
-    the run keeps the teacher's own. Raises UserError for bad sizes, and for a teacher that cannot change its size."""
+    """Return for each of the run's sizes the settings that give the teacher this size, with the keys of a pdmd.json.
+
+    An example is [{"height": 480, "width": 832, "frames": 33}]. The result is [{}] if the run sets neither `sizes` nor
+    `frames`. Raises UserError for bad sizes, and for a teacher that cannot change its size.
+    """
     length = {"frames": config.frames} if config.frames else {}
     sizes = [{"height": height, "width": width} | length for height, width in parse_sizes(config)]
     size_shares(config)  # raises if the shares do not match the sizes
@@ -73,7 +84,10 @@ def size_settings(config: Config, source: ModelSource) -> list[dict[str, int]]:
 
 
 def has_own_code(source: ModelSource) -> bool:
-    """Whether a model is a pipeline with a family of its own, and so no stock teacher."""
+    """Return whether a model belongs to a family for which pdmd has dedicated code, such as Wan.
+
+    The result is False for any other diffusers pipeline, a "stock" teacher, and for a model that is no pipeline.
+    """
     if source.kind != PIPELINE:
         return False
     from pdmd.teachers.load_pipeline import FAMILIES, family_of  # loads diffusers

@@ -1,4 +1,9 @@
-"""Compares the student's spread with the teacher's, for samples that are not images and so have no validation."""
+"""Compares a finished student's spread with the teacher's, for samples that are not images.
+
+The spread is the standard deviation of the samples of one prompt, so a student that has collapsed has too little.
+Validation needs pixels. If the teacher is a module whose samples have none, loop.py reports this comparison at the end
+of the run instead.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +22,7 @@ from pdmd.trainees import nothing
 
 #: The spread is measured for this many random prompts, each with a batch of samples, and at least MIN_SAMPLES.
 PROMPTS, MIN_SAMPLES = 4, 8
-#: A student gets a warning unless its share of the teacher's spread lies in this range.
+#: A student gets a warning unless its spread, divided by the teacher's, lies in this range.
 LOWEST, HIGHEST = 0.8, 1.25
 
 
@@ -36,7 +41,7 @@ def report_spread(trainer: RunTrainer, report: Reporter) -> None:
 
 
 def spread_share(trainer: RunTrainer) -> float:
-    """The student's mean standard deviation over seeds, divided by the teacher's. Both get the same noise."""
+    """Return the student's mean standard deviation over seeds, divided by the teacher's. Both get the same noise."""
     teacher, plan, batches = trainer.teacher, trainer.plan, trainer.task.batches
     micro_batch_size = trainer.config.rows_at_once(processes.world_size())
     split = replace(batches.split, at_once=micro_batch_size, before_part=nothing)  # training is over: no signal checks

@@ -1,4 +1,13 @@
-"""Refuses a subclass of Trainer with parts that a run would ignore or could not save. Each check raises UserError."""
+"""Refuses a user's subclass of Trainer if a run would ignore parts of it, or could not save them.
+
+`pdmd train --trainer` takes such a subclass to change the method. A run puts its own class, RunTrainer, in front of the
+subclass, and takes the Trainer's arguments from its settings. So a subclass that works in the user's own loop may not
+work in a run. The checks come before training (own_trainer.py), when a stage begins (run_trainer.py), and after each
+update (loop.py). Each raises UserError with advice.
+
+The second half is about the optimisers that the subclass's `make_optimizer` returns. It also has the helpers with which
+saving.py and subclass_state.py see how an optimiser's settings have changed.
+"""
 
 from __future__ import annotations
 
@@ -25,12 +34,15 @@ NOT_CALLED = {
     "sample": "its students always take Euler steps, so rename the method",
     "save": "it writes its own student, so rename the method",
 }
-#: The settings of one of an optimiser's groups, without its parameters.
+#: The settings of one of an optimiser's parameter groups, such as "lr", without its parameters.
 Group = dict[str, Any]
 
 
 def check_all_used(subclass: type[Trainer], run_trainer: type[Trainer]) -> None:
-    """A run must be able to construct the subclass, and must not ignore or replace anything that it defines."""
+    """Check that a run uses everything that the subclass defines, can resume it, and can construct it.
+
+    `run_trainer` is the class RunTrainer, whose methods take the place of the subclass's.
+    """
     trainer_arguments = [field.name for field in fields(Trainer) if field.name != "loss"]
     _check_nothing_is_ignored(subclass, run_trainer, trainer_arguments)
     saves_state = subclass.state_dict is not Trainer.state_dict
@@ -64,6 +76,7 @@ def _check_constructor(subclass: type[Trainer], trainer_arguments: Sequence[str]
 
 
 def check_has_networks(trainer: Trainer) -> None:
+    """Check that the subclass has let Trainer make the networks."""
     if not hasattr(trainer, "student"):
         raise UserError(
             f"{type(trainer).__name__} has made no networks; its __init__, __post_init__ and begin_stage must call "
@@ -72,7 +85,10 @@ def check_has_networks(trainer: Trainer) -> None:
 
 
 def check_unchanged(trainer: Trainer, attributes: Mapping[str, Any]) -> None:
-    """The constructor must keep the run's `attributes`, because the student and the checkpoints follow config.json."""
+    """Check that the subclass's constructor has kept the run's `attributes`, which are given by name.
+
+    The student and the checkpoints follow config.json, so the trainer must follow it too.
+    """
     check_has_networks(trainer)
     for name, value in attributes.items():
         if getattr(trainer, name) is not value:
@@ -83,7 +99,11 @@ def check_unchanged(trainer: Trainer, attributes: Mapping[str, Any]) -> None:
 
 
 def checked_metrics(trainer: Trainer, metrics: object, done_before: int) -> dict[str, float]:
-    """What a subclass's `update` has returned, as numbers for the log. A tensor with one element counts as a number."""
+    """Return the `metrics` from the trainer's `update` as numbers for the log. A tensor with one element is a number.
+
+    `done_before` is the number of finished updates before that call. Raises UserError if a subclass's `update` has made
+    no update, or has returned something that the log cannot hold.
+    """
     name = f"{type(trainer).__name__}.update"
     if trainer.done <= done_before:
         raise UserError(f"{name} has made no update; call super().update()")
@@ -105,7 +125,7 @@ def checked_metrics(trainer: Trainer, metrics: object, done_before: int) -> dict
 
 
 def check_stage_ended(trainer: Trainer) -> None:
-    """Otherwise the run would wait for the next stage for ever."""
+    """Check that `end_stage` has begun the next stage. Otherwise the run would wait for that stage for ever."""
     if trainer.stage_is_over and not trainer.finished:
         raise UserError(f"{type(trainer).__name__}'s end_stage and begin_stage must call those of super()")
 
@@ -114,11 +134,12 @@ def check_stage_ended(trainer: Trainer) -> None:
 
 
 def group_settings(optimizer: Optimizer) -> list[Group]:
-    """A copy of the settings of each group, with Python's numbers and lists for numpy's."""
+    """Return a copy of the settings of each of the optimiser's parameter groups."""
     return [_plain_copy({**group, "params": None}) for group in optimizer.param_groups]
 
 
 def _plain_copy(value: Any) -> Any:
+    """Return a deep copy of a setting, with Python's numbers and lists in place of numpy's."""
     if isinstance(value, dict):
         return {key: _plain_copy(item) for key, item in value.items()}
     if type(value) in (list, tuple):
@@ -129,7 +150,7 @@ def _plain_copy(value: Any) -> Any:
 
 
 def changed_settings(optimizer: Optimizer, earlier: Sequence[Group]) -> list[Group]:
-    """For each group, the settings that differ from its `earlier` settings."""
+    """Return for each parameter group the settings that differ from the `earlier` result of `group_settings`."""
     changes = []
     for index, group in enumerate(group_settings(optimizer)):
         before = earlier[index] if index < len(earlier) else {}
@@ -145,8 +166,11 @@ def _is_same(value: object, other: object) -> bool:
 
 
 def watch_optimizer(trainee: Trainee) -> None:
-    """Check that the optimiser suits a run, and at each step that a checkpoint can hold its state: only tensors for the
-    network's parameters. Otherwise a resumed run would differ, or the first checkpoint would fail after hours."""
+    """Check that a trainee's optimiser suits a run, and add a hook that checks its state after each step.
+
+    A checkpoint can hold only tensors for the network's parameters. With any other state, a resumed run would differ,
+    or the first checkpoint would fail after hours.
+    """
     name = type(trainee.optimizer).__name__
     if not isinstance(trainee.optimizer, Optimizer):
         raise UserError(f"make_optimizer returned a {name}; a run needs a torch.optim.Optimizer")
@@ -173,7 +197,10 @@ def watch_optimizer(trainee: Trainee) -> None:
 
 
 def _without_empty_closure(optimizer: Optimizer, args: Any, kwargs: dict[str, Any]) -> tuple[Any, dict[str, Any]]:
-    """To load a checkpoint, torch calls step(closure=None), and a user's `step` may take no closure."""
+    """Drop the argument closure=None from an optimiser's step.
+
+    To load a checkpoint, torch calls step(closure=None), but a user's `step` may take no closure.
+    """
     return args, {} if kwargs == {"closure": None} else kwargs
 
 
@@ -185,8 +212,11 @@ def _has_only_tensors(optimizer: Optimizer) -> bool:
 
 
 def _check_can_be_sharded(optimizer: Optimizer) -> None:
-    """Try a copy of the optimiser on tiny sharded weights. If it fails on whole weights too, the copy may be at fault,
-    since torch copies only an optimiser's groups and state."""
+    """Check that the optimiser can update sharded weights, by trying a copy of it on tiny ones.
+
+    If the copy fails on unsharded weights too, the optimiser passes. The copy itself may then be at fault, since torch
+    copies only an optimiser's groups and state.
+    """
     error = _trial_error(optimizer, sharded=True)
     if error and not _trial_error(optimizer, sharded=False):
         raise UserError(
@@ -196,7 +226,10 @@ def _check_can_be_sharded(optimizer: Optimizer) -> None:
 
 
 def _trial_error(optimizer: Optimizer, sharded: bool) -> Exception | None:
-    """The error in a step of the optimiser's copy, if any. The copy has no hooks, and tiny stand-ins as parameters."""
+    """Take a step with a copy of the optimiser, and return its error; None if the step works.
+
+    The copy has no hooks, and tiny stand-ins as its parameters.
+    """
     stand_ins = _tiny_parameters(optimizer, sharded)
     try:
         copy.deepcopy(optimizer, memo=stand_ins).step()  # deepcopy takes what the memo has, instead of copying it

@@ -1,7 +1,16 @@
-"""The part of a checkpoint that belongs to a subclass of Trainer: what its `state_dict` adds, and the settings of the
-optimisers' groups, which a scheduler changes.
+"""Saves and restores the part of a checkpoint that belongs to a user's subclass of Trainer.
 
-Each rank has a file of its own, since its running means come from its own rows. The files are read with `weights_only`.
+checkpoints.py stores the networks and the optimisers' moments. For a subclass it also stores the bytes from `packed`,
+and calls `restore` after loading. Each rank has a file of its own, since a subclass's running means come from that
+rank's rows of the batches. The files are read with `weights_only`, and hold:
+
+    state              what the subclass's `state_dict` adds
+    groups             by role, the settings of each parameter group that training has changed, as a scheduler does
+    base_rates         by role, each group's learning rate before any scheduler changed it
+    has_late_schedule  present if the subclass makes its scheduler in its first update, and does not save it
+    rate_factors       with a late schedule: by role, the factor by which the last update changed each group's rate
+
+A "role" names an optimiser: "expert" is the student's, and "fake" is the critic's.
 """
 
 from __future__ import annotations
@@ -27,9 +36,9 @@ from pdmd.train.subclass_checks import Group, changed_settings
 from pdmd.train.subclass_values import values_in
 from pdmd.trainer import Trainer
 
-#: The keys of a group that follow the run's learning rate if that is changed.
+#: The keys of a parameter group that are scaled if the user resumes with another learning rate.
 RATES = ("lr", "initial_lr")
-#: The devices that a file may name. torch takes no function as `map_location` for sharded tensors.
+#: The GPUs that a file may name. They are listed because torch takes no function as `map_location` for sharded tensors.
 GPUS = ("mps", "mps:0", *(f"cuda:{index}" for index in range(128)))
 #: What torch raises for a value that it cannot write, or does not read with `weights_only`.
 NOT_STORABLE = (pickle.PickleError, AttributeError, TypeError, RuntimeError)
@@ -40,6 +49,7 @@ def file_name(rank: int) -> str:
 
 
 def has_state_dict(trainer: RunTrainer) -> bool:
+    """Return whether the user's subclass overrides `state_dict`."""
     return trainer.task.trainer.state_dict is not Trainer.state_dict
 
 
@@ -54,8 +64,10 @@ def _without_base_state(trainer: RunTrainer) -> Iterator[None]:
 
 
 def added_state(trainer: RunTrainer) -> dict[str, Any]:
-    """The subclass's `state_dict()`, in which Trainer's own part is only `done` and `stage`; empty if it has no such
-    method. Raises UserError if the method returns no dict."""
+    """Return the subclass's `state_dict()`, in which Trainer's own part is only `done` and `stage`.
+
+    The result is empty if the subclass does not override that method. Raises UserError if the method returns no dict.
+    """
     if not has_state_dict(trainer):
         return {}
     with _without_base_state(trainer):
@@ -72,8 +84,10 @@ def added_state(trainer: RunTrainer) -> dict[str, Any]:
 
 
 def packed(trainer: RunTrainer, verify: bool = True) -> bytes:
-    """The content of this rank's file; empty in a run without a subclass. Raises UserError if a value cannot be
-    written, or with `verify` if it could not be read again."""
+    """Return the bytes of this rank's file; empty in a run without a subclass.
+
+    Raises UserError if a value cannot be written. With `verify`, it also does so if a value could not be read again.
+    """
     if trainer.task.trainer is Trainer:
         return b""
     groups, base_rates = {}, {}
@@ -96,7 +110,7 @@ def packed(trainer: RunTrainer, verify: bool = True) -> bytes:
 
 
 def _plain_settings(trainer: RunTrainer, group: Group) -> Group:
-    """The settings that a file can hold. Warns of the others."""
+    """Return the settings of a parameter group that a file can hold, and warn of the others."""
     plain = {}
     for key, value in group.items():
         if all(isinstance(leaf, int | float | str | Tensor | None) for leaf in tree_leaves(value)):
@@ -110,6 +124,7 @@ def _plain_settings(trainer: RunTrainer, group: Group) -> Group:
 
 
 def _to_bytes(value: object, verify: bool = True) -> bytes:
+    """Return a value as torch.save writes it. With `verify`, this raises unless it can be read with `weights_only`."""
     file = io.BytesIO()
     torch.save(value, file)
     if verify:
@@ -119,7 +134,10 @@ def _to_bytes(value: object, verify: bool = True) -> bytes:
 
 
 def _find_unstorable(value: object, path: str) -> str:
-    """The path and the type of the first value inside this one that cannot be stored; empty if all can."""
+    """Return the path and the type of the first value inside `value` that cannot be stored; empty if all can.
+
+    `path` is the name of `value` itself, to which the keys of inner values are added, as in ['scheduler'].
+    """
     try:
         _to_bytes(value)
     except NOT_STORABLE:
@@ -136,7 +154,7 @@ def _find_unstorable(value: object, path: str) -> str:
 
 
 def restore(trainer: RunTrainer, checkpoint: Path) -> None:
-    """Give a trainer, whose networks are loaded, the rest of its state. Warns of anything that is not restored."""
+    """Give a trainer, whose networks are loaded, the subclass's part of a checkpoint. Warns of what is not restored."""
     saved_ranks = len(list(checkpoint.glob("trainer-*.pt")))
     content: dict[str, Any] = {}
     if saved_ranks:  # if the run has more processes than before, several ranks read the same file
@@ -213,7 +231,7 @@ def _load_state(trainer: RunTrainer, state: Mapping[str, Any], checkpoint: Path)
 
 
 def _read(file: Path, device: torch.device) -> dict[str, Any]:
-    """A rank's file. What was on any GPU comes to this rank's device."""
+    """Return the content of a rank's file. Tensors that were on any GPU are loaded onto this rank's `device`."""
     try:
         return dict(torch.load(file, map_location=dict.fromkeys(GPUS, str(device)), weights_only=True))
     except Exception as error:  # a damaged file may raise anything
@@ -221,7 +239,7 @@ def _read(file: Path, device: torch.device) -> dict[str, Any]:
 
 
 def _rescale_rates(changed: Group, old_rate: Any, new_rate: Any) -> bool:
-    """If the user resumes with a new learning rate, scale the saved rates with it. Returns whether it is new."""
+    """Scale a group's saved rates in place if the user resumes with a new learning rate. Returns whether it is new."""
     if not old_rate or new_rate == old_rate:
         return False
     for key in changed.keys() & RATES:
@@ -237,8 +255,11 @@ def _restore_groups(optimizer: Optimizer, changes: list[Group]) -> None:
 
 
 def _restore_at_first_step(trainer: RunTrainer, role: str, saved_groups: list[Group]) -> None:
-    """Restore only what the subclass has not set by then. If it makes a schedule in its first update, and winds it
-    forward to `done`, it would take a restored learning rate for the initial one, and decay it twice."""
+    """Restore an optimiser's settings just before its first step, and only those that the subclass has not set by then.
+
+    This is for a subclass that makes its scheduler in its first update, and winds it forward to `done`. If the learning
+    rate were restored before that, the scheduler would take it for the initial rate, and decay it twice.
+    """
     optimizer = trainer.trainees[role].optimizer
     initial_groups = trainer._pdmd_initial_groups[role]
     last_factors = dict(enumerate(trainer._pdmd_rate_factors.get(role, [])))
@@ -271,18 +292,22 @@ def _drop_settings_set_again(saved: Group, set_again: Group, initial: Group, las
 
 
 def _continued_rate(new_rate: Any, initial_rate: Any, saved_rate: Any, last_factor: float) -> Any:
-    """The learning rate of a resumed run's first step. A subclass may have set the right rate, or have multiplied the
-    initial rate where it means the last rate. The right candidate continues the trend of the last update."""
+    """Return the learning rate for a resumed run's first step, for which the subclass has set `new_rate`.
+
+    There are two candidates. The subclass may have computed the right rate. Or it multiplies the current rate by a
+    factor in each update, and has now multiplied the initial rate instead of the saved rate. The right candidate is the
+    one that continues the trend of the last update, which changed the rate by `last_factor`.
+    """
     expected = saved_rate * last_factor
     applied_to_saved = saved_rate * (new_rate / initial_rate)
     return min(new_rate, applied_to_saved, key=lambda rate: abs(rate - expected))
 
 
 def _is_same_rate(rate: Any, other: Any) -> bool:
-    """Whether two learning rates differ only by rounding. Either may be a tensor in float32."""
+    """Return whether two learning rates differ only by rounding. Either may be a tensor in float32."""
     return math.isclose(rate, other, rel_tol=1e-6)
 
 
 def _base_rate(group: Group) -> Any:
-    """A new group's learning rate, before a scheduler's first factor."""
+    """Return a new parameter group's learning rate, before a scheduler has applied its first factor."""
     return group.get("initial_lr", group.get("lr"))

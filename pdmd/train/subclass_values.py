@@ -1,6 +1,12 @@
-"""The numbers in a subclass's attribute and in its `state_dict`, as sets that can be compared.
+"""Collects the numbers inside any Python value into a set, to find out whether a user's state is saved.
 
-Only the types below are read, and only a few elements of each tensor. So no data set and no frozen network is loaded.
+A user's subclass of Trainer may keep state in its attributes, and must then add that state to its `state_dict`. The two
+may hold it in different forms, such as a scheduler and the scheduler's own state dict, so only their numbers are
+compared. subclass_watch.py warns if an attribute has new numbers that the `state_dict` lacks, and subclass_state.py
+warns if the saved numbers do not come back after loading.
+
+Only the types in `_parts_of` are read, and only a few elements of each tensor. So no data set and no frozen network is
+loaded.
 """
 
 from __future__ import annotations
@@ -28,7 +34,11 @@ SAMPLED_ELEMENTS = 64
 
 
 def values_in(value: object, skipped: Iterable[object] = (), is_saved: bool = False) -> Set[Hashable]:
-    """The numbers inside a value, without the `skipped` objects. What `is_saved` is read whatever its size."""
+    """Return the set of numbers inside a value. For example, {"lr": 0.1, "steps": [1, 2]} gives {0.1, 1, 2}.
+
+    The `skipped` objects are left out, and so are large lists and tensors, which are taken for data. With `is_saved`,
+    the value is state that is saved, and is read whatever its size.
+    """
     numbers: set[Hashable] = set()
     seen = {id(item): item for item in skipped}  # it keeps temporary objects alive, so that no id is used twice
     to_visit: list[Any] = [value]
@@ -46,6 +56,7 @@ def values_in(value: object, skipped: Iterable[object] = (), is_saved: bool = Fa
 
 
 def _is_data(item: object) -> bool:
+    """Return whether an item is so large that it is taken for the user's data, and not for state."""
     if isinstance(item, Tensor):
         return item.numel() > MAX_ELEMENTS and not item.requires_grad
     if isinstance(item, np.ndarray):
@@ -54,6 +65,7 @@ def _is_data(item: object) -> bool:
 
 
 def _parts_of(item: object) -> list[object]:
+    """Return the numbers and objects directly inside an item; empty if its type is not one that is read."""
     if isinstance(item, Tensor) and item.dtype == torch.uint8 and item.ndim == 1 and len(item) <= MAX_STATE_BYTES:
         return [zlib.crc32(item.cpu().numpy().tobytes())]  # a generator's state, of which a draw changes a few bytes
     if isinstance(item, Tensor):
@@ -72,7 +84,7 @@ def _parts_of(item: object) -> list[object]:
 
 
 def _state_of(rng: Generator | np.random.Generator | np.random.RandomState | random.Random) -> object:
-    """A random generator's state, as a `state_dict` would hold it."""
+    """Return a random generator's state, as a `state_dict` would hold it."""
     if isinstance(rng, np.random.Generator):
         return rng.bit_generator.state
     if isinstance(rng, random.Random):
@@ -81,18 +93,22 @@ def _state_of(rng: Generator | np.random.Generator | np.random.RandomState | ran
 
 
 def _items_of(item: Any) -> Any:
-    """The items of a plain container. A subclass of dict gives what it has stored, so a lazy one loads nothing."""
+    """Return the items of a plain container, and () for anything else.
+
+    A subclass of dict gives only the values that it has stored, so a lazy dict loads nothing.
+    """
     if isinstance(item, dict):
         return dict.values(item)
     return item if type(item) in (list, tuple, deque) else ()
 
 
 def _sampled_elements(x: Tensor) -> list[object]:
+    """Return about SAMPLED_ELEMENTS evenly spaced elements of a tensor; none for a subclass of Tensor."""
     x = getattr(x, "_local_tensor", x).detach()  # this rank's shard, if x is sharded
     return x.flatten()[:: _stride(x.numel())].tolist() if type(x) is Tensor else []
 
 
 def _stride(size: int) -> int:
-    """It is odd, so that the sampled elements do not all lie in one column of a matrix."""
+    """Return the distance between sampled elements. It is odd, so that they are not all in one column of a matrix."""
     stride = size // SAMPLED_ELEMENTS
     return stride if stride % 2 == 1 else stride + 1

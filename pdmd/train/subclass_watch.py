@@ -1,4 +1,13 @@
-"""Follows a subclass of Trainer through a run: the learning rates that it uses, and the state that it does not save."""
+"""Watches a user's subclass of Trainer during a run, to log its learning rates and to warn where resuming would differ.
+
+loop.py wraps each update in `SubclassWatch.update`, and calls `warn_of_unsaved_state` after each checkpoint. A resumed
+run can differ if the subclass draws from a global random generator, or if it changes attributes that its `state_dict`
+does not save. Attributes and saved state are compared as sets of the numbers inside them (subclass_values.py).
+
+A "late schedule" is a learning rate scheduler that the subclass makes in its first update and does not save. The
+subclass will make it again after resuming, so subclass_state.py must know of it to restore the learning rate correctly.
+A "role" names an optimiser: "expert" is the student's, and "fake" is the critic's.
+"""
 
 from __future__ import annotations
 
@@ -17,12 +26,12 @@ from pdmd.train.run_trainer import RunTrainer
 from pdmd.train.subclass_values import MAX_ITEMS, values_in
 from pdmd.trainer import Trainer
 
-#: The attributes that a run saves, or makes again when it resumes. Newer ones begin with `_pdmd_`.
+#: The trainer's attributes that a run saves, or makes again when it resumes. Newer ones begin with `_pdmd_`.
 RUN_ATTRIBUTES = (
     "teacher", "cond", "task", "config", "done", "stage", "schedule", "experts", "student", "critic", "ema", "pools",
     "_conditions",
 )  # fmt: skip
-#: The name in the log of each trainee's learning rate. It is that of the setting.
+#: By role, the name of the learning rate in the log, which is also the name of its setting.
 RATE_NAMES = {"expert": "lr", "fake": "fake_lr"}
 
 
@@ -31,20 +40,30 @@ class SubclassWatch:
 
     def __init__(self, trainer: RunTrainer) -> None:
         self.trainer, self.is_active = trainer, trainer.task.trainer is not Trainer
+        #: The number of finished updates when this process began or resumed the run.
         self._first_done = trainer.done
+        #: The numbers that each of the subclass's attributes had at that time.
         self._initial_values = self._values() if self.is_active else {}
+        #: The attributes that a warning has named already.
         self._reported: set[str] = set()
-        #: The schedules that the first update of this stage has assigned to attributes, and no later update.
+        #: The late schedules by attribute: the stage's first update has assigned them, and no later update has replaced
+        #: them.
         self._late_schedules: dict[str, object] = {}
 
     @contextmanager
     def update(self) -> Iterator[dict[str, float]]:
-        """Watch the update in this block. The yielded dict receives the learning rates of its optimiser steps."""
+        """Watch the update in this block, and warn if it draws from a global random generator.
+
+        The yielded dict receives the learning rates of the update's optimiser steps, for the log. The keys are "lr" and
+        "fake_lr" for an optimiser's first parameter group, and "lr/1" and so on for further groups.
+        """
         trainer, rates = self.trainer, dict[str, float]()
         if not self.is_active:
             yield rates
             return
 
+        # Before each optimiser step, `note_rates` records the learning rates. At a role's first step, it also records
+        # the factors by which this update has changed them so far.
         rates_before = {role: learning_rates_of(trainee.optimizer) for role, trainee in trainer.trainees.items()}
         factors: dict[str, list[float]] = {}
 
@@ -55,12 +74,15 @@ class SubclassWatch:
             pairs = zip(used, rates_before[role], strict=False)
             factors.setdefault(role, [lr / before if before else 1.0 for lr, before in pairs])
 
+        # Note the state before the update, and let the update run.
         generators, attributes = _global_generators(trainer.teacher.device), _with_items(_attributes(trainer))
         is_first_update = trainer.done in (self._first_done, trainer.schedule[trainer.stage].start)
         with ExitStack() as hooks:
             for role, trainee in trainer.trainees.items():
                 hooks.enter_context(trainee.optimizer.register_step_pre_hook(partial(note_rates, role)))
             yield rates
+
+        # Compare with the state after the update.
         for library, state in _global_generators(trainer.teacher.device).items():
             if state != generators[library]:
                 trainer._pdmd_overrides.warn_once(
@@ -74,7 +96,11 @@ class SubclassWatch:
             subclass_state.packed(trainer)  # refuses now what the first checkpoint would refuse after hours
 
     def _note_late_schedules(self, before: dict[str, object], is_first_update: bool) -> None:
-        """A subclass that makes its schedule in its first update will do so again when the run resumes."""
+        """Update the record of late schedules after an update, and tell the trainer whether there are any.
+
+        `before` has the subclass's attributes before the update. Only the first update of a stage or of a resumed run
+        can add a schedule. A schedule is forgotten once its attribute holds another object.
+        """
         now = _with_items(_attributes(self.trainer))
         for name, value in now.items() if is_first_update else ():
             if before.get(name) is not value and self._is_unsaved_schedule(value):
@@ -83,7 +109,10 @@ class SubclassWatch:
         self.trainer._pdmd_has_late_schedule = bool(self._late_schedules)
 
     def _is_unsaved_schedule(self, value: object) -> bool:
-        """Whether a value is a scheduler or remembers an optimiser's first learning rate, and is not in state_dict."""
+        """Return whether a value looks like a learning rate schedule that the subclass's `state_dict` does not save.
+
+        It looks like a schedule if it has an `optimizer`, as schedulers do, or if it contains an initial learning rate.
+        """
         rates: set[Hashable] = set()
         for groups in self.trainer._pdmd_initial_groups.values():
             rates |= values_in([group.get("lr") for group in groups])
@@ -94,7 +123,7 @@ class SubclassWatch:
         return not (saved_values and values_in(value) <= saved_values)
 
     def warn_of_unsaved_state(self) -> None:
-        """Name the attributes that training has changed, and whose new values are not in the subclass's state_dict."""
+        """Warn of the attributes that training has changed, if the subclass's `state_dict` lacks their new numbers."""
         if not self.is_active:
             return
         saved_values, unsaved = values_in(subclass_state.added_state(self.trainer), is_saved=True), []
@@ -111,7 +140,7 @@ class SubclassWatch:
             )
 
     def _values(self) -> dict[str, Set[Hashable]]:
-        """The values in each of the subclass's attributes, without those that only refer to what the run saves."""
+        """Return the numbers in each of the subclass's attributes, without the objects that the run saves itself."""
         trainer = self.trainer
         skipped: list[object] = [*map(vars(trainer).get, RUN_ATTRIBUTES), *trainer.ema.values()]
         networks = [*trainer.experts]
@@ -124,7 +153,7 @@ class SubclassWatch:
 
 
 def _attributes(trainer: RunTrainer) -> dict[str, object]:
-    """The attributes that a subclass and its instance have added, by names such as `self.scheduler`."""
+    """Return the attributes that the subclass and its instance have added, under names such as "self.scheduler"."""
     members: dict[str, object] = {}
     for cls in reversed(trainer.task.trainer.__mro__):
         if cls not in Trainer.__mro__:
@@ -137,7 +166,7 @@ def _attributes(trainer: RunTrainer) -> dict[str, object]:
 
 
 def _with_items(attributes: dict[str, object]) -> dict[str, object]:
-    """The attributes, and the items of those that are small dicts."""
+    """Return the attributes, and the items of those that are small dicts, under names such as self.parts['a']."""
     items: dict[str, object] = {}
     for name, value in attributes.items():
         if type(value) is dict and len(value) <= MAX_ITEMS:
@@ -146,7 +175,7 @@ def _with_items(attributes: dict[str, object]) -> dict[str, object]:
 
 
 def _global_generators(device: torch.device) -> dict[str, object]:
-    """The states of the global random generators, by library."""
+    """Return the states of the global random generators, by library, in a form that == can compare."""
     of_torch = [torch.get_rng_state()]
     if device.type == "cuda" and torch.cuda.is_initialized():
         of_torch.append(torch.cuda.get_rng_state(device))

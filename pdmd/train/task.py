@@ -1,4 +1,8 @@
-"""What a run trains on, and how its student is written."""
+"""Bundles everything that a run trains on into a Task. It also loads the run's teacher, and writes its student.
+
+preparation.py makes the Task from a run's settings, and loop.py trains it. A student consists of one or more networks,
+its "experts".
+"""
 
 from __future__ import annotations
 
@@ -25,10 +29,18 @@ from pdmd.trainer import Trainer
 
 @dataclass(frozen=True)
 class Task:
-    """What a configuration asks for, loaded and ready to train. `start` has the weights of `start_from` until the
-    experts have taken them. `source` is the teacher's resolved name. `changes` are for the student's record. With
-    `earlier_rules`, the run goes on as version 0.5.0 or an earlier one began it. `trainer` may be the user's
-    subclass, whose updates run in the caller's `autocast`."""
+    """What a configuration asks for, loaded and ready to train.
+
+    config         the run's settings, adapted to the teacher
+    teacher        the loaded teacher
+    batches        the encoded prompts, and the samples that each step starts from
+    start          each expert's initial weights from `start_from`; emptied once the experts have taken them
+    source         where the teacher was loaded from
+    changes        the settings that changed during the run, which the student records
+    earlier_rules  whether version 0.5.0 or an earlier one began the run, which then continues as it began
+    trainer        Trainer, or the user's subclass of it
+    autocast       the caller's autocast state, in which the updates of that subclass run
+    """
 
     config: Config
     teacher: Teacher
@@ -42,14 +54,14 @@ class Task:
 
     @property
     def keeps_small_updates(self) -> bool:
-        """Whether the run is in bfloat16, and guards its small updates against rounding."""
+        """Whether the run is in bfloat16, and guards its small updates against rounding (rounding.py)."""
         return self.config.compute.dtype == "bfloat16" and not self.earlier_rules
 
 
 def teacher_of(
     config: Config, compute: Compute, check_parity: bool = True, source: ModelSource | None = None
 ) -> Teacher:
-    """The configuration's teacher at the run's first size, from `source` if its name is resolved already."""
+    """Load the run's teacher at its first size. `source` is the teacher, if its name is resolved already."""
     source = source or find_model(config.teacher)
     return load_teacher(
         source,
@@ -73,7 +85,11 @@ def teacher_for_inference(config: Config, source: ModelSource, device: str) -> T
 
 
 def write_student(task: Task, trainer: Trainer, to: Path, gap: float | None = None) -> None:
-    """Write the student and its checksums atomically into the new folder `to`, with its validation `gap` if given."""
+    """Write the student and its checksums atomically into the new folder `to`. All ranks must call this.
+
+    `gap` is given for a best student of validation, and is stored with it. It says how far the student's validation
+    metrics are from the teacher's. Raises UserError if the folder cannot be written.
+    """
     config, teacher, experts = task.config, task.teacher, trainer.experts
     plan = config.plan()
     if processes.world_size() > 1:

@@ -1,6 +1,8 @@
-"""The option --teacher of `pdmd sample`, `bench` and `export`, which says where a student's teacher is.
+"""Reads the option --teacher of `pdmd sample`, `bench` and `export`, which says where a student's teacher is.
 
-It names either the user's own module, whose code a run never stores, or a teacher that has moved since training.
+The option names one of two things. It may name the user's own module, as FILE.py:FUNCTION or as a FlowModel in Python,
+because a run never stores that code. Or it names a teacher that has moved since training. A student records the
+checksum of its teacher's weights, by which a moved teacher is recognised.
 """
 
 from __future__ import annotations
@@ -51,7 +53,7 @@ def _checksums_of_unet(source: ModelSource) -> list[str]:
 
 
 def check_is_used(moved: MovedTeacher | None, models: Sequence[ModelSource]) -> None:
-    """Raises UserError unless the moved teacher has the weights that one of the models was distilled from."""
+    """Raise UserError unless the moved teacher has the weights that one of the command's models was distilled from."""
     if moved is None:
         return
     name = moved.source.name

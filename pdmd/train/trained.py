@@ -1,4 +1,9 @@
-"""Resolves the name of a model that may be a checkpoint. Other names load no torch, so bad input is refused at once."""
+"""Finds the model that a name on the command line means, where the name may also be a checkpoint or an unfinished run.
+
+`pdmd sample`, `bench` and `export` resolve their models here. The student in a checkpoint has to be extracted first
+(checkpoint_student.py), which needs torch. That import is lazy, so other names load no torch, and bad input is refused
+at once.
+"""
 
 from __future__ import annotations
 
@@ -21,9 +26,17 @@ def find_trained(
     module: FlowModel | None = None,
     moved: MovedTeacher | None = None,
 ) -> ModelSource:
-    """The student in a checkpoint, or in the newest checkpoint of an unfinished run. `find` resolves any other name.
-    The run's teacher is loaded on `device` for a moment. If that teacher is the user's own, it must be given as
-    `module`. `moved` is the teacher's new place. Raises UserError if there is no such model."""
+    """Return the model that a name means. Raises UserError if there is no such model.
+
+    The name of a checkpoint means the student in that checkpoint, and an unfinished run means its newest checkpoint.
+
+    Args:
+        name: The name as the user gave it.
+        device: Where the run's teacher is loaded for a moment, to extract the student from a checkpoint.
+        find: Resolves a name that is no checkpoint, unless `module` is given.
+        module: The student's teacher, which must be given if it is the user's own module.
+        moved: The teacher's new place, if it has moved since training.
+    """
     if not names_checkpoint(name):
         source = find_model(name, module=module) if module else find(name)
         return replace(source, moved_teacher=moved) if moved else source
@@ -35,7 +48,7 @@ def find_trained(
 
 
 def with_each_checkpoint(names: Iterable[str]) -> list[str]:
-    """The names of models, with a run's folder of checkpoints replaced by its checkpoints, oldest first."""
+    """Return the names of models, with each RUN/checkpoints replaced by the checkpoints in it, oldest first."""
     expanded: list[str] = []
     for name in names:
         saved = []

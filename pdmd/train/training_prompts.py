@@ -1,4 +1,12 @@
-"""The prompts that a run trains on, with their images and their encoded conditions."""
+"""Reads the prompts that a run trains on, with their images, and encodes them for batches.py.
+
+The prompts come from the file in the setting `prompts`, or else from the teacher's defaults. A prompt's "condition" is
+what the teacher's encoders make of it, such as its text embedding. A video model may also train on single frames, so
+prompts are returned for each of the `lengths` of a run's samples, in frames.
+
+A run records the checksum of its prompts, and must resume with the same prompts. Earlier versions read files
+differently and had other built-in captions, so a resumed run looks for the variant that has the recorded checksum.
+"""
 
 from __future__ import annotations
 
@@ -26,8 +34,11 @@ from pdmd.train.prompt_images import column_warning, images_for
 
 
 class EncodedPrompts:
-    """Prompts and their conditions. If the teacher caches embeddings on disk, they are read batch by batch, because all
-    of them together may not fit into host memory."""
+    """Prompts and their conditions.
+
+    If the teacher caches embeddings on disk, `conditions` is None, and they are read batch by batch, because all of
+    them together may not fit into host memory. Otherwise `conditions` holds them all.
+    """
 
     def __init__(self, teacher: Teacher, prompts: Prompts, progress: Update | None = None) -> None:
         self.teacher, self.prompts = teacher, prompts
@@ -36,7 +47,7 @@ class EncodedPrompts:
             self.conditions: Cond | None = None if cached else teacher.encode(prompts.texts, prompts.images)
 
     def read(self, rows: Tensor) -> Cond:
-        """The conditions of these prompts, on the teacher's device."""
+        """Return the conditions of the prompts with the indices `rows`, on the teacher's device."""
         if self.conditions is not None:
             return self.conditions[rows].to(self.teacher.device)
         selected = self.prompts[rows.tolist()]
@@ -47,7 +58,10 @@ class EncodedPrompts:
 
 @dataclass(frozen=True)
 class LazyConditions:
-    """The conditions of some prompts, which are read only after a rank has selected its own rows."""
+    """Stands in for the conditions of the prompts with the indices `rows`, and reads them only when it is indexed.
+
+    So each rank reads only the conditions of its share of a batch.
+    """
 
     prompts: EncodedPrompts
     rows: Tensor
@@ -59,10 +73,10 @@ class LazyConditions:
 def prompts_of(
     config: Config, teacher: Teacher, lengths: Sequence[int], warn: Log | None = None, resumed_sha256: str = ""
 ) -> dict[int, Prompts]:
-    """A run's prompts for each number of frames in `lengths`. `warn` reports text and images that are not trained on.
+    """Return a run's prompts for each number of frames in `lengths`.
 
-    For a resumed run, `resumed_sha256` is the checksum of the prompts that it began with. The run continues with these
-    prompts, even if an earlier version made or read them differently. Raises UserError if the file cannot be used.
+    `warn` gets warnings about text and images that are not trained on. For a resumed run, `resumed_sha256` is the
+    checksum of the prompts that it began with. Raises UserError if the file of prompts cannot be used.
     """
     if not config.prompts:
         return _default_prompts(config, teacher, lengths, warn, resumed_sha256)
@@ -101,7 +115,10 @@ def _prompts_in(rows: Sequence[Row], path: Path, teacher: Teacher) -> Prompts:
 def _read_as_begun(
     path: Path, teacher: Teacher, lengths: Sequence[int], warn: Log | None, sha256: str
 ) -> dict[int, Prompts] | None:
-    """The prompts of a file as the version read them that gives this checksum; None if no version does."""
+    """Return a file's prompts as they were when the run began, by trying each version's way of reading the file.
+
+    Returns None if no way gives prompts with the checksum `sha256`.
+    """
 
     def prompts_if_matching(rows: Sequence[Row]) -> dict[int, Prompts] | None:
         with contextlib.suppress(UserError):  # the caller reads the file again, and reports the error
@@ -133,7 +150,7 @@ def _read_as_begun(
 def _default_prompts(
     config: Config, teacher: Teacher, lengths: Sequence[int], warn: Log | None, resumed_sha256: str
 ) -> dict[int, Prompts]:
-    """The teacher's own prompts, or those of the earlier version with which a resumed run began."""
+    """Return the teacher's default prompts. A resumed run may get those of the earlier version that it began with."""
     prompts = {}
     for frames in lengths:
         is_for_stills = frames < teacher.frames
@@ -184,7 +201,7 @@ def encode_prompts(teacher: Teacher, prompts: Prompts, show_progress: bool) -> E
 
 
 def checksum(prompt_sets: Iterable[Prompts]) -> str:
-    """The sha256 of prompts and their images."""
+    """Return the sha256 of the prompts' texts and of their images' pixels."""
     digest = hashlib.sha256()
     for prompts in prompt_sets:
         for i, text in enumerate(prompts.texts):

@@ -1,7 +1,8 @@
-"""Before a long run, find the fastest attention backend on this device, and whether torch.compile helps.
+"""Finds the fastest attention backend on this device, and whether torch.compile helps, before a long run.
 
-One transformer block runs forward and backward on inputs of the real size, with each backend, compiled and not. A
-variant counts only if its output and its gradient agree with plain torch.
+preparation.py calls it, and trains with the winner. One of the teacher's transformer blocks runs forward and backward
+on inputs of the real size. Each "variant" is tried: each backend, compiled and not. A variant counts only if its output
+and its gradients agree with those of "plain torch", the teacher's settings before tuning.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ from pdmd.teachers.runtime.runner import ATTENTION, Runner
 TOLERANCE = {"float32": 1e-3, "bfloat16": 3e-2}
 #: Plain torch is tested best, so another variant has to be this much faster to be chosen.
 MIN_SPEEDUP = 1.05
+#: The number of timed passes of each variant, of which the fastest counts.
 REPEATS = 3
 #: The weights that make the queries of self-attention, alone or together with keys and values.
 QUERIES = re.compile(r"(attn1?|attention)\.to_q(kv_mlp_proj)?\.weight")
@@ -46,8 +48,11 @@ class Trial:
 
 
 def trials(teacher: Runner, cond: Cond) -> list[Trial]:
-    """Time every variant that the teacher's device supports, plain torch first. `cond` is the condition of one
-    sample. flash3 is not tried: it is code from the hub, which runs only if the user sets it."""
+    """Time every variant that the teacher's device supports, and return the outcomes, with plain torch first.
+
+    `cond` is the condition of one sample. flash3 is not tried: it is code from the hub, which runs only if the user
+    sets it.
+    """
     plain = teacher.compute
     block, args, kwargs = _block_and_inputs(teacher, cond)
     backends = ["torch", "cudnn"] if teacher.device.type == "cuda" else ["torch"]
@@ -71,14 +76,14 @@ def trials(teacher: Runner, cond: Cond) -> list[Trial]:
 
 
 def fastest(outcomes: list[Trial]) -> Trial:
-    """The variant to use. The first trial must be plain torch."""
+    """Return the variant to use: the fastest, if it clearly beats plain torch, which must be the first trial."""
     plain = outcomes[0]
     best = min(outcomes, key=lambda trial: trial.seconds)
     return best if plain.seconds >= MIN_SPEEDUP * best.seconds else plain
 
 
 def in_words(outcomes: list[Trial]) -> list[str]:
-    """One line for each variant, and one for the choice."""
+    """Return lines for the log: each variant's speed relative to plain torch, and then the choice."""
     plain, *others = outcomes
     lines = []
     for trial in others:
@@ -92,7 +97,7 @@ class _BlockReachedError(Exception):
 
 
 def _block_and_inputs(teacher: Runner, cond: Cond) -> tuple[nn.Module, Any, Any]:
-    """A block from the middle of the teacher's first transformer, and what it gets for one sample of the real size."""
+    """Return the middle block of the teacher's first transformer, and its args and kwargs for a real-sized sample."""
     net = teacher.experts[0]
     blocks = sharding.blocks_of(net)
     block = blocks[len(blocks) // 2]
@@ -110,7 +115,7 @@ def _block_and_inputs(teacher: Runner, cond: Cond) -> tuple[nn.Module, Any, Any]
 
 
 def _copy_of_block(block: nn.Module, compute: Compute) -> nn.Module:
-    """A copy of the block with these settings."""
+    """Return a copy of the block that runs with the attention backend and the compile setting in `compute`."""
     block = copy.deepcopy(block).to(compute.device)
     if backend := ATTENTION.get(compute.attention):
         require("attention")
@@ -127,9 +132,11 @@ def _copy_of_block(block: nn.Module, compute: Compute) -> nn.Module:
 
 
 def _timed(block: nn.Module, args: Any, kwargs: Any, compute: Compute) -> tuple[list[Tensor], float]:
-    """The block's outputs, the gradients of its first input and of its queries' weights, and the best time of a forward
-    and a backward pass. The residual path dominates the first two, so only the last shows a wrong gradient through
-    attention."""
+    """Run the block forward and backward. Return the tensors to compare with plain torch, and the best time in seconds.
+
+    The tensors are the block's outputs, the gradient of its first input, and the gradients of its queries' weights. The
+    residual path dominates the first two, so only the last would show a wrong gradient through attention.
+    """
     seconds = []
     queries = [p.requires_grad_() for name, p in block.named_parameters() if QUERIES.search(name)]
     for _ in range(1 + REPEATS):  # the first pass compiles
@@ -148,4 +155,5 @@ def _timed(block: nn.Module, args: Any, kwargs: Any, compute: Compute) -> tuple[
 
 
 def _agrees(x: Tensor, exact: Tensor, compute: Compute) -> bool:
+    """Return whether x differs from plain torch's `exact` result by no more than rounding in this dtype."""
     return bool((x - exact).norm() <= TOLERANCE[compute.dtype] * exact.norm())

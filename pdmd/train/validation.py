@@ -1,4 +1,10 @@
-"""Validation during a run: when it is due, what it warns of, and which student is the best so far."""
+"""Validates the student during a run: decides when that is due, warns of problems, and keeps the best student so far.
+
+loop.py makes a StageMonitor for each stage, the part of a run that trains one phase of the student, or all together. It
+calls `validate` every `probe_every` steps and at the end of a stage. validation_set.py generates and measures the
+samples. The teacher's metrics on the same prompts are the "reference", and a student's "gap" says how far its metrics
+are from the reference. In the log and the settings, "probe" means validation, and "fake" means the critic.
+"""
 
 from __future__ import annotations
 
@@ -24,8 +30,10 @@ STUCK_SECONDS = 30 * 60
 
 
 class StageMonitor:
-    """Watches the critic and the student's progress in one stage, and warns. `stuck` is the reason to stop the run,
-    once there is one. A warm start is not validated, because its experts get their weights only at its end."""
+    """Watches one stage for a critic that diverges and for a student that hardly learns, and warns of them.
+
+    A warm start is not validated, because the student's networks get their weights only at its end.
+    """
 
     def __init__(self, run: Run, trainer: RunTrainer, validation_set: ValidationSet | None, warn: Log) -> None:
         self.run, self.trainer, self.warn = run, trainer, warn
@@ -49,7 +57,10 @@ class StageMonitor:
         return self.validation_set is not None and (step % self.task.config.probe_every == 0 or step == self.end)
 
     def after_step(self, row: dict[str, float]) -> dict[str, float]:
-        """Check the step that just ended, whose metrics are in `row`. Returns further metrics to log."""
+        """Check the step that just ended, whose metrics are in `row`, and return further metrics to log.
+
+        These are "moved", the student's progress, and "fake_lag", the critic's lag. Most steps have neither.
+        """
         if "fake_loss" in row and self.critic_monitor.diverges(row["fake_loss"]):
             self._warn_of_diverging_critic()
 
@@ -74,6 +85,10 @@ class StageMonitor:
         self.warn(f"{problem}; if the previews get worse, stop the run and lower fake_lr with: {command}")
 
     def _warn_or_stop(self, warning: str, step_seconds: float) -> None:
+        """Pass on the `warning` that the student hardly learns, unless it is empty.
+
+        If the run would take much longer and has `stop_if_stuck`, this sets `stuck` instead, which stops the run.
+        """
         if not warning:
             return
         config, step = self.task.config, self.trainer.done
@@ -86,7 +101,7 @@ class StageMonitor:
 
 
 def validate(run: Run, trainer: RunTrainer, stage: int, validation_set: ValidationSet, warn: Log) -> dict[str, float]:
-    """The validation metrics of the student's EMA, after a step of this stage that has been saved."""
+    """Return the validation metrics of the student's EMA, after a step of this stage that has been saved."""
     if trainer.finished or trainer.stage != stage:  # a stage ends with the EMA in place of the latest weights
         return _validate(run, trainer, stage, validation_set, warn)
     trainer.swap_ema()
@@ -96,7 +111,10 @@ def validate(run: Run, trainer: RunTrainer, stage: int, validation_set: Validati
 
 
 def _validate(run: Run, trainer: RunTrainer, stage: int, validation_set: ValidationSet, warn: Log) -> dict[str, float]:
-    """Also warns of metrics outside their limits, and keeps the best student of the last stage."""
+    """Return the metrics of the trainer's current weights, under their names in the log.
+
+    This also writes a preview, warns of metrics outside their limits, and in the last stage keeps the best student.
+    """
     step = trainer.done
     try:
         metrics = validation_set.student_metrics(trainer, stage, partial(run.preview, f"step-{step:06d}"))
@@ -113,7 +131,7 @@ def _validate(run: Run, trainer: RunTrainer, stage: int, validation_set: Validat
 
 
 def _critic_lag_metric(trainer: RunTrainer) -> dict[str, float]:
-    """How far the critic lags behind the student; empty if there is no critic."""
+    """Return how far the critic lags behind the student, as the metric "fake_lag"; empty if there is no critic."""
     if not trainer.critic:
         return {}
     phase = trainer.plan.stages[trainer.stage][0]
@@ -123,15 +141,18 @@ def _critic_lag_metric(trainer: RunTrainer) -> dict[str, float]:
 
 
 def has_declined(metrics: ValidationMetrics, reference: ValidationMetrics, best_gap: float) -> bool:
-    """Whether a student is clearly farther from the teacher than the best earlier student."""
+    """Return whether a student is clearly farther from the teacher than the best earlier student was."""
     return metrics.gap(reference, clear_only=True) - best_gap > GAP_MARGIN
 
 
 def _keep_best(
     run: Run, trainer: RunTrainer, metrics: ValidationMetrics, reference: ValidationMetrics, warn: Log
 ) -> None:
-    """Save the student if it is the best so far. At the end, keep the saved student only if it is better than the last
-    student. A long run can get worse: its samples lose their diversity, or over-saturate."""
+    """Keep the student with the smallest gap so far in a folder best-STEP, because a long run can get worse.
+
+    Its samples may lose their diversity, or over-saturate. `best` is the folder and the gap of the best earlier
+    student.
+    """
     best, gap = processes.broadcast((run.best(), metrics.gap(reference)))  # ranks that disagreed would deadlock
     if trainer.finished:
         _keep_best_if_better(run, best, metrics, reference, warn)

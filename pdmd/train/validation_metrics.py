@@ -1,7 +1,11 @@
-"""The metrics of validation, which is needed because the losses of distribution matching say little about the student.
+"""Defines the metrics of validation, and the limits within which a student's metrics should stay.
 
-validation_set.py generates the samples. metrics.jsonl has the student's metrics under `probe/`, and the teacher's under
-`teacher/`.
+A run needs validation because the losses of distribution matching say little about the student. validation_set.py
+generates samples of the student and of the teacher, and measures them with the functions here. The teacher's metrics
+are the "reference": a student is judged by the ratio of each metric to the teacher's. The run's metrics.jsonl has the
+student's metrics under `probe/`, and the teacher's under `teacher/`.
+
+The end of the file has two checks of the critic: whether it diverges, and how far it lags behind the student.
 """
 
 from __future__ import annotations
@@ -42,8 +46,13 @@ REQUIRED_METRICS = ("distance", "motion", "colour", "contrast")
 
 @dataclass(frozen=True)
 class Limits:
-    """The range of a metric's ratio to the teacher's, and what a ratio below or above it suggests. A teacher's value
-    under `floor` is too small to divide by."""
+    """The acceptable range of a metric's ratio to the teacher's, and the words of the warning if it leaves that range.
+
+    label  the metric's name in the warning
+    low    the lowest acceptable ratio; `below` says what the student may be doing if the ratio is lower
+    high   the highest acceptable ratio; `above` says the same for a higher ratio
+    floor  a teacher's value under this is too small to divide by
+    """
 
     label: str
     low: float
@@ -53,8 +62,9 @@ class Limits:
     floor: float = GREY_LEVEL
 
 
-#: SGTS keeps about half of the motion, on `pans` and in Phased DMD's paper. Good students of `sprites` reach 1.44 times
-#: the colour, because they choose other scenes (the pictures in reports/paper at commit 9f7d2f62).
+#: The limits of each metric. For scale, the method SGTS keeps about half of the motion, on the built-in teacher `pans`
+#: and in Phased DMD's paper. Good students of the built-in teacher `sprites` reach 1.44 times the colour, because they
+#: choose other scenes (the pictures in reports/paper at commit 9f7d2f62).
 LIMITS = {
     "distance": Limits("diversity", 0.6, "collapsing", 1.75, "adding grain"),
     "motion": Limits("motion", 0.6, "slowing down", 3.0, "flickering or adding grain", CLEAR_MOTION),
@@ -94,13 +104,16 @@ class ValidationMetrics:
         return {name: getattr(self, name) for name in LIMITS if getattr(self, name) is not None}
 
     def flat(self, prefix: str) -> dict[str, float]:
-        """The metrics as a run logs them, with names such as "teacher/motion"."""
+        """Return the metrics and their errors as a run logs them, under names such as "teacher/motion"."""
         errors = {f"{name}_error": error for name, error in self.errors.items()}
         return {f"{prefix}/{name}": value for name, value in (self.values | errors).items()}
 
     @staticmethod
     def read(row: Mapping[str, float], prefix: str) -> ValidationMetrics | None:
-        """The metrics in a row of the log; None if a required metric is missing, or if motion is that of latents."""
+        """Return the metrics that `flat` has put into a row of the log.
+
+        Returns None if a required metric is missing, or if an earlier version measured the motion in latents.
+        """
         try:
             distance, motion, colour, contrast = (row[f"{prefix}/{name}"] for name in REQUIRED_METRICS)
         except KeyError:
@@ -113,8 +126,10 @@ class ValidationMetrics:
         return ValidationMetrics(distance, motion, colour, contrast, fidelity, following, errors)
 
     def ratios(self, reference: ValidationMetrics, clear_only: bool = False) -> dict[str, float]:
-        """The ratio of each metric to the reference's, by name. `clear_only` leaves out differences that the choice of
-        noise can explain."""
+        """Return the ratio of each metric to the reference's, by name.
+
+        `clear_only` leaves out a metric whose difference is so small that the choice of noise can explain it.
+        """
         ratios = {}
         for name, value in self.values.items():
             if name not in reference.values:
@@ -132,7 +147,7 @@ class ValidationMetrics:
         return math.hypot(error, reference_error)
 
     def warnings(self, reference: ValidationMetrics) -> dict[str, str]:
-        """A warning for each metric that clearly differs from the reference's and is outside its limits, by name."""
+        """Return, by name, a warning for each metric that clearly differs from the reference and leaves its limits."""
         warnings = {}
         for name, ratio in self.ratios(reference, clear_only=True).items():
             limits = LIMITS[name]
@@ -147,7 +162,10 @@ class ValidationMetrics:
         return warnings
 
     def gap(self, reference: ValidationMetrics, clear_only: bool = False) -> float:
-        """How far these metrics are from the reference's: |log| of the ratio that is farthest from 1."""
+        """Return how far these metrics are from the reference's: the largest |log(ratio)|, or 0 if they all agree.
+
+        WELCOME_GAINS within their limits do not count. `clear_only` is as in `ratios`.
+        """
         gap = 0.0
         for name, ratio in self.ratios(reference, clear_only).items():
             is_welcome_gain = name in WELCOME_GAINS and 1 <= ratio <= LIMITS[name].high
@@ -168,15 +186,18 @@ def _ratio(name: str, value: float, expected: float) -> float:
 
 
 def standard_error(values: np.ndarray) -> float:
-    """The standard error of the mean of values (prompts, seeds), for fixed prompts. A prompt with NaN is left out."""
+    """Return the standard error of the mean of values (prompts, seeds), with the prompts fixed and the seeds random.
+
+    A prompt with a NaN is left out.
+    """
     values = values[np.isfinite(values).all(axis=1)]
-    if values.size <= len(values):
+    if values.size <= len(values):  # no prompt has two seeds
         return 0.0
     return math.sqrt(values.var(axis=1, ddof=1).mean() / values.size)
 
 
 def colour_and_contrast(pixels: np.ndarray) -> tuple[float, float]:
-    """The colour and the contrast of uint8 pixels (n, frames, H, W, 3), both from 0 to 1.
+    """Return the colour and the contrast of uint8 pixels (n, frames, H, W, 3), both from 0 to 1.
 
     Colour is the mean difference between a pixel's largest and smallest channel. Contrast is the mean standard
     deviation of a frame's grey values. Frames are converted one at a time, because all clips in floating point would
@@ -191,8 +212,10 @@ def colour_and_contrast(pixels: np.ndarray) -> tuple[float, float]:
 
 
 def pixel_motion(clip: np.ndarray) -> float:
-    """The motion of a uint8 clip (frames, H, W, 3), from 0 to 1: the mean of how much more than FLICKER a pixel changes
-    from one frame to the next. It is 0 for an image."""
+    """Return the motion of a uint8 clip (frames, H, W, 3), from 0 to 1. It is 0 for an image.
+
+    The motion is the mean amount by which a pixel's change from one frame to the next exceeds FLICKER.
+    """
     changes = []
     for frame, next_frame in pairwise(clip):
         change = np.abs(next_frame.astype(np.int16) - frame)
@@ -209,7 +232,7 @@ class CriticMonitor:
         self.growth = 1.0  # their current mean, divided by the lowest
 
     def diverges(self, loss: float) -> bool:
-        """Whether to warn after a step with this loss."""
+        """Record a step's critic loss, and return whether to warn now. The result is True at most once."""
         self.losses.append(loss)
         has_warned = self.growth > MAX_LOSS_GROWTH
         if len(self.losses) < LOSS_WINDOW or has_warned:
@@ -224,7 +247,10 @@ class CriticMonitor:
 def critic_lag(
     nets: Nets, plan: Plan, phase: Phase, batch: Batch, parts: int = 1, before_part: Callable[[], None] = nothing
 ) -> float:
-    """How far the critic lags behind the student: its mean `critic_gap` on fresh samples, over all ranks."""
+    """Return how far the critic lags behind the student: its mean `loss.critic_gap` on fresh samples, over all ranks.
+
+    The batch is split into `parts` micro-batches. `before_part` is called before each, and may raise to stop the run.
+    """
     gaps = []
     for group, samples in fresh_samples(nets, plan, phase, batch, parts, before_part):
         with nets.teacher_on_device():

@@ -1,8 +1,14 @@
-"""The validation set: fixed prompts and noise, on which a run evaluates its student at intervals.
+"""Samples and measures the student on fixed prompts and noise, the validation set, at intervals during a run.
 
-It has 4 prompts x 4 seeds, unless a test world asks for more seeds. The student runs the phases that are trained so
-far, and the guided teacher finishes the samples. The teacher's metrics on the same prompts and seeds are the reference.
-In the last phase the student's samples are cheap, so it also samples 32 other prompts, to see whether it follows them.
+validation.py decides when, and validation_metrics.py defines the metrics. The set has 4 prompts with 4 seeds each,
+unless a built-in test world asks for more seeds. The teacher's metrics on the same prompts and seeds are the reference.
+
+The student's sampling steps are split into phases, which are usually trained one after the other, each in a "stage" of
+the run. The student runs the phases that are trained so far, and the teacher, with guidance (CFG), finishes the
+samples. In the last phase the student's samples are cheap, so it also samples 32 other prompts, to see whether it
+follows them.
+
+GuidanceProgress, at the end of the file, uses the same samples to notice early that a student hardly learns.
 """
 
 from __future__ import annotations
@@ -37,8 +43,9 @@ from pdmd.train.validation_metrics import (
 from pdmd.trainees import finite
 from pdmd.trainer import Trainer
 
+#: The number of validation prompts, and the usual number of samples of each.
 PROMPTS, SEEDS = 4, 4
-#: Each sample has its own noise, from this seed on. The lower seeds serve `following`.
+#: Each sample has its own noise, from this seed on. The lower seeds are for the metric `following`.
 FIRST_SEED = 1000
 #: Further prompts with one sample each, which only the student generates.
 EXTRA_PROMPTS = 32
@@ -60,7 +67,7 @@ NUDGE = 1 + 2**-6
 
 
 class ValidationSet:
-    """Fixed prompts and noise. `reference` has the teacher's metrics, which are measured unless they are passed in."""
+    """Fixed prompts and noise, with the teacher's metrics on them."""
 
     def __init__(
         self,
@@ -70,7 +77,11 @@ class ValidationSet:
         reference: ValidationMetrics | None = None,
         bars: Bars = no_bars,
     ) -> None:
-        """`bars` shows the progress of the teacher's samples, which take hours for a large model."""
+        """Choose the validation prompts among the run's `prompts`, and measure the teacher unless `reference` is given.
+
+        `split` shares the samples among the ranks, and checks for signals between micro-batches. `bars` shows the
+        progress of the teacher's samples, which take hours for a large model.
+        """
         self.teacher, self.split = teacher, split
         #: The number of samples per prompt.
         self.seeds = _seeds_per_prompt(teacher)
@@ -103,8 +114,10 @@ class ValidationSet:
         return self.measure(self._sample_with_teacher(self.teacher.from_noise(self.z, grid[0]), grid, bars))
 
     def _sample_with_teacher(self, x: Tensor, grid: tuple[float, ...], bars: Bars = no_bars) -> Tensor:
-        """The samples (n, ...) that the guided teacher generates from x. All samples pass through one of its experts
-        before the next, which may be offloaded."""
+        """Return the samples (n, ...) that the guided teacher generates from x, in steps between the levels in `grid`.
+
+        All samples pass through one of the teacher's experts before the next, since an expert may be offloaded.
+        """
         grouped_steps = groupby(pairwise(grid), key=lambda step: expert_at(step[0], self.teacher.bounds))
         steps_by_expert = [list(steps) for _, steps in grouped_steps]  # a step is a pair of noise levels (t, s)
         expert_bars = bars("the teacher's own samples", [len(steps) for steps in steps_by_expert])
@@ -118,7 +131,7 @@ class ValidationSet:
 
     @torch.no_grad()
     def sample(self, trainer: Trainer, stage: int) -> Tensor:
-        """The student's latents (n, ...), finished by the teacher if there are phases after this stage."""
+        """Return the student's latents (n, ...). The teacher finishes them if there are phases after this stage."""
         plan = trainer.plan
         trained_phases = plan.phases if plan.interleaved else plan.phases[: stage + 1]
         x = self.run(trained_phases, trainer)
@@ -136,10 +149,11 @@ class ValidationSet:
 
     @torch.no_grad()
     def run(self, phases: Sequence[Phase], trainer: Trainer) -> Tensor:
-        """The validation noise after these first phases of the plan (n, ...)."""
+        """Return the samples (n, ...) that the student makes of the validation noise in the plan's first `phases`."""
         return self._run(phases, trainer, self.z, self.cond)
 
     def _run(self, phases: Sequence[Phase], trainer: Trainer, z: Tensor, cond: Cond) -> Tensor:
+        """Return the samples that the student makes of the noise z in these phases, one network after the other."""
         x = self.teacher.from_noise(z, trainer.plan.grid[0])
         for phase in by_expert(phases):
             with self.teacher.hold(trainer.experts[phase.expert]):
@@ -152,7 +166,10 @@ class ValidationSet:
     def student_metrics(
         self, trainer: Trainer, stage: int, show: Callable[[np.ndarray], object] | None = None
     ) -> ValidationMetrics:
-        """Sample and measure the student after a step of this stage. Raises NotFinite if it has diverged."""
+        """Sample and measure the student after a step of this stage. Raises NotFinite if the student has diverged.
+
+        `show` is as in `measure`. In the last stage, the metric `following` also covers the extra prompts.
+        """
         latents = finite("the validation sample", self.sample(trainer, stage))
         metrics = self.measure(latents, show)
         if stage < len(trainer.plan.stages) - 1:
@@ -160,7 +177,9 @@ class ValidationSet:
         return replace(metrics, following=processes.broadcast(self.wide_following(latents, trainer)))
 
     def measure(self, x: Tensor, show: Callable[[np.ndarray], object] | None = None) -> ValidationMetrics:
-        """The metrics of the validation latents x (n, ...). `show` gets up to PREVIEW_FRAMES frames of each clip.
+        """Return the metrics of the validation latents x (n, ...).
+
+        `show` gets up to PREVIEW_FRAMES frames of each clip, for the preview.
 
         Only rank 0 decodes. It broadcasts its metrics, because the last digits may differ between GPUs.
         """
@@ -173,16 +192,19 @@ class ValidationSet:
 
     @property
     def can_judge_prompts(self) -> bool:
-        """False if there is only one prompt, and if clips start from an image, which says more than the prompt."""
+        """Whether `following` can be measured. That needs a teacher with networks, and more than one prompt.
+
+        It is also False if clips start from an image, because the image says more than the prompt.
+        """
         return bool(self.teacher.experts) and not self.teacher.first_frames and len(self.z) > self.seeds
 
     def following(self, x: Tensor) -> float | None:
-        """How well the validation latents x (n, ...) follow their prompts, judged by the teacher itself.
+        """Return how well the validation latents x (n, ...) follow their prompts; None if that cannot be judged.
 
-        The teacher denoises each sample twice, with the right prompt and with a wrong prompt. The result is how much
-        smaller its squared error is with the right prompt, relative to the squared difference of the two predictions.
-        It is 1 for the teacher's samples without guidance, more with guidance, and 0 for samples that ignore their
-        prompts.
+        The teacher is the judge. It denoises each sample twice, with the right prompt and with a wrong prompt. The
+        result is how much smaller its squared error is with the right prompt, relative to the squared difference of the
+        two predictions. It is 1 for the teacher's samples without guidance, more with guidance, and 0 for samples that
+        ignore their prompts.
         """
         if not self.can_judge_prompts:
             return None
@@ -191,8 +213,10 @@ class ValidationSet:
 
     @torch.no_grad()
     def wide_following(self, x: Tensor, trainer: Trainer) -> float | None:
-        """How well a finished student follows its prompts, over its validation latents x and its samples of
-        `extra_texts`."""
+        """Return `following` over the validation latents x together with the student's samples of `extra_texts`.
+
+        The student runs all of its phases for these samples, so this is only for the last stage.
+        """
         if not self.can_judge_prompts or len(self.extra_texts) < 2:
             return self.following(x)
         gain, difference = self._prompt_gain(x, self.cond, self.seeds)
@@ -208,7 +232,7 @@ class ValidationSet:
 
     @torch.no_grad()
     def _prompt_gain(self, x: Tensor, cond: Cond, per_prompt: int) -> tuple[float, float]:
-        """The numerator and the denominator of `following`, for latents with `per_prompt` samples of each prompt."""
+        """Return the numerator and the denominator of `following`, for latents with `per_prompt` samples a prompt."""
         teacher = self.teacher
         net = teacher.experts[expert_at(FOLLOWING_T, teacher.bounds)]
         eps = torch.randn(x.shape, generator=torch.Generator().manual_seed(SEEDS)).to(x.device)  # no validation seed
@@ -226,6 +250,7 @@ class ValidationSet:
         return float(error_wrong - error_right), float((v_right - v_wrong).pow(2).sum())
 
     def _measure_pixels(self, x: Tensor, show: Callable[[np.ndarray], object] | None) -> ValidationMetrics:
+        """Decode the latents x (n, ...), and return all their metrics except `following`."""
         colours_and_contrasts, motions, fidelities, previews = [], [], [], []
         reader = domain_of(self.teacher.domain).reader  # reads a clip's attributes; only a built-in test world has one
         for text, clip in zip(self.prompts.texts, self._decoded(x), strict=True):
@@ -267,7 +292,7 @@ class ValidationSet:
         return ValidationMetrics(distance, motion, colour, contrast, fidelity, errors=errors)
 
     def _distances(self, x: Tensor) -> list[float]:
-        """The mean RMS distance of each latent from the other latents of its prompt."""
+        """Return for each latent its mean RMS distance from the other latents of its prompt."""
         distances = []
         for group in x.flatten(1).split(self.seeds):
             for latent in group:
@@ -275,11 +300,12 @@ class ValidationSet:
         return distances
 
     def _decoded(self, x: Tensor) -> Iterator[np.ndarray]:
-        """The clips of latents, one at a time where they are large."""
+        """Yield the clip (frames, H, W, 3) of each latent. Large latents are decoded one at a time."""
         for rows in self._decode_batches(x):
             yield from self.teacher.pixels(x[rows], self.cond[rows])
 
     def _decode_batches(self, x: Tensor) -> Iterator[slice]:
+        """Yield the slices of x that are decoded together, and check for signals before each."""
         count = max(1, DECODE_ELEMENTS // x[0].numel())
         for first in range(0, len(x), count):
             self.split.before_part()
@@ -308,9 +334,11 @@ def _preview_frames(clip: np.ndarray) -> np.ndarray:
 
 
 class GuidanceProgress:
-    """How far the student of a stage has moved. At the stage's first noise level, the student begins with the velocity
-    of the unguided teacher. The change that guidance makes to this velocity is the least that the student has to
-    learn.
+    """Measures how far the student has moved since its stage began, to notice early that it hardly learns.
+
+    At the stage's first noise level, the student begins with the velocity of the unguided teacher. The change that
+    guidance makes to this velocity is the least that the student has to learn, so progress is a fraction of that
+    change.
 
     In bfloat16, two nearly equal networks differ by their rounding errors, which are larger than a slow student's
     change. If the run is `rounded`, the change is therefore measured twice, at nearly the same samples. The errors are
@@ -336,9 +364,12 @@ class GuidanceProgress:
         return self.guidance_norm >= MIN_GUIDANCE_NORM
 
     def _velocities(self, net: nn.Module) -> list[Tensor]:
+        """Return a network's velocities (n, ...) at each of the one or two sets of `samples`."""
         return [self._velocity(partial(self.teacher.velocity, net), x) for x in self.samples]
 
     def _velocity(self, velocity: Callable[[Tensor, Tensor, Cond], Tensor], samples: Tensor) -> Tensor:
+        """Evaluate a function velocity(x, t, cond) at the samples (n, ...), at the stage's first noise level."""
+
         def flow(x: Tensor, cond: Cond) -> Tensor:
             return velocity(x, x.new_full((len(x),), self.t), cond)
 
@@ -346,7 +377,7 @@ class GuidanceProgress:
 
     @torch.no_grad()
     def measure(self) -> float:
-        """The distance that the student's velocity has moved, as a fraction of the change that guidance makes."""
+        """Return how far the student's velocity has moved, as a fraction of the change that guidance makes."""
         changes = [now - initial for now, initial in zip(self._velocities(self.net), self.unguided, strict=True)]
         if len(changes) == 1:
             distance = changes[0].norm()
@@ -355,7 +386,10 @@ class GuidanceProgress:
         return processes.broadcast(float(distance) / self.guidance_norm)
 
     def warning(self, moved: float, remaining: int) -> str:
-        """The warning after FIRST_CHECK updates, if the student is too slow for the `remaining` updates; else empty."""
+        """Return a warning if the student is too slow for the stage's `remaining` updates; otherwise an empty string.
+
+        `moved` is the result of `measure` after FIRST_CHECK updates.
+        """
         at_end = moved * (FIRST_CHECK + remaining) / FIRST_CHECK
         if at_end >= MIN_PROGRESS:
             return ""
