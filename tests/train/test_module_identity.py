@@ -278,7 +278,7 @@ def test_the_command_samples_a_student_with_its_teacher(cli, finished, capsys):
         assert np.array_equal(Image.open("sample.png"), expected)
     for words, message in {
         (finished, teacher): "--prompt is missing",
-        (finished, "--teacher=sprites", "--prompt=b"): "as FILE.py:FUNCTION",
+        (finished, "--teacher=sprites", "--prompt=b"): "add --teacher FILE.py:make",
         ("mixture", teacher): "is not the student of a FlowModel",
     }.items():
         assert cli("sample", *words) == 2
