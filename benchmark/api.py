@@ -74,7 +74,7 @@ def compare(
     """
     from .compare.pairs_or_sets import as_pairs_or_sets
     from .judging.comparison import Comparison
-    from .render.comparison_report.comparison_page import shown
+    from .render.comparison_report.comparison_page import with_notebook_view
 
     sides = as_path("base", base), as_path("student", student)
     gates_file = optional(as_path, "gates", gates)
@@ -82,7 +82,7 @@ def compare(
     settings = _settings("pdmd.compare", settings, COMPARISON_SETTINGS)
     with restoring_bars():
         comparison = as_pairs_or_sets(*sides, gates_file if gates else None, same_noise, **settings)
-        return shown(comparison) if isinstance(comparison, Comparison) else comparison
+        return with_notebook_view(comparison) if isinstance(comparison, Comparison) else comparison
 
 
 def assert_same_sample(
@@ -357,4 +357,4 @@ def _load(name: str, device: str, path: Path | None, fetch: bool) -> Any:
     check_device(device)
     if network := load(name, {name: path} if path else {}, device, fetch):
         return network
-    raise UserError(f"{weights.absence(name)}; give weights=FILE, or download them with fetch=True")
+    raise UserError(f"{weights.missing_reason(name)}; give weights=FILE, or download them with fetch=True")

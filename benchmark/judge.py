@@ -25,7 +25,7 @@ from .judging.coverage import coverage_of
 from .judging.damaged_pairs import judge_pairs, with_repeats_marked
 from .judging.decaying_clips import check_artefacts
 from .judging.distance import distance_to_base
-from .judging.first_baseline import lenient, with_first, without_first
+from .judging.first_baseline import gates_for_first_baseline, with_first, without_first
 from .judging.gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates, for_small_frames
 from .judging.gate_fit import check_gates, gates_for, unjudged_gates, with_user_gates
 from .judging.gates import (
@@ -37,7 +37,7 @@ from .judging.gates import (
     rows_of,
     with_sensitivity,
 )
-from .judging.inflated_values import without_merit
+from .judging.inflated_values import mark_inflated
 from .judging.missing_samples import check_missing
 from .judging.paired_tests import MIN_PROMPTS, PairedValues, Ratio
 from .judging.votes import Ballots, count_votes
@@ -125,7 +125,7 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
     gates_for_size = for_small_frames(gates) if results.has_small_frames else gates
     outcomes = decide(gates_for_size, by_metric, unjudged_gates(gates, results))
     outcomes = tuple(_without_doubtful_gain(outcome, gates_for_size, aligned) for outcome in outcomes)
-    changes, inflated = without_merit(changes_of(aligned, outcomes, gates.level), results)
+    changes, inflated = mark_inflated(changes_of(aligned, outcomes, gates.level), results)
     timing = speedup(results.base.result.speed, results.student.result.speed)
     checks = [outcome.as_check() for outcome in (*outcomes, *decide_speed(gates, timing))]
 
@@ -262,6 +262,8 @@ def _against_both_baselines(aligned: Aligned, first: Aligned | str, gates: Gates
     if isinstance(first, str):
         return without_first(comparison, first)
     try:
-        return with_first(comparison, apply_rules(first, lenient(gates, first.results)), gates.is_early)
+        return with_first(
+            comparison, apply_rules(first, gates_for_first_baseline(gates, first.results)), gates.is_early
+        )
     except UserError as error:
         return without_first(comparison, str(error))

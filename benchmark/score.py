@@ -212,12 +212,12 @@ def score_images(
                 else:
                     formula = partial(value_of_sample, metric, view)
                 record(item, metric.name, formula)
-    if problem := images.incomplete(prompt.items, folder.seeds):
+    if problem := images.why_incomplete(prompt.items, folder.seeds):
         prompt.problems = dict.fromkeys((metric.name for metric in metrics), problem)
         return prompt
 
     for metric in metrics:
-        items, pixels = images.counted(prompt.items, pictures, metric, folder)
+        items, pixels = images.images_that_count(prompt.items, pictures, metric, folder)
         if metric.spec.of_seeds:
             readings = [item.facts for item in items]
             seeds = SeedsView(prompt.prompt, np.stack(pixels), metric.estimator, folder.reader, readings)

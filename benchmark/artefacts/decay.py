@@ -33,15 +33,15 @@ QUARTERS = 4
 class Decay:
     """One kind of decay, with the rule that judges it.
 
-    column  the column of items.csv that has each clip's curve
-    says    completes the sentence "5 of 20 clips ..."
-    unit    what the curve's values mean, in words
-    start   the share of the clip's length from which on the curve is averaged
-    limit   by how much that average may exceed the partner's
+    column       the column of items.csv that has each clip's curve
+    description  completes the sentence "5 of 20 clips ..."
+    unit         what the curve's values mean, in words
+    start        the share of the clip's length from which on the curve is averaged
+    limit        by how much that average may exceed the partner's
     """
 
     column: str
-    says: str
+    description: str
     unit: str
     start: float
     limit: float

@@ -63,13 +63,13 @@ class Samples:
     partners: Sequence[ItemRow]
     _columns: dict[tuple[bool, str], np.ndarray] = field(default_factory=dict, repr=False, compare=False)
 
-    def own(self, column: str) -> np.ndarray:
+    def column(self, name: str) -> np.ndarray:
         """Return a column's numbers for the samples themselves (n,), with NaN where a row has no value."""
-        return self._column(column, of_partners=False)
+        return self._column(name, of_partners=False)
 
-    def partner(self, column: str) -> np.ndarray:
+    def partner_column(self, name: str) -> np.ndarray:
         """Return a column's numbers for the samples' partners (n,), with NaN where a row has no value."""
-        return self._column(column, of_partners=True)
+        return self._column(name, of_partners=True)
 
     def has(self, column: str) -> bool:
         """Return whether any of the samples has a value in this column."""
@@ -86,9 +86,9 @@ class Samples:
         return np.unique(self.prompts, return_inverse=True)[1]
 
     @cached_property
-    def looks(self) -> np.ndarray:
+    def thumbnails(self) -> np.ndarray:
         """The samples' thumbnails (n, 64). The dot product of two thumbnails is their correlation."""
-        return looks(self.rows)
+        return thumbnails_of(self.rows)
 
     @cached_property
     def nearly_still(self) -> np.ndarray:
@@ -110,7 +110,7 @@ def _number_in(row: ItemRow, column: str) -> float:
     return float(text) if NUMBER.fullmatch(text) else np.nan
 
 
-def looks(rows: Sequence[ItemRow]) -> np.ndarray:
+def thumbnails_of(rows: Sequence[ItemRow]) -> np.ndarray:
     """Return the thumbnails (n, 64) of these rows, each of mean 0 and length 1. A sample that shows nothing, or has no
     thumbnail, gets zeros."""
     texts = [row.get("look", "") for row in rows]
@@ -142,23 +142,23 @@ class Detector:
 
 def blank(samples: Samples) -> np.ndarray:
     """Find samples whose thumbnail shows nothing. Noise averages out to such a thumbnail too, and is left to
-    `static`."""
-    return (np.abs(samples.looks).max(axis=1) == 0) & ~static(samples)
+    `pure_noise`."""
+    return (np.abs(samples.thumbnails).max(axis=1) == 0) & ~pure_noise(samples)
 
 
 def still(samples: Samples) -> np.ndarray:
     """Find clips that stand still for nearly their whole length."""
-    return samples.own("stopped") > STANDS_STILL
+    return samples.column("stopped") > STANDS_STILL
 
 
 def halted(samples: Samples) -> np.ndarray:
     """Find clips that move at first, but stop well before their end."""
-    return (samples.own("stopped") > STOPS_EARLY) & ~still(samples)
+    return (samples.column("stopped") > STOPS_EARLY) & ~still(samples)
 
 
 def dead(samples: Samples) -> np.ndarray:
     """Find clips of a still scene, in which the camera's motion explains nearly all change."""
-    return (samples.own("own_change") < 0.35) & (samples.own("stopped") <= STANDS_STILL)
+    return (samples.column("own_change") < 0.35) & (samples.column("stopped") <= STANDS_STILL)
 
 
 def noisy(samples: Samples) -> np.ndarray:
@@ -167,51 +167,51 @@ def noisy(samples: Samples) -> np.ndarray:
     Blotches are the grain that a large picture has once it is reduced. Rich detail looks like that too, so blotches
     only count if the softness is low.
     """
-    has_grain = samples.own("noise") > np.maximum(2, 2 * samples.partner("noise"))
-    has_coarse_grain = samples.own("coarse_noise") > np.maximum(2, 2 * samples.partner("coarse_noise"))
-    return has_grain | (has_coarse_grain & (samples.own("coarse_softness") < 0.5))
+    has_grain = samples.column("noise") > np.maximum(2, 2 * samples.partner_column("noise"))
+    has_coarse_grain = samples.column("coarse_noise") > np.maximum(2, 2 * samples.partner_column("coarse_noise"))
+    return has_grain | (has_coarse_grain & (samples.column("coarse_softness") < 0.5))
 
 
 def seamed(samples: Samples) -> np.ndarray:
     """Find samples with a long straight edge that their partners lack, unless that edge is a part of a grid."""
-    has_line = samples.own("line") > np.maximum(0.65, samples.partner("line") + 0.2)
-    return has_line & (samples.own("grid") <= 2)
+    has_line = samples.column("line") > np.maximum(0.65, samples.partner_column("line") + 0.2)
+    return has_line & (samples.column("grid") <= 2)
 
 
 def harsh(samples: Samples) -> np.ndarray:
     """Find samples in which many more pixels are pure black or white than in their partners."""
-    return samples.own("lost") > samples.partner("lost") + 0.2
+    return samples.column("lost") > samples.partner_column("lost") + 0.2
 
 
-def static(samples: Samples) -> np.ndarray:
+def pure_noise(samples: Samples) -> np.ndarray:
     """Find samples that are nothing but noise, like the static of a television: in single pixels, or at any grain."""
-    return (samples.own("noise") > PURE_NOISE) | _is_coarse_noise(samples)
+    return (samples.column("noise") > PURE_NOISE) | _is_coarse_noise(samples)
 
 
-def newly_static(samples: Samples) -> np.ndarray:
+def newly_pure_noise(samples: Samples) -> np.ndarray:
     """Find samples that are nothing but noise, although their partners are not."""
-    return static(samples) & (samples.partner("noise") <= PURE_NOISE)
+    return pure_noise(samples) & (samples.partner_column("noise") <= PURE_NOISE)
 
 
 def judged_by_thumbnail(samples: Samples) -> np.ndarray:
     """Find samples that may be coarse noise, and whose partners have no `picture_score` since their result is older."""
-    return (picture_score(samples.own) < MAX_NOISE_SCORE) & np.isnan(picture_score(samples.partner))
+    return (picture_score(samples.column) < MAX_NOISE_SCORE) & np.isnan(picture_score(samples.partner_column))
 
 
 def _is_coarse_noise(samples: Samples) -> np.ndarray:
     """Find samples that are noise of any grain, while their partners show a picture (noise.py)."""
-    score = picture_score(samples.own)
-    partner_score = picture_score(samples.partner)
+    score = picture_score(samples.column)
+    partner_score = picture_score(samples.partner_column)
 
     # A partner from an older result has no score, so the layout of its thumbnail stands in. That is skipped if the
     # sample has the same layout or the same texture. Grain averages out in a thumbnail, so faint light on a texture
     # would pass for a picture.
-    same_softness = abs(samples.own("softness") - samples.partner("softness")) <= SOFTNESS_STEP
-    same_fineness = abs(samples.own("fineness") - samples.partner("fineness")) <= FINENESS_STEP
+    same_softness = abs(samples.column("softness") - samples.partner_column("softness")) <= SOFTNESS_STEP
+    same_fineness = abs(samples.column("fineness") - samples.partner_column("fineness")) <= FINENESS_STEP
     same_texture = same_softness & same_fineness
     for i in np.flatnonzero(judged_by_thumbnail(samples) & ~same_texture).tolist():
-        (partner_thumbnail,) = looks([samples.partners[i]])
-        if partner_thumbnail @ samples.looks[i] < OTHER_LOOK:
+        (partner_thumbnail,) = thumbnails_of([samples.partners[i]])
+        if partner_thumbnail @ samples.thumbnails[i] < OTHER_LOOK:
             partner_score[i] = layout_of_thumbnail(partner_thumbnail)
     return is_noise(score, partner_score)
 
@@ -221,9 +221,9 @@ def unsteady(samples: Samples) -> np.ndarray:
 
     Noise, flicker, cuts and changing light have the same effect, so clips with any of those do not count.
     """
-    is_clean = (samples.own("noise") < 2) & (samples.own("flicker") < 0.01)
-    has_no_other_cause = is_clean & (samples.own("cuts") == 0) & ~(samples.own("drift") > 0.1)
-    oscillates = samples.own("unrest") > np.maximum(0.9, samples.partner("unrest") + 0.25)
+    is_clean = (samples.column("noise") < 2) & (samples.column("flicker") < 0.01)
+    has_no_other_cause = is_clean & (samples.column("cuts") == 0) & ~(samples.column("drift") > 0.1)
+    oscillates = samples.column("unrest") > np.maximum(0.9, samples.partner_column("unrest") + 0.25)
     return has_no_other_cause & oscillates
 
 
@@ -232,19 +232,19 @@ def soft(samples: Samples) -> np.ndarray:
 
     A decoder adds fine texture to a large blurred picture, so its blur only shows once the picture is reduced.
     """
-    softer = samples.own("softness") > samples.partner("softness") + SOFTNESS_STEP
-    less_detail = samples.own("fineness") > samples.partner("fineness") + FINENESS_STEP
-    has_sharp_edges = samples.own("sudden") > 0.6
-    blurred_at_full_size = softer & less_detail & (samples.partner("noise") < 2) & ~has_sharp_edges
+    softer = samples.column("softness") > samples.partner_column("softness") + SOFTNESS_STEP
+    less_detail = samples.column("fineness") > samples.partner_column("fineness") + FINENESS_STEP
+    has_sharp_edges = samples.column("sudden") > 0.6
+    blurred_at_full_size = softer & less_detail & (samples.partner_column("noise") < 2) & ~has_sharp_edges
 
-    softer_if_reduced = samples.own("coarse_softness") > samples.partner("coarse_softness") + SOFTNESS_STEP
-    blurred_if_reduced = softer_if_reduced & (samples.own("coarse_sudden") < 0.9)
+    softer_if_reduced = samples.column("coarse_softness") > samples.partner_column("coarse_softness") + SOFTNESS_STEP
+    blurred_if_reduced = softer_if_reduced & (samples.column("coarse_sudden") < 0.9)
     return blurred_at_full_size | blurred_if_reduced
 
 
 def hard(samples: Samples) -> np.ndarray:
     """Find samples with harder edges than their partners, unless that is because the partners are blurred."""
-    hardness, partner_hardness = samples.own("sudden"), samples.partner("sudden")
+    hardness, partner_hardness = samples.column("sudden"), samples.partner_column("sudden")
     return (hardness > partner_hardness + 0.25) & (hardness + partner_hardness > 1.95)
 
 
@@ -253,15 +253,15 @@ def plastic(samples: Samples) -> np.ndarray:
 
     Lettering has hard edges too, but does not count, because it is small detail.
     """
-    smooth = samples.own("noise") < np.maximum(0.15, 0.9 * samples.partner("noise"))
-    return hard(samples) & smooth & (samples.own("softness") > samples.partner("softness") - 0.2)
+    smooth = samples.column("noise") < np.maximum(0.15, 0.9 * samples.partner_column("noise"))
+    return hard(samples) & smooth & (samples.column("softness") > samples.partner_column("softness") - 0.2)
 
 
 def sharpened(samples: Samples) -> np.ndarray:
     """Find oversharpened samples: they have hard edges, more small detail and more noise than their partners. A sample
     with very much noise is only noisy."""
-    noisier = (samples.own("noise") > 1.5 * samples.partner("noise") + 0.1) & (samples.own("noise") < 3)
-    return hard(samples) & noisier & (samples.own("softness") < samples.partner("softness") - 0.25)
+    noisier = (samples.column("noise") > 1.5 * samples.partner_column("noise") + 0.1) & (samples.column("noise") < 3)
+    return hard(samples) & noisier & (samples.column("softness") < samples.partner_column("softness") - 0.25)
 
 
 def garish(samples: Samples) -> np.ndarray:
@@ -269,37 +269,41 @@ def garish(samples: Samples) -> np.ndarray:
 
     Strong colour alone is no artefact.
     """
-    strong = samples.own("hues") > np.maximum(VIVID, 1.45 * samples.partner("hues"))
-    return strong & (samples.own("burnt") > samples.partner("burnt") + 0.07)
+    strong = samples.column("hues") > np.maximum(VIVID, 1.45 * samples.partner_column("hues"))
+    return strong & (samples.column("burnt") > samples.partner_column("burnt") + 0.07)
 
 
 def hazy(samples: Samples) -> np.ndarray:
     """Find samples that lack the dark tones of their partners, and have less contrast."""
-    contrast = samples.own("light") - samples.own("dark")
-    partner_contrast = samples.partner("light") - samples.partner("dark")
-    return (contrast < 0.65 * partner_contrast) & (samples.own("dark") > samples.partner("dark") + 30)
+    contrast = samples.column("light") - samples.column("dark")
+    partner_contrast = samples.partner_column("light") - samples.partner_column("dark")
+    return (contrast < 0.65 * partner_contrast) & (samples.column("dark") > samples.partner_column("dark") + 30)
 
 
 def dim(samples: Samples) -> np.ndarray:
     """Find samples whose lightest pixels are much darker than those of their partners."""
-    return samples.own("light") < DIM_SHARE * samples.partner("light")
+    return samples.column("light") < DIM_SHARE * samples.partner_column("light")
 
 
 def bright(samples: Samples) -> np.ndarray:
     """Find samples whose lightest pixels are much lighter than those of their partners."""
-    return samples.partner("light") < DIM_SHARE * samples.own("light")
+    return samples.partner_column("light") < DIM_SHARE * samples.column("light")
 
 
 def tinted(samples: Samples) -> np.ndarray:
     """Find samples in which grey is green or purple, unlike in their partners. Daylight and lamps only make grey blue
     or orange."""
-    return (abs(samples.own("green") - samples.partner("green")) > 0.45) & (abs(samples.own("green")) > 0.35)
+    return (abs(samples.column("green") - samples.partner_column("green")) > 0.45) & (
+        abs(samples.column("green")) > 0.35
+    )
 
 
 def pale(samples: Samples) -> np.ndarray:
     """Find samples with less than half of their partners' colour. If a partner is garish, the limit is a quarter."""
-    colour, partner_colour = samples.own("colour"), samples.partner("colour")
-    fewer_hues = (2 * samples.own("hues") < samples.partner("hues")) & (samples.partner("hues") < VIVID)
+    colour, partner_colour = samples.column("colour"), samples.partner_column("colour")
+    fewer_hues = (2 * samples.column("hues") < samples.partner_column("hues")) & (
+        samples.partner_column("hues") < VIVID
+    )
     lost_half = (2 * colour < partner_colour) & fewer_hues
     lost_most = 4 * colour < partner_colour
     return (lost_half | lost_most) & (partner_colour > 20) & ~dim(samples)
@@ -313,7 +317,7 @@ def twins(samples: Samples) -> np.ndarray:
         other_prompt = prompts[rows][:, None] != prompts
         return np.where(other_prompt, cosines, -1).max(axis=1) > SAME_LOOK
 
-    return by_cosines(samples.looks, samples.looks, has_twin)
+    return by_cosines(samples.thumbnails, samples.thumbnails, has_twin)
 
 
 def repeats(samples: Samples) -> np.ndarray:
@@ -323,7 +327,7 @@ def repeats(samples: Samples) -> np.ndarray:
     prompt_starts = np.flatnonzero(np.diff(prompts[by_prompt])) + 1
     repeated = np.zeros(len(samples.rows), bool)
     for rows in np.split(by_prompt, prompt_starts):  # the rows of one prompt
-        cosines = samples.looks[rows] @ samples.looks[rows].T
+        cosines = samples.thumbnails[rows] @ samples.thumbnails[rows].T
         np.fill_diagonal(cosines, -1)
         repeated[rows] = cosines.max(axis=1) > SAME_LOOK
     return repeated
@@ -340,17 +344,17 @@ def strangers(samples: Samples) -> np.ndarray:
         like_own_prompt = np.where(same_prompt, cosines, -1).max(axis=1)
         return (like_other_prompt > SAME_LOOK) & (like_own_prompt < OTHER_LOOK)
 
-    return by_cosines(samples.looks, looks(samples.partners), is_stranger)
+    return by_cosines(samples.thumbnails, thumbnails_of(samples.partners), is_stranger)
 
 
 def above(statistic: str, limit: float) -> Callable[[Samples], np.ndarray]:
     """Return a function that finds the samples whose statistic is above a fixed limit."""
-    return lambda samples: samples.own(statistic) > limit
+    return lambda samples: samples.column(statistic) > limit
 
 
 def below(statistic: str, limit: float) -> Callable[[Samples], np.ndarray]:
     """Return a function that finds the samples whose statistic is below a fixed limit."""
-    return lambda samples: samples.own(statistic) < limit
+    return lambda samples: samples.column(statistic) < limit
 
 
 def of_nearly_all(in_base: np.ndarray, in_student: np.ndarray) -> bool:

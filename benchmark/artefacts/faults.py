@@ -48,7 +48,7 @@ class Fault:
 
     These fields describe a fault that is counted among a model's samples:
 
-    says              completes the sentence "5 of 20 clips ..."; empty for a fault that is not counted
+    description       completes the sentence "5 of 20 clips ..."; empty for a fault that is not counted
     diagnosis         what the fault says about a student (metrics/common/diagnoses.py), from which the advice follows
     detector          finds the fault in the samples' statistics; without a detector, a rule in judging/ counts it
     advice            what to do, in place of a diagnosis; more prompts would not decide such a count
@@ -74,7 +74,7 @@ class Fault:
     """
 
     name: str
-    says: str = ""
+    description: str = ""
     diagnosis: str = ""
     detector: Detector | None = None
     advice: str = ""
@@ -93,10 +93,10 @@ class Fault:
 
 
 _ROWS = (
-    # Artefacts, the most serious first. The first four arguments are `name`, `says`, `diagnosis` and `detector`.
+    # Artefacts, the most serious first. The first four arguments are `name`, `description`, `diagnosis` and `detector`.
     Fault(BLANK, "show nothing", UNSTABLE, Detector(find.blank, unambiguous=True, rare=True), cause=SCENE, rank=1),
     Fault(
-        STATIC, "are pure noise", UNFINISHED, Detector(find.static, unambiguous=True, rare=True), cause=SCENE, rank=1
+        STATIC, "are pure noise", UNFINISHED, Detector(find.pure_noise, unambiguous=True, rare=True), cause=SCENE, rank=1
     ),
     Fault("twin", "look like another prompt's", ALIKE, Detector(find.twins, in_twos=True)),
     Fault(
@@ -295,7 +295,7 @@ def detectors() -> dict[str, Detector]:
 
 def names_of_counts() -> dict[str, str]:
     """Map every name that a gates file may use for a count to that count's name in FAULTS, such as "blur" to "soft"."""
-    names = {name: name for name, fault in FAULTS.items() if fault.says}
+    names = {name: name for name, fault in FAULTS.items() if fault.description}
     synonyms = {fault.cause: fault.name for fault in FAULTS.values() if fault.has_synonym}
     return names | synonyms
 
@@ -317,7 +317,7 @@ def find_artefacts(samples: Samples, student: bool = True) -> dict[str, np.ndarr
         detected["stranger"] &= ~detected["twin"]
 
     # Nobody sees an artefact of motion in clips that only drift slowly. Two clips that both stand still do count.
-    both_still = detected["still"] & (samples.partner("stopped") > find.STANDS_STILL)
+    both_still = detected["still"] & (samples.partner_column("stopped") > find.STANDS_STILL)
     for name in MOTION_ARTEFACTS:
         detected[name] &= ~samples.nearly_still | both_still
 

@@ -140,7 +140,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     from pdmd.train.trained import with_each_checkpoint
 
     from ..results import provenance
-    from ..running.networks import fetching_the_rest
+    from ..running.networks import run_and_finish_downloads
 
     is_program = call is not None
     call = call or Call()
@@ -197,7 +197,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     paths = []
     run_suite = partial(_run, sources=sources) if call.shows_results else _run_silently
     for index in range(len(requests)):
-        paths += fetching_the_rest(requests[index:], run_suite)
+        paths += run_and_finish_downloads(requests[index:], run_suite)
     return Measured({str(path): parse_json(path.read_bytes()) for path in paths}, paths)
 
 

@@ -352,7 +352,7 @@ def _describe(
         for variant in reversed(variants):
             baselines = untrained if variant is variants[0] else None
             load = partial(load_row, variant, overrides.compute_of(row.source), baselines)
-            models = memory.describe(Group(load, runs_user_code)) + models
+            models = memory.lazy_models_of(Group(load, runs_user_code)) + models
     return models
 
 

@@ -29,7 +29,7 @@ from ..judge import judge
 from ..judging.align.values import align, first_of
 from ..judging.comparison import Comparison
 from ..judging.gate_files import Gates, read_gates
-from ..render.result_report.history import summary
+from ..render.result_report.history import stored_metrics_of
 from ..render.verdict.headline import with_summary
 from ..results import schema
 from ..results.provenance import without_folders
@@ -169,7 +169,7 @@ def _describe_replaced(old: schema.Result, old_file: Path) -> dict[str, Any]:
         "sha256": sha256(old_file),
         "created": old.provenance.get("created"),
         "git": old.provenance.get("git"),
-        "metrics": summary(old),
+        "metrics": stored_metrics_of(old),
     }
 
 

@@ -16,7 +16,7 @@ from pdmd.errors import UserError
 from ..results.saved import SavedResult, is_result, read_saved
 from ..running.request import Request
 from ..same_seed.check import Pair
-from ..same_seed.pairs import Pairs, files_of, pairs_of_results, pairs_of_table, stale_caveats, with_samples
+from ..same_seed.pairs import Pairs, files_of, pairs_of_results, pairs_of_table, require_samples, stale_caveats
 from ..samples.folder_files import has_images, has_videos, media_files
 from ..samples.sample_folder import read_record
 from ..suites import DIVERSITY, get_suite
@@ -32,7 +32,7 @@ def pairs_in(paths: Sequence[Path], out: Path, suite: str | None = None, clips: 
 
     Raises UserError if there is no pair, if the seeds differ, or if a result's samples are gone.
     """
-    saved = {path: with_samples(read_saved(path)) for path in paths if is_result(path)}
+    saved = {path: require_samples(read_saved(path)) for path in paths if is_result(path)}
     folders = list({path.resolve(): path for path in paths if path not in saved}.values())  # each folder once
     if not folders:
         return pairs_of_results(saved[paths[0]], saved[paths[1]])

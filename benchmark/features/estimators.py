@@ -136,13 +136,13 @@ def warp(image: np.ndarray, flow: np.ndarray, interpolation: int) -> np.ndarray:
 
     This moves the later frame of a pair back onto the earlier frame. Outside the image, its border is repeated.
     """
-    ends = flow + places(*flow.shape[:2])
+    ends = flow + pixel_grid(*flow.shape[:2])
     # The second map has to be None. OpenCV 5 reads from an empty array, unless the image has two channels.
     return cv2.remap(image, ends, None, interpolation, borderMode=cv2.BORDER_REPLICATE)  # type: ignore[call-overload]
 
 
 @lru_cache(4)
-def places(height: int, width: int) -> np.ndarray:
+def pixel_grid(height: int, width: int) -> np.ndarray:
     """Return the x and y of each pixel, float32 (H, W, 2)."""
     x, y = np.meshgrid(np.arange(width, dtype=np.float32), np.arange(height, dtype=np.float32))
     return np.stack([x, y], axis=-1)

@@ -374,7 +374,7 @@ def can_run() -> bool:
     return find_spec("torch") is not None
 
 
-def absence(name: str) -> str:
+def missing_reason(name: str) -> str:
     """Return the reason that is given for a metric that is missing because this network has no weights."""
     return f"no {SOURCES[name].what} weights in the caches"
 

@@ -30,7 +30,7 @@ from pdmd.media import read_video
 from pdmd.prompt_files.prompt_set import Prompt
 from pdmd.teachers.interface import CONFIGURATION
 
-from ..samples.manifest import Sample, is_file, line, read_manifest
+from ..samples.manifest import Sample, is_file, manifest_line, read_manifest
 from .earlier import RECORD, make_room, recorded_schedule, warn_of_other_libraries
 from .generation import Generation, write_record
 from .shard import Shard
@@ -88,7 +88,7 @@ def note_finished(out: Path, sample: Sample, rank: int) -> None:
     path = out / f"manifest-{rank}.jsonl"
     try:
         with path.open("a", encoding="utf-8") as f:
-            f.write(line(sample))
+            f.write(manifest_line(sample))
             f.flush()
             os.fsync(f.fileno())
     except OSError as error:
@@ -154,7 +154,7 @@ def _samples_by_identity(manifests: Sequence[Path]) -> dict[str, Sample]:
 
 
 def _write_manifest(path: Path, samples: Iterable[Sample]) -> None:
-    write_text(path, "".join(map(line, samples)))
+    write_text(path, "".join(map(manifest_line, samples)))
 
 
 def check_same_model(generation: Generation, out: Path, rank: int) -> None:

@@ -123,7 +123,7 @@ def count_artefacts(
         count = ArtefactCount(
             name=name,
             what=results.what,
-            says=FAULTS[name].says,
+            says=FAULTS[name].description,
             of=len(student.rows),
             base=int(paired.base.sum()),
             student=int(paired.student.sum()),

@@ -112,7 +112,7 @@ def _stale_results(results: AlignedResults) -> Iterator[Caveat]:
 def _missing_frames(results: AlignedResults) -> Iterator[Caveat]:
     """Yield a caveat if some of the student's clips are shorter than the base's clips for the same prompts."""
     student = results.student_samples
-    lengths, base_lengths = student.own("frames"), student.partner("frames")
+    lengths, base_lengths = student.column("frames"), student.partner_column("frames")
     is_short = lengths < base_lengths
     if is_short.any():
         shortest, in_base = min(zip(lengths[is_short], base_lengths[is_short], strict=True))
@@ -124,7 +124,7 @@ def _missing_frames(results: AlignedResults) -> Iterator[Caveat]:
 def _unmeasured_decay(results: AlignedResults) -> Iterator[Caveat]:
     """Yield a caveat if only one result has measured how its clips decay over time."""
     in_base, in_student = results.base_samples.has(COLOUR.column), results.student_samples.has(COLOUR.column)
-    are_clips = all((side.own("frames") > 2).any() for side in results.samples)
+    are_clips = all((side.column("frames") > 2).any() for side in results.samples)
     if in_base != in_student and are_clips:
         older_side = "student" if in_base else "base"
         yield Caveat("decay was not compared", f"the {older_side} was measured by a pdmd before 0.9.0")
@@ -133,7 +133,7 @@ def _unmeasured_decay(results: AlignedResults) -> Iterator[Caveat]:
 def _roughly_judged_noise(results: AlignedResults) -> Iterator[Caveat]:
     """Yield a caveat if samples may be coarse noise, and an older base has only thumbnails to compare them with."""
     student = results.student_samples
-    is_uncertain = judged_by_thumbnail(student) & (student.own("noise") <= PURE_NOISE)
+    is_uncertain = judged_by_thumbnail(student) & (student.column("noise") <= PURE_NOISE)
     if is_uncertain.any():
         cause = "the base was measured by a pdmd before 0.10.0; measure it again"
         yield Caveat(f"noise was only roughly told from texture in {is_uncertain.sum()} {results.what}", cause)

@@ -20,7 +20,7 @@ from .align.aligned_results import AlignedResults
 from .align.paired_values import CONTRAST, statistic_by_prompt
 from .align.values import Aligned
 from .checks import UNDECIDED
-from .comparison import Change, Judged, PromptChange, ShareOfBase, as_change
+from .comparison import Change, ChangeRow, PromptChange, ShareOfBase, as_change
 from .gates import MEAN, TYPICAL, Loss, Outcome, rows_of
 from .paired_tests import FLOW_FLOOR, PairedValues, Ratio, RatioOfMeans, Share
 
@@ -78,7 +78,7 @@ def _rough_interval(values: PairedValues, level: float) -> Interval | None:
     return replace(of_drops, low=min(low, losses.loss), high=max(high, losses.loss))
 
 
-def tone_of(results: AlignedResults, level: float) -> tuple[Judged, ...]:
+def tone_of(results: AlignedResults, level: float) -> tuple[ChangeRow, ...]:
     """Return the relative change of each aspect of tone that both results have and that is visible in either.
 
     Good students change the tone too, so it has no gate.
@@ -118,7 +118,7 @@ def direction_of(loss: Interval | None, margin: float | None) -> str:
     return UNDECIDED
 
 
-def _row_as_change(row: Loss, values: PairedValues) -> Judged:
+def _row_as_change(row: Loss, values: PairedValues) -> ChangeRow:
     """Return a row's loss and interval with the sign of student minus base. Rounding errors become 0."""
     magnitude = 1.0 if values.scale.name == Ratio.name else max(abs(row.base), abs(row.student))
 
@@ -129,7 +129,7 @@ def _row_as_change(row: Loss, values: PairedValues) -> Judged:
     if interval:
         low, high = sorted([to_change(interval.low), to_change(interval.high)])
         interval = replace(interval, low=low, high=high)
-    return Judged(row.n, to_change(row.loss), interval, values.stopped, row.name, row.status, row.base, row.student)
+    return ChangeRow(row.n, to_change(row.loss), interval, values.stopped, row.name, row.status, row.base, row.student)
 
 
 def _share_of_base(values: PairedValues, rows: Sequence[Loss], tails: tuple[float, float]) -> ShareOfBase | None:

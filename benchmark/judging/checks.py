@@ -73,7 +73,7 @@ class Check:
         return f"{line}: {word(self.status)}" if self.status else line
 
     @property
-    def holds_up(self) -> bool:
+    def blocks_pass(self) -> bool:
         """Whether the check keeps the verdict from being "passed"."""
         return self.decides and self.status in (FAILED, UNDECIDED)
 

@@ -85,7 +85,7 @@ class PromptChange:
 
 
 @dataclass(frozen=True)
-class Judged:
+class ChangeRow:
     """One way of measuring a metric's change, which is called a row because the reports' tables give it one.
 
     Most metrics have one row. Optical flow has "mean" and "typical prompt", and sharpness has a second row "at equal
@@ -141,9 +141,9 @@ class Change:
     verdict: str
     problem: str | None
     prompts: tuple[PromptChange, ...]
-    judged: Judged
+    judged: ChangeRow
     kept: ShareOfBase | None = None
-    rows: tuple[Judged, ...] = ()
+    rows: tuple[ChangeRow, ...] = ()
     wording: tuple[str, str] = ("better", "worse")
 
     old, new = property(attrgetter("base")), property(attrgetter("student"))
@@ -215,7 +215,7 @@ class Comparison(CheckedResult):
     speedup: Speedup | None = None  # if both models were timed
     distance: Estimate | None = None  # to the base, by DINOv2; has no gate
     background: tuple[str, ...] = ()  # those `notes` that do not change the answer
-    tone: tuple[Judged, ...] = ()  # contrast, colour and brightness; they have no gate
+    tone: tuple[ChangeRow, ...] = ()  # contrast, colour and brightness; they have no gate
     follows_its_base: bool = False  # the student draws nearly the base's frames, as a model with a cache does
     shares_first_frames: bool = False  # only the clips' beginnings agree, as in image-to-video
     to_html: Callable[[Comparison], str] | None = None  # renders the comparison in a notebook

@@ -89,7 +89,7 @@ def judge_pairs(results: AlignedResults, gates: Gates) -> PairEvidence:
     student = results.student_samples
     if not student.rows or results.same_files or not results.base.result.has_prompts:
         return PairEvidence()
-    is_large = np.median(np.minimum(student.own("height"), student.own("width"))) >= MIN_SIDE
+    is_large = np.median(np.minimum(student.column("height"), student.column("width"))) >= MIN_SIDE
     with (
         signatures.reader(results.base.path.with_name(signatures.FILE), Signature.from_bytes) as read_base,
         signatures.reader(results.student.path.with_name(signatures.FILE), Signature.from_bytes) as read_student,
@@ -255,7 +255,7 @@ class _Pairs:
         if status != FAILED and decide_majority(excess > 0, self.gates) != PASSED:
             status = UNDECIDED  # mild damage cannot fail a model, but it keeps the model from passing
         notable = status != PASSED or is_gross.mean() >= 1 / 4
-        count = count_of(name, f"{FAULTS[name].says} ({cause})", excess, self.results, status, notable)
+        count = count_of(name, f"{FAULTS[name].description} ({cause})", excess, self.results, status, notable)
         return (count.as_check(),)
 
     def _caveat_on_missing_signatures(self, name: str, consequence: str) -> PairEvidence:

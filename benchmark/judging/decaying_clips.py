@@ -15,7 +15,7 @@ from itertools import compress
 import numpy as np
 
 from ..artefacts.decay import COLOUR, DECAYS, FADING, TIMES, Decay, colour_changes
-from ..artefacts.detectors import ItemRow, Samples, blank, static, still
+from ..artefacts.detectors import ItemRow, Samples, blank, pure_noise, still
 from ..artefacts.faults import DRIFTING, SOFT
 from ..metrics.table import FLOW
 from ..samples.frame_format import format_of
@@ -85,19 +85,19 @@ def _in_words(student: Samples, discolours: np.ndarray, fades: np.ndarray) -> st
 
     `discolours` and `fades`, bool (n,), say which clips change colour and which lose detail.
     """
-    either = f"{FADING.says} or {COLOUR.says}"
+    either = f"{FADING.description} or {COLOUR.description}"
     some_only_fade = (fades & ~discolours).any()
     some_only_discolour = (discolours & ~fades).any()
     if some_only_fade:
-        return either if some_only_discolour else FADING.says
+        return either if some_only_discolour else FADING.description
 
     # Every decaying clip changes colour, so name the changes that they all share.
     shared_changes = colour_changes(list(compress(student.rows, discolours)))
     if not some_only_discolour:
-        return " and ".join([*shared_changes[:1], FADING.says])
+        return " and ".join([*shared_changes[:1], FADING.description])
     if shared_changes:
         return " and ".join(shared_changes[:2])
-    return either if fades.any() else COLOUR.says
+    return either if fades.any() else COLOUR.description
 
 
 def check_artefacts(results: AlignedResults, gates: Gates) -> tuple[Check, ...]:
@@ -169,11 +169,11 @@ def duration_of(row: ItemRow) -> tuple[float, str]:
 
 def _motion_allowance(student: Samples) -> np.ndarray:
     """Return the factor (n,) by which each clip's limits grow because the clip moves more than its partner."""
-    slow = SLOW * np.minimum(student.own("height"), student.own("width"))
-    more_motion = np.nan_to_num((student.own(FLOW) + slow) / (student.partner(FLOW) + slow), nan=1.0)
+    slow = SLOW * np.minimum(student.column("height"), student.column("width"))
+    more_motion = np.nan_to_num((student.column(FLOW) + slow) / (student.partner_column(FLOW) + slow), nan=1.0)
     return np.minimum(np.maximum(more_motion, 1) ** MOTION_POWER, MAX_ALLOWANCE)
 
 
 def _is_ruined(samples: Samples) -> np.ndarray:
     """Return which clips are blank, pure noise or frozen, bool (n,)."""
-    return blank(samples) | static(samples) | still(samples)
+    return blank(samples) | pure_noise(samples) | still(samples)

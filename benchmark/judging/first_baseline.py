@@ -2,7 +2,7 @@
 
 A baseline is a stored result that the user has accepted as the reference for later students. Each accepted baseline may
 have lost a little against the one before, and these losses add up. So judge.py also judges a student against the first
-baseline that was ever accepted. It does so with the gates from `lenient`, and merges the two comparisons with
+baseline that was ever accepted. It does so with the gates from `gates_for_first_baseline`, and merges the two comparisons with
 `with_first`.
 
 A gate limits the loss in one metric. `is_early` means that the benchmark runs in rounds, and that more prompts can
@@ -24,7 +24,7 @@ from .gate_files import NOT_WORSE, Gates
 from .gates import Outcome, may_fail_later
 
 
-def lenient(gates: Gates, results: AlignedResults) -> Gates:
+def gates_for_first_baseline(gates: Gates, results: AlignedResults) -> Gates:
     """Return the gates to apply against the first baseline.
 
     Every gate fails only if a loss beyond its margin is shown. The gate on speed is dropped, because the first baseline

@@ -244,7 +244,7 @@ def check_suite(gates: Gates, suite: str) -> None:
         raise UserError(f"gates {gates.source} are for the suite {gates.suite!r}, but the results are of {suite!r}")
 
 
-def needed(gates: Gates) -> list[str]:
+def required_metrics(gates: Gates) -> list[str]:
     """Return the metrics that a result must have so that these gates can be judged.
 
     Optional gates need nothing, and neither do the gates on fidelity to the prompt and on content. A metric that is

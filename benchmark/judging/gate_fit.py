@@ -21,7 +21,7 @@ from ..results.causes import causes_of, reasons_of
 from ..results.judging import is_custom, judging_of
 from ..results.saved import SavedResult
 from ..results.schema import Result
-from ..results.stored_user_metrics import MetricCode, measure_again, other_code, user_metrics_of
+from ..results.stored_user_metrics import MetricCode, advice_to_measure_again, code_difference, user_metrics_of
 from .align.aligned_results import AlignedResults
 from .align.paired_values import can_compare, why_incomparable
 from .caveats import why_one_sided
@@ -142,9 +142,9 @@ def check_planned_gates(
         if has_gate_already and name not in codes:
             lacking.append(name)
         if has_gate_already or name in gated:
-            difference = other_code(base, metric, codes.get(name))
+            difference = code_difference(base, metric, codes.get(name))
             if difference:
-                advice = measure_again(base, codes[name])
+                advice = advice_to_measure_again(base, codes[name])
                 raise UserError(f"{base.path.parent} was measured with {difference} for {name}; {advice}")
     if lacking:
         options = " ".join(map(_option_for, lacking))

@@ -2,7 +2,7 @@
 
 Artefacts can look like gains: blotches multiply the sharpness, and boiling (texture that churns from frame to frame)
 multiplies the optical flow. Such metrics state the largest rise over the base that a good student shows
-(`MetricSpec.max_sound_rise`). judge.py passes all changes through `without_merit`, so that a larger rise is reported as
+(`MetricSpec.max_sound_rise`). judge.py passes all changes through `mark_inflated`, so that a larger rise is reported as
 undecided and not as an improvement.
 """
 
@@ -19,7 +19,7 @@ from ..stats import sign_test
 from .align.aligned_results import AlignedResults
 from .artefact_counts import ArtefactCount
 from .checks import UNDECIDED, Check
-from .comparison import Change, Judged
+from .comparison import Change, ChangeRow
 from .gates import MEAN, is_inflated
 
 #: A student may restore the motion that its base had lost. So up to the factor MAX_RESTORED, more flow is only
@@ -28,7 +28,7 @@ from .gates import MEAN, is_inflated
 MAX_RESTORED, MAX_STEADINESS_LOSS = 4.0, 0.05
 
 
-def without_merit(changes: Sequence[Change], results: AlignedResults) -> tuple[tuple[Change, ...], tuple[Check, ...]]:
+def mark_inflated(changes: Sequence[Change], results: AlignedResults) -> tuple[tuple[Change, ...], tuple[Check, ...]]:
     """Return all changes with the inflated ones marked as undecided, and one undecided check that names them.
 
     There is no check if no metric is inflated.
@@ -48,7 +48,7 @@ def without_merit(changes: Sequence[Change], results: AlignedResults) -> tuple[t
     count = ArtefactCount(
         name=INFLATED,
         what=results.base.result.units,
-        says=f"{FAULTS[INFLATED].says} ({' and '.join(phrases)})",
+        says=f"{FAULTS[INFLATED].description} ({' and '.join(phrases)})",
         of=total,
         base=0,
         student=len(risen),
@@ -70,7 +70,7 @@ def _is_suspicious(change: Change, all_changes: Sequence[Change], results: Align
     return not is_redefined_by_user and not _is_restored_motion(change.metric, 1 + row.change, all_changes)
 
 
-def _main_row(change: Change) -> Judged:
+def _main_row(change: Change) -> ChangeRow:
     """Return a metric's plain relative change. For optical flow, which has two, this is the change of the mean."""
     return next(row for row in change.rows if row.name in ("", MEAN))
 

@@ -41,7 +41,7 @@ def check_missing(results: AlignedResults) -> tuple[Check, ...]:
 
     phrases = []
     if absent:
-        phrases.append(FAULTS[MISSING].says)
+        phrases.append(FAULTS[MISSING].description)
     if unreadable:
         phrases.append("cannot be read")
     missing = len(absent) + len(unreadable)

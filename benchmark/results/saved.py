@@ -36,7 +36,7 @@ from ..metrics.common.arithmetic import mean
 from ..metrics.table import PICTURES_ALIKE
 from ..samples.black import skipped_as_black
 from ..samples.manifest import MANIFEST, NotASample, Sample, grouped
-from ..samples.matching.pairing import own_table
+from ..samples.matching.pairing import table_from_names
 from . import compat, embeddings, schema, signatures
 from .causes import causes_of
 from .schema import NOT_AVERAGED, Result
@@ -369,7 +369,7 @@ def with_rows(file: Path, loaded: Result) -> SavedResult:
     model = loaded.generation.get("model", {})
     compat.add_why_column(items, model)
     if compat.matched_by_name(model) and not prompts:  # its ids are file names, so read prompts and seeds from them
-        return saved.with_samples(own_table(saved.samples))
+        return saved.with_samples(table_from_names(saved.samples))
     return saved
 
 

@@ -87,8 +87,8 @@ class MetricCode:
         if stated_version not in ("", "1"):
             unreached = True  # one side may have raised the default version, which only the whole checksum includes
 
-        if code_difference := self._code_difference(other, unreached):
-            return code_difference
+        if difference := self._code_difference(other, unreached):
+            return difference
         if self.had_middle_frames != other.had_middle_frames:
             return "other frames (pdmd 0.11.0 passed only the middle frame of a clip)"
         changed = self._changed_weights(other)
@@ -142,7 +142,7 @@ def code_in(saved: SavedResult, metric: str) -> MetricCode | None:
     return MetricCode(judging.version, had_middle_frames=scored_as_images and has_value_per_sample and has_clips)
 
 
-def other_code(saved: SavedResult, metric: str, code: MetricCode | None, unreached: bool = False) -> str:
+def code_difference(saved: SavedResult, metric: str, code: MetricCode | None, unreached: bool = False) -> str:
     """Return how the code behind a result's metric differs from `code`, in the words of `MetricCode.difference`. Return
     "" if there is no difference, or if either code is unknown."""
     recorded = code_in(saved, metric)
@@ -155,7 +155,7 @@ def is_edited(base: SavedResult, student: SavedResult, metric: str) -> bool:
     return bool(before and after and after.is_edit_of(before))
 
 
-def measure_again(base: SavedResult, code: MetricCode | None = None) -> str:
+def advice_to_measure_again(base: SavedResult, code: MetricCode | None = None) -> str:
     """Return advice on how to measure the base with the student's metrics. If `code` states no version, the advice adds
     that a version keeps the base valid through later edits."""
     advice = "repeat the base's pdmd bench with today's --metric, which reuses its samples"

@@ -19,7 +19,7 @@ from pdmd.domains import domain_of
 from pdmd.errors import UserError, warn
 from pdmd.io.terminal import log, show
 
-from ..features.weights import SOURCES, absence, alternative_option, fetch_command, find, with_size
+from ..features.weights import SOURCES, alternative_option, fetch_command, find, missing_reason, with_size
 from ..judging.align.estimators import RAFT, alternative_in, flow_of, networks_behind, networks_to_match, weights_of
 from ..judging.gate_files import Gate, Gates
 from ..metrics.table import DIS, spec, title
@@ -118,7 +118,7 @@ def check_weights(
     for metric in request.needed:  # the metrics that have gates
         name = spec(metric).network
         if name in lacking and SOURCES[name].required and not metric.endswith(DIS):
-            raise UserError(f"there is a gate for {metric!r}, but {absence(name)}; {_how_to_get([name])}")
+            raise UserError(f"there is a gate for {metric!r}, but {missing_reason(name)}; {_how_to_get([name])}")
 
     paper_networks = [name for name in lacking if SOURCES[name].required]
     has_real_model = any(not domain_of(model.domain).is_world for model in request.models)  # not a built-in toy

@@ -34,7 +34,7 @@ from ..metrics.common.spec import DefaultVersion, MetricSpec
 from ..metrics.table import DIS, METRICS
 from ..results.judging import recorded_judging
 from ..results.saved import SavedResult
-from ..results.stored_user_metrics import USER_CODE, MetricCode, other_code, record_of, user_metrics_of
+from ..results.stored_user_metrics import USER_CODE, MetricCode, code_difference, record_of, user_metrics_of
 from ..scoring.call_user_metrics import UserMetric
 from ..scoring.items import Item
 from .metric_code import code_in_file, code_in_memory, definition_of, plain_values, weights_in
@@ -274,7 +274,7 @@ def _mismatch(saved: SavedResult, metric: UserMetric) -> str:
     stored_spec = user_metrics_of(saved.result).get(name)
     if judging is None or stored_spec is None:
         return "without"
-    if difference := other_code(saved, name, metric.code):
+    if difference := code_difference(saved, name, metric.code):
         return f"with {difference} for"
     if record_of(stored_spec) != record_of(metric.spec) or judging.scale != metric.spec.scale:
         return "with another margin or description of"

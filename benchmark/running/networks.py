@@ -34,7 +34,7 @@ from ..features.optional import (
     lacks_memory,
     warn_of_failure,
 )
-from ..features.weights import SOURCES, FetchError, absence, fetch_command, fetch_missing
+from ..features.weights import SOURCES, FetchError, fetch_command, fetch_missing, missing_reason
 from ..metrics.common.spec import MetricSpec
 from ..metrics.table import spec
 from ..same_seed.check import Rule
@@ -82,14 +82,16 @@ def load_networks(
             networks[name] = network
     if request.dynamic_degree == "vbench" and "raft" in needed:
         if "raft" not in networks:
-            raise UserError(f"--dynamic-degree vbench: {absence('raft')}; get them with: {fetch_command('raft')}")
+            raise UserError(
+                f"--dynamic-degree vbench: {missing_reason('raft')}; get them with: {fetch_command('raft')}"
+            )
         from ..features.vbench import VBench  # torchvision is slow to import, and only needed here
 
         networks["dynamic_degree"] = VBench(networks["raft"].path, device)
     return networks | load_shipped(needed, device)
 
 
-def fetching_the_rest(requests: Sequence[Request], run: Callable[[Request], list[Path]]) -> list[Path]:
+def run_and_finish_downloads(requests: Sequence[Request], run: Callable[[Request], list[Path]]) -> list[Path]:
     """Return `run(requests[0])`, where `requests` are this suite's request and those of the suites that follow.
 
     If a download fails during that run, the other networks of all requests are still downloaded before the error is

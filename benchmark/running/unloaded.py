@@ -1,6 +1,6 @@
 """Keeps only one model in memory at a time, so that a benchmark can compare models that do not fit there together.
 
-`pdmd bench` makes one Memory, and a Group for each set of models that are loaded together. `Memory.describe` loads a
+`pdmd bench` makes one Memory, and a Group for each set of models that are loaded together. `Memory.lazy_models_of` loads a
 group once, and returns a LazyModel for each of its models. A LazyModel stands in for the real model: it knows the
 model's name, size and identity, and loads the model again when a sample is needed.
 
@@ -54,7 +54,7 @@ class Memory:
             group.was_loaded = True
         return self.models
 
-    def describe(self, group: Group) -> list[LazyModel]:
+    def lazy_models_of(self, group: Group) -> list[LazyModel]:
         """Load a group, so that its errors show before any work, and return a LazyModel for each of its models."""
         lazy_models = []
         for index, model in enumerate(self.models_of(group)):

@@ -128,7 +128,7 @@ def _open_checks(comparison: Comparison) -> str:
     """Return the checks that hold up a verdict, such as "optical flow, flicker"."""
     if TOO_EARLY in comparison.checks:
         return TOO_EARLY.text
-    names = [check_title(check) for check in comparison.checks if check.holds_up]
+    names = [check_title(check) for check in comparison.checks if check.blocks_pass]
     return ", ".join(dict.fromkeys(names))
 
 

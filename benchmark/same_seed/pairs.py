@@ -43,7 +43,7 @@ def pairs_of_results(base: SavedResult, student: SavedResult) -> Pairs:
     """
     if student.result.stopped_early:
         base = base.with_prompts(student.by_prompt)
-    table = with_same_ids(with_samples(base), with_samples(student)).pairs
+    table = with_same_ids(require_samples(base), require_samples(student)).pairs
     pairs = pairs_of_table(table, [base.path, student.path], [files_of(base), files_of(student)])
     pairs.caveats += stale_caveats([base, student])
     if student.result.stopped_early:
@@ -83,7 +83,7 @@ def pairs_of_table(table: JointTable, paths: Sequence[Path], files: Sequence[Fil
     return Pairs(pairs, caveats, notes=list(table.readings))
 
 
-def with_samples(saved: SavedResult) -> SavedResult:
+def require_samples(saved: SavedResult) -> SavedResult:
     """Return the result unchanged. Raises UserError unless it has prompts, and some of its sample files still exist."""
     if not saved.result.has_prompts:
         raise UserError(f"{saved.path} has no prompts, and so no pairs; {KEEP_SAMPLES}")

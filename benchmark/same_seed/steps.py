@@ -37,7 +37,7 @@ def with_metrics(rule: Rule, weights: Mapping[str, Path], device: str, fetch: bo
         check_device(device)
     lpips = features.load(LPIPS_TRUNK, weights, device, fetch)
     if lpips is None and LPIPS_TO_BASE in rule.limits:
-        raise UserError(f"max_lpips_to_base: {features.weights.absence(LPIPS_TRUNK)}; add --fetch or --weights")
+        raise UserError(f"max_lpips_to_base: {features.weights.missing_reason(LPIPS_TRUNK)}; add --fetch or --weights")
     return replace(rule, has_metrics=True, lpips=lpips)
 
 

@@ -84,7 +84,7 @@ class Sample:
 FIELDS = ("id", "prompt", "seed", "file", "sha256", "identity")
 
 
-def line(sample: Sample) -> str:
+def manifest_line(sample: Sample) -> str:
     """Return a sample's line for the manifest. Its last field, `check`, is a checksum of the other fields."""
     row = {name: getattr(sample, name) for name in FIELDS}
     check = json_sha256(row)[:16]
@@ -115,7 +115,7 @@ def read_manifest(path: Path, torn_tail: bool = False) -> list[Sample]:
             raise UserError(f"{path}, line {number}: not a manifest line; it needs id, prompt, seed and file")
         if not is_by_pdmd:
             unchecked_lines.append(number)
-        elif text.strip() != line(sample).strip():
+        elif text.strip() != manifest_line(sample).strip():
             raise _damaged(path, number)
         samples.append(sample)
     if 0 < len(unchecked_lines) < len(samples):  # pdmd wrote the other lines, so these lines are damaged
@@ -186,7 +186,7 @@ def _as_integer(value: Any) -> Any:
     return value
 
 
-def relative(folder: Path, rows: Sequence[Sample]) -> list[Sample]:
+def with_relative_paths(folder: Path, rows: Sequence[Sample]) -> list[Sample]:
     """Return the rows of another tool's manifest, with their paths made relative to the manifest's folder.
 
     The tool may write absolute paths, paths relative to its working directory, or Windows paths. If none of the files

@@ -52,7 +52,7 @@ def _without_network(metric: str, network: str, folder: SampleFolder, scorer: Sc
     if network in scorer.failures:
         return FailedNetwork(metric, provenance.without_folders(str(scorer.failures[network])), MEND_NETWORK)
 
-    reason = weights.absence(network)
+    reason = weights.missing_reason(network)
     command = f"{weights.fetch_command(network)} && {scorer.command}"
     if network == "qwen_vl":  # by default, the vision-language model runs only on a large GPU
         if "--device cuda" not in scorer.command:

@@ -18,7 +18,7 @@ from functools import lru_cache
 import cv2
 import numpy as np
 
-from ..features.estimators import MIN_SIDE, FlowEstimator, places, warp
+from ..features.estimators import MIN_SIDE, FlowEstimator, pixel_grid, warp
 from ..metrics.common.arithmetic import MAD, magnitude
 from ..metrics.common.inputs import PairFlow
 
@@ -123,7 +123,7 @@ def explains_nothing(flow: np.ndarray, before: Structure, after: Structure) -> b
         return False
 
     steps = flow / before.spacing  # in points of the grid
-    ends = steps + places(rows, columns)  # x and y to which each point moves
+    ends = steps + pixel_grid(rows, columns)  # x and y to which each point moves
     inside = ((ends >= 0) & (ends <= (columns - 1, rows - 1))).all(axis=-1)
     change = ((after.detail - before.detail) ** 2).sum(axis=-1)
     residual = ((warp(after.detail, steps, cv2.INTER_LINEAR) - before.detail) ** 2).sum(axis=-1)

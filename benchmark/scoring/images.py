@@ -69,7 +69,7 @@ def read(
     return image, key_frames
 
 
-def incomplete(items: Sequence[Item], seeds: int) -> str | None:
+def why_incomplete(items: Sequence[Item], seeds: int) -> str | None:
     """Return why a prompt's samples cannot be compared with each other, or None if they can. The prompt should have
     `seeds` samples, all readable and of one size."""
     for item in items:
@@ -83,7 +83,7 @@ def incomplete(items: Sequence[Item], seeds: int) -> str | None:
     return None
 
 
-def counted(
+def images_that_count(
     items: Sequence[Item], pictures: Sequence[np.ndarray], metric: ActiveMetric, folder: SampleFolder
 ) -> tuple[list[Item], list[np.ndarray]]:
     """Return the items and the pictures of those images of a prompt that count for a metric.

@@ -34,7 +34,7 @@ def artefacts_of_nearly_all(base: Sequence[np.ndarray], student: Sequence[np.nda
     in_student = find_artefacts(Samples(student_rows, [typical] * len(student_rows)))
     checks = []
     for name in _widespread(in_base, in_student):
-        description = "look like another image of their set" if name == "twin" else FAULTS[name].says
+        description = "look like another image of their set" if name == "twin" else FAULTS[name].description
         counted = f"{in_student[name].sum()} of {len(student)} checked images"
         text = f"{counted} {description} (base: {in_base[name].sum()} of {len(base)})"
         checks.append(Check(name, FAILED, text, fault=FAULTS[name]))

@@ -81,14 +81,14 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
     job.log(f"loading {folder}")
     from pdmd.train.checkpoints import last_step
     from pdmd.train.compat import first_expert_warning
-    from pdmd.train.resume import amended
+    from pdmd.train.resume import with_changes
     from pdmd.train.run import Run
 
     with closing(Run.reopen(folder, changes.get("teacher", ""))) as run:
         # 1. Take the run's settings, with the user's changes.
         job.own_trainer.check_same_as_in(run, warn_on_rank_0)
         step = last_step(run.checkpoints)
-        config = amended(folder, run.config, changes)
+        config = with_changes(folder, run.config, changes)
         is_finished = has_student(run.student) and config.generator_steps == run.config.generator_steps
         preflight.check_changes_are_used(folder, config, changes, is_finished)
         if is_finished:

@@ -233,11 +233,11 @@ def _dry_run_of_a_resumed_run(folder: Path, changes: Mapping[str, Any], gpus: in
     """Print what the run in `folder` would need with these `changes` to its settings, and how much of it is done. The
     folder is only read."""
     from pdmd.train.checkpoints import last_step
-    from pdmd.train.resume import amended
+    from pdmd.train.resume import with_changes
     from pdmd.train.run_config import read_config, teacher_pin
 
     stored_config, content = read_config(folder, teacher=changes.get("teacher", ""))
-    config = amended(folder, stored_config, changes)
+    config = with_changes(folder, stored_config, changes)
     source = find_planned(config.teacher, teacher_pin(content))
     done = stored_config.generator_steps if has_student(folder / STUDENT) else last_step(folder / CHECKPOINTS)
     total = config.generator_steps

@@ -165,7 +165,7 @@ def find_weights(options: ReproduceOptions) -> dict[str, Path]:
     paths = {}
     for name, path in features.weights.find_each(NETWORKS, options.weights, options.fetch):
         if path is None:
-            raise UserError(f"{features.weights.absence(name)}; add --fetch, or --weights {name}=FILE")
+            raise UserError(f"{features.weights.missing_reason(name)}; add --fetch, or --weights {name}=FILE")
         paths[name] = path
     return paths
 

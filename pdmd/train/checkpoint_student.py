@@ -63,7 +63,7 @@ def student_of(
 
     Raises UserError if the checkpoint is damaged or is removed meanwhile, or if the run's teacher has changed.
     """
-    checkpoint = checkpoints.named(path, warn)
+    checkpoint = checkpoints.find_checkpoint(path, warn)
     folder = Path(tempfile.mkdtemp(prefix="pdmd-"), STUDENT)
     atexit.register(shutil.rmtree, folder.parent, ignore_errors=True)
     _write_student(checkpoint, folder, device, warn, module, moved)

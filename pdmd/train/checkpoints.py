@@ -91,7 +91,7 @@ def _is_complete(checkpoint: Path) -> bool:
     return (checkpoint / SUMS).exists()
 
 
-def named(path: Path, warn: Log) -> Path:
+def find_checkpoint(path: Path, warn: Log) -> Path:
     """Return the checkpoint that the user means by `path`.
 
     That is `path` itself if it is a checkpoint. For a run or its folder of checkpoints, it is the newest checkpoint,

@@ -20,7 +20,7 @@ from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT
 from pdmd.train.checkpoints import last_step
 
 
-def amended(folder: Path, config: Config, changes: Mapping[str, Any]) -> Config:
+def with_changes(folder: Path, config: Config, changes: Mapping[str, Any]) -> Config:
     """Return the `config` of the run in `folder` with the `changes` applied. Additional updates go to the last phase.
 
     Raises UserError if a file is missing, or if the run cannot be given the new length.

@@ -31,7 +31,7 @@ def stage_name(stage: int) -> str:
     return "warm start" if stage == WARM_START else f"phase {stage + 1}"
 
 
-def share_of_start(config: Config) -> float:
+def initial_share_in_ema(config: Config) -> float:
     """Return the share that the initial weights still have in the student's EMA at the end of a stage, from 0 to 1.
 
     After n updates that share is decay ** n, so the result is that of the shortest stage. A large share means that the

@@ -15,7 +15,7 @@ import pytest
 from pdmd.benchmark.generate import generate
 from pdmd.benchmark.generating.generation import Generation
 from pdmd.benchmark.generating.shard import Shard
-from pdmd.benchmark.samples.manifest import Sample, line, read_manifest
+from pdmd.benchmark.samples.manifest import Sample, manifest_line, read_manifest
 from pdmd.benchmark.suites import get_suite, load_prompts
 from pdmd.errors import UserError
 from pdmd.media import CODEC, LOSSLESS, Codec, read_video
@@ -248,7 +248,7 @@ def test_samples_are_made_again_for_another_configuration_but_not_after_an_upgra
         earlier = {key: value for key, value in now.model.identity.items() if key != CONFIGURATION}
         identity = now.identity(*now.samples()[0], earlier)
         (sample,) = read_manifest(out / "manifest.jsonl")
-        (out / "manifest.jsonl").write_text(line(replace(sample, identity=identity)))
+        (out / "manifest.jsonl").write_text(manifest_line(replace(sample, identity=identity)))
 
     (first,) = generate(generation(), out)
     written = (out / first.file).stat().st_mtime_ns

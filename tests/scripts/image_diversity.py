@@ -85,7 +85,7 @@ def values_of(options: ReproduceOptions, setting: str, trial: Trial | None) -> V
     print(name, flush=True)
     lpips = features.load(LPIPS, options.weights, fetch=options.fetch)
     if lpips is None:
-        raise UserError(f"{features.weights.absence(LPIPS)}; add --fetch, or --weights {LPIPS}=FILE")
+        raise UserError(f"{features.weights.missing_reason(LPIPS)}; add --fetch, or --weights {LPIPS}=FILE")
     guidance, of_all_students = SETTINGS[setting]
     teacher = replace(_teacher(options.runs), guidance=guidance)
     settings = trial.settings(options) | of_all_students if trial else {}

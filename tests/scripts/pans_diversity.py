@@ -72,7 +72,7 @@ def make(options: ReproduceOptions) -> Path:
         for way, world in product(options.weights, TRUE_MEASURE):
             measured(options, [Teacher(world), *chain(*_trials(options, world).values())], way)
     elif not any(saved_results(options, world) for world in TRUE_MEASURE):
-        raise UserError(f"{features.weights.absence(LPIPS)}; add --fetch, or --weights {LPIPS}=FILE")
+        raise UserError(f"{features.weights.missing_reason(LPIPS)}; add --fetch, or --weights {LPIPS}=FILE")
     page = options.out / f"{PANS_DIVERSITY}.md"
     text = f"""# Diversity on `pans`
 

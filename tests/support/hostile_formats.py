@@ -13,7 +13,7 @@ from pdmd.benchmark.features import weights_file
 from pdmd.benchmark.judging.gate_files import read_gates
 from pdmd.benchmark.results import embeddings
 from pdmd.benchmark.results.saved import read_saved
-from pdmd.benchmark.samples.manifest import Sample, line, read_manifest
+from pdmd.benchmark.samples.manifest import Sample, manifest_line, read_manifest
 from pdmd.benchmark.samples.matching.prompts import match
 from pdmd.benchmark.samples.sample_folder import read_record
 from pdmd.benchmark.suites import get_suite
@@ -74,7 +74,7 @@ ROWS = [
     {"id": "m000", "prompt": "", "seed": 0, "file": "a.png"},
     {"id": "x", "prompt": "y", "seed": 1, "file": "b.mp4"},
 ]
-MANIFEST_LINE = line(Sample("m000", "", 0, "a.png", "ab", "cd"))
+MANIFEST_LINE = manifest_line(Sample("m000", "", 0, "a.png", "ab", "cd"))
 RECORD = {
     "suite": {"name": "motion", "version": 1, "seeds": [0], "own_noise": True},
     "model": {"name": "m", "domain": "sprites", "kind": "teacher"},

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from pdmd.benchmark.samples.manifest import NAME, Sample
-from pdmd.benchmark.samples.matching.pairing import JointTable, joint_table, own_table
+from pdmd.benchmark.samples.matching.pairing import JointTable, joint_table, table_from_names
 
 
 def samples(names: list[str]) -> list[Sample]:
-    return own_table([Sample(name, "", 0, name, why=NAME) for name in names])
+    return table_from_names([Sample(name, "", 0, name, why=NAME) for name in names])
 
 
 def paired(old: list[str], new: list[str]) -> JointTable:

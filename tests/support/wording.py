@@ -7,7 +7,7 @@ tells one cause from another, the test names the kind of message from this table
 
 So after rewording a message, change its line here. A line has only as much of the message as identifies it.
 
-Words that the product keeps in a constant, such as `FAULTS["still"].says`, are imported from there, and
+Words that the product keeps in a constant, such as `FAULTS["still"].description`, are imported from there, and
 tests/benchmark/render/test_words.py pins them.
 
 If a test asserts that a message is absent, some test has to find the same line of this table in a real message.
@@ -207,4 +207,4 @@ def says(text: str, message: str, **values: object) -> re.Match[str] | None:
 
 def count_of(artefact: str, count: int, total: int, samples: str) -> str:
     """An artefact's count by the artefact's name: "8 of 8 clips stand still" for ("still", 8, 8, "clips")."""
-    return COUNT.format(count=count, total=total, samples=samples, artefact=FAULTS[artefact].says)
+    return COUNT.format(count=count, total=total, samples=samples, artefact=FAULTS[artefact].description)

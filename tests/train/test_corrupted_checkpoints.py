@@ -8,7 +8,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from pdmd.benchmark.samples.manifest import Sample, line, read_manifest
+from pdmd.benchmark.samples.manifest import Sample, manifest_line, read_manifest
 from pdmd.benchmark.samples.sample_folder import SampleFolder
 from pdmd.config import make_config
 from pdmd.errors import UserError
@@ -82,7 +82,9 @@ def test_every_changed_byte_of_a_checkpoint_is_found_and_the_newest_whole_one_of
 
 def test_every_changed_byte_of_a_manifest_is_found(tmp_path):
     path = tmp_path / "manifest.jsonl"
-    lines = [line(Sample(f"m{i}", "a “red” circle", i, f"media/m{i}.png", "ab" * 32, "cd" * 32)) for i in range(2)]
+    lines = [
+        manifest_line(Sample(f"m{i}", "a “red” circle", i, f"media/m{i}.png", "ab" * 32, "cd" * 32)) for i in range(2)
+    ]
     content = "".join(lines).encode()
     path.write_bytes(content)
     assert [s.seed for s in read_manifest(path)] == [0, 1]

@@ -23,7 +23,7 @@ from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.train import tuner
 from pdmd.train.networks import start_weights
 from pdmd.train.preparation import prepare
-from pdmd.train.resume import amended
+from pdmd.train.resume import with_changes
 from pdmd.train.run_trainer import RunTrainer
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.simulation.card import card
@@ -118,14 +118,14 @@ def test_the_tuner_tries_no_kernel_from_the_hub(wan_folder, monkeypatch):
 def test_a_resumed_run_keeps_flash3_only_if_the_user_has_chosen_it(tmp_path, capsys):
     """The tuner of earlier releases chose it unasked, and it is code from the hub."""
     tuned = make_config(overrides=["attention=flash3", "tune=true"])
-    assert amended(tmp_path, tuned, {}).attention == "torch"
+    assert with_changes(tmp_path, tuned, {}).attention == "torch"
     assert "to keep it, add --set tune=false" in capsys.readouterr().err
-    assert amended(tmp_path, tuned, {"tune": False}).attention == "flash3"
+    assert with_changes(tmp_path, tuned, {"tune": False}).attention == "flash3"
     for chosen in (
         make_config(overrides=["attention=flash3"]),
-        amended(tmp_path, make_config(), {"attention": "flash3"}),
+        with_changes(tmp_path, make_config(), {"attention": "flash3"}),
     ):
-        assert amended(tmp_path, chosen, {}).attention == "flash3"
+        assert with_changes(tmp_path, chosen, {}).attention == "flash3"
 
 
 @pytest.mark.parametrize("kernel", ["kernels-community/flash-attn3", "flash_attention_2"])

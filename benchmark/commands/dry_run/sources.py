@@ -34,7 +34,7 @@ def find_without_weights(name: str, moved: MovedTeacher | None = None) -> ModelS
     Raises UserError if there is no such model.
     """
     if names_checkpoint(name):
-        return _checkpoint_source(checkpoints.named(Path(name), warn), moved)
+        return _checkpoint_source(checkpoints.find_checkpoint(Path(name), warn), moved)
     if FUNCTION_NAME.fullmatch(name):
         return find_sampled(name)
     source = find_planned(name)

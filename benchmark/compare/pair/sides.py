@@ -26,7 +26,7 @@ from ...features.weights import SOURCES
 from ...judge import NO_GATES
 from ...judging.align.estimators import flow_of, networks_behind, networks_to_match, weights_of
 from ...judging.align.values import first_of
-from ...judging.gate_files import Gates, check_suite, needed
+from ...judging.gate_files import Gates, check_suite, required_metrics
 from ...metrics.table import DIS, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS
 from ...results import schema
 from ...results.saved import SavedResult, is_result, locate, read_saved, saved_in
@@ -331,7 +331,7 @@ def _each_required(gates: Gates | None, saved: Mapping[Path, SavedResult]) -> li
     """
     if gates is None:
         return []
-    return [name for name in needed(gates) if not _is_in_any(name, saved)]
+    return [name for name in required_metrics(gates) if not _is_in_any(name, saved)]
 
 
 def _any_required(gates: Gates | None, saved: Mapping[Path, SavedResult]) -> list[str]:

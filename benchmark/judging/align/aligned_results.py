@@ -20,7 +20,7 @@ from typing import Any, TypeVar
 
 import numpy as np
 
-from ...artefacts.detectors import ItemRow, Samples, blank, looks, newly_static
+from ...artefacts.detectors import ItemRow, Samples, blank, newly_pure_noise, thumbnails_of
 from ...artefacts.slow_drift import moves_visibly
 from ...results.judging import JUDGING
 from ...results.saved import LEADING_COLUMNS, Key, SavedResult, key_of
@@ -120,7 +120,7 @@ class AlignedResults:
         if not base.has("look"):
             return {}
         partners = Samples(base.partners, base.rows)
-        is_ruined = newly_static(base) | (blank(base) & ~blank(partners))
+        is_ruined = newly_pure_noise(base) | (blank(base) & ~blank(partners))
         ruined = {key_of(row): row["file"] for row in compress(base.rows, is_ruined) if not is_black_image(row)}
         return ruined if 2 * len(ruined) <= len(base.rows) else {}
 
@@ -221,7 +221,7 @@ class AlignedResults:
         student = self.student_samples
         if not student.rows or not all(row.get("look") for row in (*student.rows, *student.partners)):
             return False
-        correlations = (student.looks * looks(student.partners)).sum(axis=1)
+        correlations = (student.thumbnails * thumbnails_of(student.partners)).sum(axis=1)
         return bool(np.median(correlations) < OTHER_SCENE)
 
     @cached_property
@@ -236,7 +236,7 @@ class AlignedResults:
         base = self.base_samples
         if not base.rows:
             return False
-        short_sides = np.minimum(base.own("height"), base.own("width"))
+        short_sides = np.minimum(base.column("height"), base.column("width"))
         return bool((short_sides < SMALL_FRAMES).all())
 
     @property

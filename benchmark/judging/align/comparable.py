@@ -31,7 +31,7 @@ from ...results.compat import with_corrected_digests
 from ...results.judging import is_custom
 from ...results.saved import SavedResult, check_has_samples
 from ...results.schema import HOW_TO_COMPLETE, SCHEMA_VERSION, Metric, Result, media_folder
-from ...results.stored_user_metrics import measure_again, user_metrics_of
+from ...results.stored_user_metrics import advice_to_measure_again, user_metrics_of
 from ...samples.frame_format import FrameFormat, format_of, frame_format, is_rounded_rate, nearly, same_formats
 from ...samples.matching.file_names import compact, words
 from ...samples.matching.pairing import joint_table, paired_before
@@ -209,7 +209,7 @@ def _error_message(agreement: Agreement, base: SavedResult, student: SavedResult
     if topic == "seeds":
         message += "; benchmark both models with the same --seeds"
     if topic == "metric":
-        message += f"; {measure_again(base)}"
+        message += f"; {advice_to_measure_again(base)}"
     if topic == "prompts":
         message += "; use the same --limit for both, or let pdmd bench --until-decided save samples instead"
     if topic == "judge":

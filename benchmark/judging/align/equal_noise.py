@@ -25,7 +25,7 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import digest, state
 from pdmd.media import Frames, Size, read_through
 
-from ...artefacts.detectors import ItemRow, newly_static
+from ...artefacts.detectors import ItemRow, newly_pure_noise
 from ...features.dis import VERSIONS, halved
 from ...features.estimators import FlowEstimator
 from ...results.saved import key_of
@@ -166,7 +166,13 @@ def _paired_clips(paired: PairedValues, results: AlignedResults) -> Iterator[Pai
     prompts, metric = set(paired.ids), paired.metric
     for side, partner_side in (STUDENT, BASE), (BASE, STUDENT):
         samples = results.samples[side]
-        columns = samples.rows, samples.partners, samples.own("noise"), samples.partner("noise"), newly_static(samples)
+        columns = (
+            samples.rows,
+            samples.partners,
+            samples.column("noise"),
+            samples.partner_column("noise"),
+            newly_pure_noise(samples),
+        )
         for row, partner, noise, partner_noise, is_pure_noise in zip(*columns, strict=True):
             has_flows = row["id"] in prompts and row[metric] and partner[metric]
             if not has_flows or key_of(row) in results.ruined_in_base:

@@ -27,7 +27,7 @@ import numpy as np
 from pdmd.errors import UserError
 from pdmd.io.strict import ANY
 
-from ...artefacts.detectors import ItemRow, Samples, blank, newly_static
+from ...artefacts.detectors import ItemRow, Samples, blank, newly_pure_noise
 from ...metrics.common.spec import MetricSpec
 from ...metrics.diversity.pictures_alike import nearest
 from ...metrics.diversity.prompts_alike import prompts_alike
@@ -50,10 +50,10 @@ from ...results.judging import is_custom, judging_of
 from ...results.saved import Key, SavedResult, key_of
 from ...results.stored_user_metrics import (
     NAME_THE_PROMPTS,
+    advice_to_measure_again,
+    code_difference,
     code_in,
     lacked_prompts,
-    measure_again,
-    other_code,
     spec_in,
     user_metrics_of,
 )
@@ -252,10 +252,10 @@ def why_other_code(results: AlignedResults, metric: str, unreached: bool = False
     With `unreached`, changes to code and weights that the metric never reaches count too.
     """
     code = code_in(results.student, metric)
-    difference = other_code(results.base, metric, code, unreached)
+    difference = code_difference(results.base, metric, code, unreached)
     if not difference:
         return ""
-    return f"the base was measured with {difference}; {measure_again(results.base, code)}"
+    return f"the base was measured with {difference}; {advice_to_measure_again(results.base, code)}"
 
 
 def _means_without(skipped: Set[Key], values: Mapping[Key, float]) -> dict[str, float]:
@@ -311,12 +311,12 @@ def statistic_by_prompt(results: AlignedResults, column: str) -> tuple[dict[str,
     means = []
     for samples in results.samples:
         is_counted = np.array([key_of(row) not in results.skipped_pairs for row in samples.rows], bool)
-        values = samples.own(column)[is_counted]
+        values = samples.column(column)[is_counted]
         if column == SHARPNESS:  # pure noise has no detail
-            values = np.where(newly_static(samples)[is_counted], MIN_SHARPNESS, values)
+            values = np.where(newly_pure_noise(samples)[is_counted], MIN_SHARPNESS, values)
         elif column == PICTURES_ALIKE and is_counted.any():  # a ruined image adds no diversity
-            is_ruined = newly_static(samples) | blank(samples)
-            values = np.where(is_ruined[is_counted], 1.0, nearest(samples.looks[is_counted]))
+            is_ruined = newly_pure_noise(samples) | blank(samples)
+            values = np.where(is_ruined[is_counted], 1.0, nearest(samples.thumbnails[is_counted]))
         keys = [key_of(row) for row in compress(samples.rows, is_counted)]
         by_sample = zip(keys, values.tolist(), strict=True)
         means.append(prompt_means({key: value for key, value in by_sample if value in ANY}))  # ANY excludes NaN
@@ -332,7 +332,7 @@ def _without_diversity_of_noise(paired: PairedValues, results: AlignedResults) -
         return paired
 
     def corrected(values: np.ndarray, samples: Samples, skipped: Mapping[Key, str]) -> np.ndarray:
-        noise_rows = compress(samples.rows, newly_static(samples))
+        noise_rows = compress(samples.rows, newly_pure_noise(samples))
         has_noise = np.isin(paired.ids, [row["id"] for row in noise_rows if key_of(row) not in skipped])
         return np.where(has_noise, NO_DIVERSITY[paired.metric], values)
 

@@ -198,7 +198,7 @@ def _large_change(row: tables.TableRow) -> float:
 # The notebook.
 
 
-def shown(comparison: Comparison) -> Comparison:
+def with_notebook_view(comparison: Comparison) -> Comparison:
     """Return the same comparison, able to display itself in a notebook."""
     return replace(comparison, to_html=notebook_cell)
 

@@ -167,7 +167,7 @@ def _line_of_count(check: Check, count: ArtefactCount, headline: Headline, is_br
     """
     examples = listed(count.as_judged.prompts)
     is_suspicion = check.fault is not None and check.fault.is_suspicion
-    table_says_all = check.holds_up and not count.joint and not is_suspicion
+    table_says_all = check.blocks_pass and not count.joint and not is_suspicion
     if count.brief in headline.reason or table_says_all:
         return f"{count.title}: {examples}"
     if count.notable or (count.stands_out and not is_brief):
@@ -221,7 +221,7 @@ def _junit_cases(comparison: Comparison) -> list[Check]:
             details = tables.gate_in_words(check.evidence, comparison.scales.get(check.name, ""))
         if check.would_fail:
             details = "it would fail, but the gates switch it off"
-        if check.holds_up:
+        if check.blocks_pass:
             details = f"{details}; overall {headline}" if details else f"overall {headline}"
         if check.status != FAILED:
             text += f": {check.status}"

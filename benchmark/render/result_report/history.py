@@ -98,7 +98,7 @@ class Point:
         return old.estimator == new.estimator and has_same_format and smaller_count >= MIN_PROMPT_SHARE * larger_count
 
 
-def summary(replaced: Result) -> list[dict[str, Any]]:
+def stored_metrics_of(replaced: Result) -> list[dict[str, Any]]:
     """Return the metrics of a baseline that is being replaced, in the short form in which its successor stores them."""
     rows = []
     for metric in replaced.metrics:

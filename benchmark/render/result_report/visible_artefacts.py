@@ -214,6 +214,6 @@ def _unpaired_counts(saved: SavedResult) -> dict[str, ModelCount]:
         affected = list(compress(rows, has_artefact))
         prompts = [row["id"] for row in affected]
         files = [row["file"] for row in affected]
-        description = FAULTS[name].says
+        description = FAULTS[name].description
         counts[description] = ModelCount(name, len(affected), len(saved.items), prompts, files)
     return counts

@@ -68,7 +68,7 @@ def _rank(check: Check, suite: str) -> tuple[int, int]:
 
 def open_checks(comparison: Comparison) -> list[Check]:
     """Return the failed and undecided checks that keep the comparison from passing."""
-    return [check for check in comparison.checks if check.holds_up and not check.is_repeat]
+    return [check for check in comparison.checks if check.blocks_pass and not check.is_repeat]
 
 
 def leading_count(comparison: Comparison) -> tuple[Check, ArtefactCount] | None:

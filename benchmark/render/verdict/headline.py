@@ -106,7 +106,9 @@ def with_summary(comparison: Comparison) -> Comparison:
     caveats = [remark.text for remark in headline.remarks if remark.is_tone or not remark.is_shown_below]
     answers = []
     for answer in words.answers(comparison):
-        is_slight = isinstance(answer.evidence, ArtefactCount) and not (answer.holds_up or answer.evidence.stands_out)
+        is_slight = isinstance(answer.evidence, ArtefactCount) and not (
+            answer.blocks_pass or answer.evidence.stands_out
+        )
         if not (answer.is_repeat or is_slight):
             answers.append(words.line_of(answer))
     first_line = headline.in_full(comparison)
@@ -262,13 +264,13 @@ def _undecided_with_count(
     """
     seen = count.brief + since_words(check) + _missing_clause(comparison, "and")
     remarks = [remark for remark in _remarks(comparison) if remark.text != count.brief]
-    if not check.holds_up and estimates and estimates[0].concern >= Concern.POSSIBLE:
+    if not check.blocks_pass and estimates and estimates[0].concern >= Concern.POSSIBLE:
         worst = estimates[0]
         loss = f"{worst.words}; too few {comparison.units}"
         reason = _fullest(f": {seen}, and {loss}", f": {seen}; {loss}")
         if _fits(reason):
             return Headline(UNDECIDED, reason, [*remarks, *_also_undecided(estimates[1:], in_headline=[worst])])
-    if check.holds_up and check.fault and check.fault.advice:  # more prompts would not decide such a count
+    if check.blocks_pass and check.fault and check.fault.advice:  # more prompts would not decide such a count
         endings = [f"; look at the {comparison.results.what}"]
     else:
         prompt_count = max((change.n for change in comparison.changes), default=0)

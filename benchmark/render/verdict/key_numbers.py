@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 
 from ...judging.checks import PASSED
-from ...judging.comparison import Change, Comparison, Judged
+from ...judging.comparison import Change, ChangeRow, Comparison
 from ...judging.gates import AT_EQUAL_CONTRAST, TYPICAL, Outcome
 from ...judging.paired_tests import Ratio
 from ...metrics.table import DIS, PICTURES_ALIKE, SHARPNESS, SIMILARITY, TABLE_NOUNS, TOPICS, title
@@ -172,7 +172,7 @@ def _about_difference(change: Change, suffix: str, concern: Concern) -> tuple[st
     return f"its {name} {judgement} ({signed}{suffix})", neutral_text
 
 
-def _contrast_behind(change: Change, outcome: Outcome, comparison: Comparison) -> Judged | None:
+def _contrast_behind(change: Change, outcome: Outcome, comparison: Comparison) -> ChangeRow | None:
     """Return the change of contrast if it explains a loss of sharpness, and None otherwise.
 
     Less contrast can cause a loss in the plain row. More contrast can hide a loss from the plain row, so that the loss

@@ -19,7 +19,7 @@ from dataclasses import dataclass, replace
 
 from ...judging.artefact_counts import ArtefactCount
 from ...judging.checks import NOT_MEASURED, UNDECIDED, word
-from ...judging.comparison import Change, Comparison, Judged, ResultOrigin, as_change
+from ...judging.comparison import Change, ChangeRow, Comparison, ResultOrigin, as_change
 from ...judging.gate_files import NON_INFERIOR
 from ...judging.gates import AT_EQUAL_CONTRAST, MEAN, TYPICAL, Outcome
 from ...judging.paired_tests import MIN_PROMPTS, Ratio
@@ -122,7 +122,7 @@ def has_row(change: Change) -> bool:
     return change.n > 0 and not change.problem
 
 
-def _rows_to_show(change: Change, outcome: Outcome | None) -> list[Judged]:
+def _rows_to_show(change: Change, outcome: Outcome | None) -> list[ChangeRow]:
     """Return the rows of a metric that the table shows, with the plain row first.
 
     Both rows of flow are always of interest. Sharpness shows both rows only if the contrast matters for its loss.
@@ -135,7 +135,7 @@ def _rows_to_show(change: Change, outcome: Outcome | None) -> list[Judged]:
     return [leading]
 
 
-def _table_row(change: Change, row: Judged, outcome: Outcome | None) -> TableRow:
+def _table_row(change: Change, row: ChangeRow, outcome: Outcome | None) -> TableRow:
     """Return the table's row for one `row` of a metric's change. `outcome` is None if the metric has no gate."""
     name = title(change.metric)
     if row.name:
@@ -156,7 +156,7 @@ def _table_row(change: Change, row: Judged, outcome: Outcome | None) -> TableRow
     return replace(ungated, allowed=allowed, status=status, counts=outcome.counts)
 
 
-def _tone_row(tone: Judged) -> TableRow:
+def _tone_row(tone: ChangeRow) -> TableRow:
     """Return the row for a change of tone, rounded to a tenth of a percent."""
     change, interval = round(tone.change, TONE_DECIMALS), tone.interval
     if interval:
@@ -172,7 +172,7 @@ def check_rows(comparison: Comparison) -> list[CheckRow]:
     """
     in_table = {change.metric for change in comparison.changes if has_row(change)}
     rows = []
-    open_checks = [check for check in comparison.checks if check.holds_up and not check.is_repeat]
+    open_checks = [check for check in comparison.checks if check.blocks_pass and not check.is_repeat]
     for check in each_count_once(open_checks):
         if isinstance(check.evidence, ArtefactCount):
             count = check.evidence.as_judged

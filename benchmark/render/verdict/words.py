@@ -22,7 +22,7 @@ from ...features.weights import SOURCES, can_run, fetch_command
 from ...judging.artefact_counts import ArtefactCount
 from ...judging.caveats import why_one_sided
 from ...judging.checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED, Check
-from ...judging.comparison import Change, Comparison, Judged, as_change
+from ...judging.comparison import Change, ChangeRow, Comparison, as_change
 from ...judging.gates import AT_EQUAL_CONTRAST, TYPICAL, Outcome
 from ...judging.paired_tests import Ratio, Share
 from ...metrics.table import DIS, MISSING_REASON_FROM, PROMPT_FIDELITY_METRICS, compares_seeds, spec, title
@@ -318,12 +318,12 @@ def tone_changes(comparison: Comparison) -> list[str]:
     return changes
 
 
-def is_clear(row: Judged) -> bool:
+def is_clear(row: ChangeRow) -> bool:
     """Return whether a row has an interval that excludes 0."""
     return row.interval is not None and (row.interval.low > 0 or row.interval.high < 0)
 
 
-def tone_words(tone: Judged) -> str:
+def tone_words(tone: ChangeRow) -> str:
     return f"{amount(abs(tone.change), Ratio.name, DIGITS)} {'more' if tone.change > 0 else 'less'} {tone.name}"
 
 

@@ -1,6 +1,6 @@
 """Builds the table of samples, which says which file belongs to which prompt and seed. A result keeps it in items.csv.
 
-`own_table` builds the table for one folder whose prompts are unknown, from the file names alone. `joint_table` pairs
+`table_from_names` builds the table for one folder whose prompts are unknown, from the file names alone. `joint_table` pairs
 the samples of the two sides of a comparison, the base and the student, and gives partners the same id. For example, it
 pairs the base's a_red_fox-0.png with the student's "A red fox_seed0.png".
 
@@ -103,7 +103,7 @@ class JointTable:
         return count
 
 
-def own_table(samples: Sequence[Sample], max_samples: int = 1, others: Sequence[str] = ()) -> list[Sample]:
+def table_from_names(samples: Sequence[Sample], max_samples: int = 1, others: Sequence[str] = ()) -> list[Sample]:
     """Return the samples of one folder, in the same order, with the ids and seeds that their file names give them.
 
     Samples whose prompt is known stay as they are. A folder of up to `max_samples` files whose names differ only in

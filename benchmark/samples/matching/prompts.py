@@ -31,13 +31,13 @@ from pdmd.io.files import readable_name
 from pdmd.prompt_files.prompt_set import Prompt, PromptSet, first_frames_record, prompts_record
 
 from ...suites import NO_PROMPTS, Suite, load_prompts
-from ..manifest import NAME, NO_SEED, Sample, grouped, is_foreign, read_manifest, relative
+from ..manifest import NAME, NO_SEED, Sample, grouped, is_foreign, read_manifest, with_relative_paths
 from ..not_samples import sample_files
 from ..sample_folder import SampleFolder, read_record
 from .file_names import listed, names_of
 from .name_pattern import NamePattern, ambiguity_warning, samples_by_pattern
 from .named_prompts import named_after, prompts_by_line, prompts_named, states_ids
-from .pairing import own_table
+from .pairing import table_from_names
 
 LAST_NUMBER = re.compile(r"\d+(?=\D*$)")
 
@@ -155,7 +155,7 @@ def _match_folder(
             _check_record(folder, record, suite, file, domain)
             return _match_record(rows, record, limit)
         fallback_domain = (domain or "open").replace(NO_PROMPTS, "open")
-        return _match_rows(relative(folder, rows), prompt_sets, limit, fallback_domain)
+        return _match_rows(with_relative_paths(folder, rows), prompt_sets, limit, fallback_domain)
 
     # Way 3: the user's pattern
     media = sample_files(folder, images=suite.frames == 1, others=others)
@@ -177,7 +177,7 @@ def _match_folder(
 
     # Way 5: no prompts
     samples = [Sample(str(path), "", 0, str(path), why=NAME) for path in media.files]
-    samples = own_table(samples, max_samples=len(suite.seeds) if alone else 1, others=other_files)
+    samples = table_from_names(samples, max_samples=len(suite.seeds) if alone else 1, others=other_files)
     return Match(samples, NO_PROMPTS, "no prompts: each file is an item of its own", left_out=media.left_out)
 
 

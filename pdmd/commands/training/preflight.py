@@ -204,9 +204,9 @@ def _warn_of_distilled_teacher(config: Config, source: ModelSource) -> None:
 
 def _warn_of_slow_ema(config: Config) -> None:
     """Warn if the run is so short that the initial weights would still make up much of the exported EMA."""
-    from pdmd.train.schedule import share_of_start
+    from pdmd.train.schedule import initial_share_in_ema
 
-    share = share_of_start(config)
+    share = initial_share_in_ema(config)
     if share > MAX_TEACHER_IN_EMA:
         initial = "those of start_from" if config.start_from else "the teacher's"
         warn_on_rank_0(

@@ -105,7 +105,9 @@ def test_the_copies_are_paired_by_their_manifest() -> None:
         for position, number in enumerate(numbers):
             file = Path(folder, f"{position}.mkv")
             write_video(file, np.ascontiguousarray(film(number)[::step]), 16 // step)
-            lines.append(manifest.line(manifest.Sample(f"scene-{number}", NAMES[number], 0, file.name, sha256(file))))
+            lines.append(
+                manifest.manifest_line(manifest.Sample(f"scene-{number}", NAMES[number], 0, file.name, sha256(file)))
+            )
         Path(folder, "manifest.jsonl").write_text("".join(lines))
     base_rows, _ = follow(refusal()).results.rows
     assert {row["file"]: row["id"] for row in base_rows.values()} == {f"{n}.mp4": f"scene-{n}" for n in range(3)}

@@ -223,8 +223,8 @@ def test_a_prompt_that_is_all_black_in_the_base_is_not_judged() -> None:
 def test_no_line_below_the_headline_repeats_it() -> None:
     images("base", 0.3)
     findings = ComparisonReporter(compare()).findings(Medium.TERMINAL)
-    assert FAULTS["bright"].says in findings.headline
-    assert not any(FAULTS["bright"].says in line for line in findings.answers)
+    assert FAULTS["bright"].description in findings.headline
+    assert not any(FAULTS["bright"].description in line for line in findings.answers)
 
 
 def test_too_bright_fails_like_too_dark_except_under_a_user_s_gates() -> None:

@@ -77,7 +77,7 @@ def test_a_new_count_takes_one_function_and_one_row(cli, capsys, monkeypatch) ->
     """As docs/extend.md describes it."""
 
     def murky(samples: Samples) -> np.ndarray:
-        return samples.own("light") < 40
+        return samples.column("light") < 40
 
     monkeypatch.setitem(FAULTS, "murky", Fault("murky", "are almost black", UNFINISHED, Detector(murky)))
     sides = folder("base", images=True), folder("student", lambda x: x / 8, images=True)
@@ -104,8 +104,8 @@ def test_people_read_a_fault_once_and_programs_get_both_counts() -> None:
     comparison = compared(blurred)
     reporter = ComparisonReporter(comparison)
     for text in str(comparison), reporter.markdown(), reporter.page():
-        assert FAULTS["soft"].says in text
-        assert FAULTS["damaged"].says not in text
+        assert FAULTS["soft"].description in text
+        assert FAULTS["damaged"].description not in text
     assert {"soft", "damaged"} <= {line.partition(":")[0] for line in reporter.record()["failures"]}
 
 

@@ -83,7 +83,7 @@ def test_a_counted_artefact_opens_the_page_and_gets_its_diagnosis() -> None:
     garish = next(count.prompts for count in comparison.faults if count.name == "garish")
     assert comparison.verdict == "undecided"
     assert list(opening_evidence(comparison)) == [garish[0]]
-    assert FAULTS["garish"].says in opening_evidence(comparison)[garish[0]]
+    assert FAULTS["garish"].description in opening_evidence(comparison)[garish[0]]
     advice = next_step(comparison)
     look, to_decide = says(advice, wording.LOOK_AT, prompt=garish[0]), says(advice, wording.MORE_PROMPTS)
     assert look.start() < advice.index(BURNT) < to_decide.start()
@@ -185,4 +185,4 @@ def test_a_world_that_reads_its_prompts_shows_no_count_of_similar_prompts() -> N
     results = {"base": read_saved(base), "student": read_saved(student)}
     verdicts = judge_all(results)
     assert any(count.name == "twin" and count.base for count in verdicts["student"].comparison.faults)
-    assert FAULTS["twin"].says not in overview_of(results, verdicts).artefacts.artefacts
+    assert FAULTS["twin"].description not in overview_of(results, verdicts).artefacts.artefacts

@@ -38,7 +38,7 @@ from tests.support.result_folders import flow, write
 from tests.support.wording import count_of, says
 
 CLIPS = 8
-STILL, BLANK = FAULTS["still"].says, FAULTS["blank"].says
+STILL, BLANK = FAULTS["still"].description, FAULTS["blank"].description
 RUINED_CLIP = wording.RUINED_SAMPLES.format(samples="Clips", model="ruined", artefact=BLANK, files="clip7.mp4")
 RED = re.compile(r"\x1b\[(?:1;)?31m")
 

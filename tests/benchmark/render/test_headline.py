@@ -177,7 +177,7 @@ def test_the_comment_keeps_the_gate_s_name_where_jobs_find_it(tmp_path) -> None:
 
 
 def test_every_count_has_a_plain_title() -> None:
-    assert set(TITLES) == {name for name, fault in FAULTS.items() if fault.says}
+    assert set(TITLES) == {name for name, fault in FAULTS.items() if fault.description}
 
 
 def test_labels_of_an_axis_do_not_touch() -> None:

@@ -266,7 +266,7 @@ def test_several_results_share_a_table_and_a_page(images, tmp_path, cli) -> None
     assert sum(tag == "img" for tag, _ in below_the_opening(found)) == 2 * 3 * 8
     prose = " ".join(found.text.split())
     headline = "two FAILED: " + count_of("blank", 24, 24, "images")
-    blank = {"samples": "Images", "model": "two", "artefact": FAULTS["blank"].says, "files": "media/d00-0.png"}
+    blank = {"samples": "Images", "model": "two", "artefact": FAULTS["blank"].description, "files": "media/d00-0.png"}
     assert prose.index(headline) < prose.rindex(wording.RUINED_SAMPLES.format(**blank))
     assert "0.708" not in found.text  # the paper's numbers say nothing about the built-in world
     checked(images / "report.html")

@@ -164,7 +164,7 @@ def test_heavy_blur_is_not_called_another_scene() -> None:
 
     comparison = compared(folder("base", count=6, images=True), folder("student", blurred, 6, images=True))
     headline = str(headline_of(comparison))
-    assert FAULTS["soft"].says in headline or "sharpness" in headline
+    assert FAULTS["soft"].description in headline or "sharpness" in headline
     assert not says(str(comparison), wording.ANOTHER_SCENE)
 
     other_scenes = folder("one", count=1, images=True), folder("other", count=1, images=True, first=4)

@@ -13,7 +13,7 @@ from PIL import Image
 
 from pdmd.benchmark.compare.pair.sides import suite_of
 from pdmd.benchmark.samples.folder_files import media_files
-from pdmd.benchmark.samples.manifest import Sample, relative
+from pdmd.benchmark.samples.manifest import Sample, with_relative_paths
 from pdmd.benchmark.suites import get_suite
 from pdmd.errors import UserError
 from pdmd.media import frame_files, path_inside, read_through, read_video, write_png, write_video
@@ -98,13 +98,13 @@ def test_a_manifest_may_name_its_files_from_elsewhere(file, tmp_path) -> None:
     touch(tmp_path / "new", "out/1.mp4", "out/2.mp4")
     folder = tmp_path / "new"
     rows = [Sample(str(i), "", 0, file.format(folder=folder, n=i)) for i in (1, 2)]
-    assert [row.file for row in relative(folder, rows)] == ["out/1.mp4", "out/2.mp4"]
+    assert [row.file for row in with_relative_paths(folder, rows)] == ["out/1.mp4", "out/2.mp4"]
 
 
 def test_files_elsewhere_are_no_files_of_the_folder(tmp_path) -> None:
     touch(tmp_path, "base/1.mp4", "student/1.mp4")
     rows = [Sample("1", "", 0, str(tmp_path / "base/1.mp4"))]
-    assert relative(tmp_path / "student", rows) == rows
+    assert with_relative_paths(tmp_path / "student", rows) == rows
 
 
 def test_animated_images_are_clips(tmp_path) -> None:
