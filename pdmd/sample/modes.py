@@ -62,11 +62,11 @@ def plot_samples(model: Model, path: Path) -> Modes:
     mixture, x = mixture_samples(model)
     modes = mixture.measure(x)
     figure = Figure(figsize=(7, 9), dpi=100, layout="constrained")
-    axis = _panel(figure.subplots(), model.name, modes)
-    true = mixture.sample(DOTS, torch.Generator().manual_seed(0))
-    for points, size, colour in ((true, 25, GREY), (x[:DOTS], 6, BLUE)):
+    axis = _set_up_panel(figure.subplots(), model.name, modes)
+    true_samples = mixture.sample(DOTS, torch.Generator().manual_seed(0))
+    for points, size, colour in ((true_samples, 25, GREY), (x[:DOTS], 6, BLUE)):
         axis.scatter(points[:, 0], points[:, -1], size, colour, linewidths=0)
-    _save(figure, path, "Samples", {"teacher": (GREY, GREY), model.name: (BLUE, BLUE)})
+    _save_with_legend(figure, path, "Samples", {"teacher": (GREY, GREY), model.name: (BLUE, BLUE)})
     return modes
 
 
@@ -75,17 +75,18 @@ def plot_mode_weights(measured: Sequence[tuple[str, Modes]], path: Path) -> None
     figure = Figure(figsize=(5 * len(measured), 6.8), dpi=100, layout="constrained")
     x, y = np.array(lattice()).T
     true_weights = np.array(WEIGHTS) / sum(WEIGHTS)
-    for axis, (name, modes) in zip(figure.subplots(1, len(measured), squeeze=False)[0], measured, strict=True):
+    axes = figure.subplots(1, len(measured), squeeze=False)[0]
+    for axis, (name, modes) in zip(axes, measured, strict=True):
         share = np.array(modes.shares)
-        wrong = np.abs(np.log(np.maximum(share, 1e-9) / true_weights)) > np.log(WRONG)
-        _panel(axis, name, modes)
-        axis.scatter(x, y, AREA * share, np.where(wrong, RED, BLUE), linewidths=0)
+        is_far_off = np.abs(np.log(np.maximum(share, 1e-9) / true_weights)) > np.log(WRONG)
+        _set_up_panel(axis, name, modes)
+        axis.scatter(x, y, AREA * share, np.where(is_far_off, RED, BLUE), linewidths=0)
         axis.scatter(x, y, AREA * true_weights, "none", edgecolors="black", linewidths=2)
     dots = {"teacher": ("none", "black"), "student": (BLUE, BLUE), "student, far off": (RED, RED)}
-    _save(figure, path, "How many samples each group has", dots)
+    _save_with_legend(figure, path, "How many samples each group has", dots)
 
 
-def _panel(axis: Axes, name: str, modes: Modes) -> Axes:
+def _set_up_panel(axis: Axes, name: str, modes: Modes) -> Axes:
     axis.set(xlim=(-1.8, 1.8), ylim=(-1.8, 1.8), xticks=[], yticks=[], aspect="equal")
     axis.spines[:].set_color(GREY)
     axis.set_title(name, fontsize=24)
@@ -93,7 +94,7 @@ def _panel(axis: Axes, name: str, modes: Modes) -> Axes:
     return axis
 
 
-def _save(figure: Figure, path: Path, title: str, colours: Mapping[str, tuple[str, str]]) -> None:
+def _save_with_legend(figure: Figure, path: Path, title: str, colours: Mapping[str, tuple[str, str]]) -> None:
     """Write a picture with a legend of dots; `colours` has each dot's fill and edge."""
     dots = [Line2D([], [], ls="", marker="o", ms=14, mfc=fill, mec=edge, mew=2) for fill, edge in colours.values()]
     text = dict(title=title, fontsize=20, title_fontsize=20, handletextpad=0.1)
@@ -113,7 +114,8 @@ def next_commands(run: Path, method: str, recipe: Path | None) -> list[str]:
     """The commands that compare a finished run with SGTS, or a run of SGTS with Phased DMD. The other run is trained
     first with the same recipe, unless it exists."""
     other_method = "phased" if method == "sgts" else "sgts"
-    other_run, recipe_option = run.parent / other_method, f" --recipe {quote(str(recipe))}" if recipe else ""
+    other_run = run.parent / other_method
+    recipe_option = f" --recipe {quote(str(recipe))}" if recipe else ""
     train = f"pdmd train --teacher mixture --method {other_method}{recipe_option} --out {quote(str(other_run))}"
     bench = f"pdmd bench --model {quote(str(run))} --model {quote(str(other_run))}"
     return [bench] if has_student(other_run / STUDENT) else [train, bench]

@@ -20,10 +20,12 @@ Some settings interact:
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Any
 
 from pdmd.errors import OptionError, UserError, warn
 from pdmd.teachers.interface import PIPELINE
+from pdmd.teachers.sources.model_files import StudentFile
 from pdmd.teachers.sources.model_source import SIZE_KEYS, ModelSource
 from pdmd.teachers.sources.public_students import FASTWAN, PublicStudent, needs_few_steps, recognised
 from pdmd.teachers.sources.sampling import (
@@ -51,60 +53,121 @@ IN_CALL = {"steps": ("num_inference_steps", *LEVELS), "guidance": ("guidance_sca
 FEW_STEPS = 8
 
 
+@dataclass(frozen=True)
+class _Gathered:
+    """What all the sources state about a pipeline.
+
+    overrides  the keys of the user's pdmd.json that training follows too, completed by a public student's settings
+    settings   the keys of the model's pdmd.json, with the `overrides` on top
+    options    what beats the `settings`: the options, and the keys that only sampling follows, such as `scheduler`
+    layers     what each source states, with the strongest source last
+    headers    the headers of those LoRA files that pdmd wrote
+    public     the public student that the model or its LoRA is; None if it is not a known public student
+    """
+
+    overrides: Values
+    settings: Values
+    options: Values
+    layers: Sequence[Layer]
+    headers: Sequence[Header]
+    public: PublicStudent | None
+
+
 def resolve(source: ModelSource, downloads: bool = True) -> SamplingRecord:
     """How a model is sampled with its options. It loads no weights, but `downloads` LoRAs to read their headers. Raises
     UserError if the settings do not fit."""
     _check_options(source)
-    options, overrides = source.options, dict(source.overrides)
     if source.student and not source.teacher_of:
-        size = Layer(Origin.OWN_FILE, source.settings).only(*SIZE_KEYS)
-        layers = [size, _as_trained(source.student.grid, Origin.TRAINING), *source.layers]
-        return _record(merged(layers), layers, options, overrides)
-    if source.kind != PIPELINE:
-        return _record(options | {"scheduler": EULER}, source.layers, options, overrides)
+        return _resolve_student(source, source.student)
+    if source.kind == PIPELINE:
+        return _resolve_pipeline(source, downloads)
+    # Any other teacher, such as a user's module, is sampled with pdmd's Euler steps.
+    options = source.options
+    return _record(options | {"scheduler": EULER}, source.layers, options, dict(source.overrides))
 
+
+def _resolve_student(source: ModelSource, student: StudentFile) -> SamplingRecord:
+    """Return the record of a pdmd student. It is sampled as it was trained, and only its size can be changed."""
+    size = Layer(Origin.OWN_FILE, source.settings).only(*SIZE_KEYS)
+    layers = [size, _as_trained(student.grid, Origin.TRAINING), *source.layers]
+    return _record(merged(layers), layers, source.options, dict(source.overrides))
+
+
+def _resolve_pipeline(source: ModelSource, downloads: bool) -> SamplingRecord:
+    """Return the record of a diffusers pipeline, with or without LoRAs."""
     from pdmd.sample.foreign import choice  # loads diffusers
 
-    model = source.alias_of or source
-    layers = [Layer(Origin.OWN_FILE, model.settings)]
-    if model.student and model.student.lora:
-        trained = _as_trained(model.student.grid, Origin.TRAINING).only("steps", "guidance")
-        layers = [Layer(Origin.TRAINING, {**model.pipeline.settings, **trained.values})]
-    own_settings = merged(layers)
-    if _has_levels_in_users_file(source):
-        own_settings = _without_steps(own_settings)
+    gathered = _gather(source, downloads)
+    options, layers, public = gathered.options, gathered.layers, gathered.public
 
-    # A LoRA's header and a public student's name fill in what the user has not stated. Training follows neither.
-    headers = [] if source.teacher_of else _headers(source.loras, downloads)
-    if headers:
-        layers.append(_as_trained(headers[0].grid, "the LoRA's header"))
-        options = _with_header(source, headers, layers[-1])
-        layers.append(Layer("in the order of the LoRAs' headers", options).only("lora_strength"))
-    public = None if source.teacher_of or "grid" in options else _public_student(source, options)
-    if public:
-        layers[1:1] = public.layers  # below the header
-        overrides, options = _with_official_defaults(source, options, merged(public.layers))
-    settings = own_settings | overrides
-    layers += [Layer(Origin.TRAINING if source.teacher_of else Origin.YOUR_FILE, source.overrides), *source.layers]
-
-    if settings.get("call") and "timesteps" in _typed_options(source):
-        settings["call"] = {name: value for name, value in settings["call"].items() if name not in LEVELS}
-
-    # The sampler and the meaning of the arguments in `call` depend on the pipeline.
-    kind, values = choice.class_of(source, public), settings | options
+    # Choose between pdmd's Euler steps and the pipeline's own loop.
+    pipeline_type = choice.class_of(source, public)
+    values = gathered.settings | options
     sampler = choice.sampler_of(source, values, public)
-    if kind and not source.teacher_of:
-        choice.explain_guidance(source.name, kind, values)
-    if kind and not model.student:
+    if pipeline_type and not source.teacher_of:
+        choice.explain_guidance(source.name, pipeline_type, values)
+
+    # Turn arguments in `call`, such as num_inference_steps, into settings. Their meaning depends on the pipeline.
+    model = source.alias_of or source
+    if pipeline_type and not model.student:
         predicts_noise = source.pipeline.predicts_noise
-        values = choice.unpacked(kind, settings, options, predicts_noise)
-        layers = [choice.unpacked_layer(kind, layer, predicts_noise) for layer in layers]
-    record = _record({**values, **sampler.values, "pipeline_class": kind}, [sampler, *layers], options, overrides)
+        values = choice.unpack_settings(pipeline_type, gathered.settings, options, predicts_noise)
+        layers = [choice.unpack_layer(pipeline_type, layer, predicts_noise) for layer in layers]
+
+    values = {**values, **sampler.values, "pipeline_class": pipeline_type}
+    record = _record(values, [sampler, *layers], options, gathered.overrides)
+
     if "shift" in options:
         _check_shift(source, record, public)
-    if source.loras and not (public or headers or source.teacher_of or source.is_distilled):
+    if source.loras and not (public or gathered.headers or source.teacher_of or source.is_distilled):
         _warn_of_base_schedule(source, record)
     return record
+
+
+def _gather(source: ModelSource, downloads: bool) -> _Gathered:
+    """Collect what the model, its LoRAs, the user's pdmd.json and the options state about a pipeline."""
+    options = source.options
+    overrides = dict(source.overrides)
+
+    model_layer = _model_layer(source.alias_of or source)
+    model_settings = merged([model_layer])
+    if _has_levels_in_users_file(source):
+        model_settings = _without_steps(model_settings)
+
+    # A LoRA's header fills in what the user has not stated. Training ignores headers, so a student's teacher does too.
+    headers = [] if source.teacher_of else _read_headers(source.loras, downloads)
+    header_layers = []
+    if headers:
+        trained = _as_trained(headers[0].grid, "the LoRA's header")
+        options = _with_header(source, headers, trained)
+        header_layers = [trained, Layer("in the order of the LoRAs' headers", options).only("lora_strength")]
+
+    # The same goes for a public student's official settings, unless a header has already fixed the noise levels.
+    public = None
+    if not source.teacher_of and "grid" not in options:
+        public = _public_student(source, options)
+    public_layers = public.layers if public else []
+    if public:
+        overrides, options = _with_official_defaults(source, options, merged(public_layers))
+
+    settings = model_settings | overrides
+    if settings.get("call") and "timesteps" in _typed_options(source):  # --timesteps replaces the levels in `call`
+        settings["call"] = {name: value for name, value in settings["call"].items() if name not in LEVELS}
+
+    overrides_layer = Layer(Origin.TRAINING if source.teacher_of else Origin.YOUR_FILE, source.overrides)
+    layers = [model_layer, *public_layers, *header_layers, overrides_layer, *source.layers]
+    return _Gathered(overrides, settings, options, layers, headers, public)
+
+
+def _model_layer(model: ModelSource) -> Layer:
+    """Return the settings that a model brings along, which are usually those of its pdmd.json.
+
+    A pdmd student that is a LoRA brings the settings of its base, with the steps and the guidance of its training.
+    """
+    if not (model.student and model.student.lora):
+        return Layer(Origin.OWN_FILE, model.settings)
+    trained = _as_trained(model.student.grid, Origin.TRAINING).only("steps", "guidance")
+    return Layer(Origin.TRAINING, {**model.pipeline.settings, **trained.values})
 
 
 def _record(values: Values, layers: Sequence[Layer], options: Values, overrides: Values) -> SamplingRecord:
@@ -112,22 +175,24 @@ def _record(values: Values, layers: Sequence[Layer], options: Values, overrides:
     if isinstance(scheduler, str):
         values.setdefault("sampler", scheduler)
         scheduler = None if scheduler == EULER else {"_class_name": scheduler}
-    values |= {key: values.get(key) or None for key in ("steps", "timesteps")}  # 0 and [] stand for the default
+    for key in "steps", "timesteps":
+        values[key] = values.get(key) or None  # 0 and [] stand for the default
     stated: list[Setting] = []
     for layer in layers:
         stated += settings_in(layer)
     return SamplingRecord(**values, scheduler=scheduler, stated=stated, overrides=overrides, option_names=set(options))
 
 
-def _headers(loras: Sequence[str], downloads: bool) -> list[Header]:
+def _read_headers(loras: Sequence[str], downloads: bool) -> list[Header]:
     """The headers of those LoRAs that are pdmd's students. Without `downloads`, none unless all files are here."""
     headers = []
     for name in loras:
         file = lora_file(name) if downloads else local_lora_file(name)
         if file is None:
             return []
-        headers.append(read_header(file))
-    return list(filter(None, headers))
+        if header := read_header(file):
+            headers.append(header)
+    return headers
 
 
 def _typed_options(source: ModelSource) -> Values:
@@ -151,16 +216,16 @@ def _without_steps(settings: Values) -> Values:
 
 def _check_options(source: ModelSource) -> None:
     name, options = source.name, source.options
-    of_pipelines = " or ".join(key for key in ("shift", *SAMPLING_KEYS) if key in options)
+    pipeline_options = " or ".join(key for key in ("shift", *SAMPLING_KEYS) if key in options)
     is_student = source.student and not source.teacher_of
     if options.get("steps", 1) < 1:
         raise OptionError(f"{options['steps']} steps: sampling takes at least one")
-    if is_student and of_pipelines:
-        raise OptionError(f"{name} is a student, which takes no {of_pipelines}")
+    if is_student and pipeline_options:
+        raise OptionError(f"{name} is a student, which takes no {pipeline_options}")
     if is_student and options.keys() - SIZE_KEYS:
         raise OptionError(f"{name} is a student: its steps are fixed, and it takes no guidance or negative prompt")
-    if source.kind != PIPELINE and of_pipelines:
-        raise OptionError(f"{name} is not a pipeline, and takes no {of_pipelines}")
+    if source.kind != PIPELINE and pipeline_options:
+        raise OptionError(f"{name} is not a pipeline, and takes no {pipeline_options}")
     if "lora_strength" in options and not source.loras:
         raise OptionError(f"{name} has a LoRA strength, but no LoRA; name one, or leave out the strength")
     if isinstance(options.get("scheduler"), dict) and not isinstance(options["scheduler"].get("_class_name"), str):
@@ -179,17 +244,21 @@ def _warn_of_base_schedule(source: ModelSource, record: SamplingRecord) -> None:
     """Warn if an unknown LoRA seems to be made for few steps, and nobody has said at which timesteps."""
     is_unguided = record.guidance is not None and not guides(record.guidance)
     takes_few_steps = is_unguided and record.steps is not None and record.steps <= FEW_STEPS
-    named_so = list(filter(needs_few_steps, source.loras))
-    if not (named_so or takes_few_steps) or record.steps == 1 or record.timesteps or record.sigmas:
+    few_step_names = [name for name in source.loras if needs_few_steps(name)]
+    if not (few_step_names or takes_few_steps):
         return
+    if record.steps == 1 or record.timesteps or record.sigmas:
+        return
+
     if source.pipeline.predicts_noise:
-        is_stated, advice = bool(record.scheduler), "--scheduler or --timesteps"
+        states_spacing = bool(record.scheduler)
+        advice = "--scheduler or --timesteps"
     else:
-        in_scheduler = (record.scheduler or {}).keys() & SHIFT_OPTIONS
-        is_stated = "shift" in source.options or _states(source, "shift") or bool(in_scheduler)
+        shift_in_scheduler = (record.scheduler or {}).keys() & SHIFT_OPTIONS
+        states_spacing = "shift" in source.options or _user_states(source, "shift") or bool(shift_in_scheduler)
         advice = "--shift or --timesteps"
-    if not is_stated:
-        lora = short_name((named_so or source.loras)[0])
+    if not states_spacing:
+        lora = short_name((few_step_names or source.loras)[0])
         warn(f"{lora} seems to be a few-step LoRA, but gets the timesteps of its base; give its own {advice}")
 
 
@@ -202,7 +271,7 @@ def _user_settings(source: ModelSource) -> Values:
     return dict(source.overrides if source.loras else source.pipeline.settings)
 
 
-def _states(source: ModelSource, key: str) -> bool:
+def _user_states(source: ModelSource, key: str) -> bool:
     """Whether a pdmd.json of the user's states a setting, also through `call` or `timesteps`."""
     settings = _user_settings(source)
     in_call = any(name in (settings.get("call") or {}) for name in IN_CALL.get(key, ()))
@@ -211,30 +280,51 @@ def _states(source: ModelSource, key: str) -> bool:
 
 def _with_header(source: ModelSource, headers: Sequence[Header], trained: Layer) -> Values:
     """The options for a pdmd student's LoRA files, with its `grid` if that applies. Warns of other samples."""
-    options = {key: value for key, value in trained.values.items() if not _states(source, key)} | source.options
-    options["scheduler"] = source.options.get("scheduler") or (None if options.get("timesteps") else EULER)
-    options["lora"], options["lora_strength"] = by_transformer(source, source.loras, options.get("lora_strength", 1.0))
+    options = _trained_options(source, trained)
+    values = {**source.overrides, **options}
+    steps = trained.values["steps"]
+    takes_euler_steps = values["scheduler"] == EULER
+    keeps_grid = takes_euler_steps and not values.get("shift")
 
-    values, steps = {**source.overrides, **options}, trained.values["steps"]
-    takes_its_levels = values.get("scheduler") == EULER and not values.get("shift")
-    covered_steps = sorted(step for header in headers for step in header.steps_of_this_expert)
-    transformers = {header.base_transformer for header in headers}
-    has_all_steps = covered_steps == list(range(steps))
-    is_whole = has_all_steps and len(transformers) == len(headers)
-    if has_all_steps and values["scheduler"] == EULER and not is_whole and _can_copy_denoiser(source, headers):
+    # The experts can take turns if none is missing, and each has a transformer, or a copy of it, to itself.
+    has_all_experts = _cover_all_steps(headers, steps)
+    share_transformer = len({header.base_transformer for header in headers}) < len(headers)
+    experts_take_turns = has_all_experts and not share_transformer
+    if has_all_experts and share_transformer and takes_euler_steps and _can_copy_denoiser(source, headers):
         warn(f"{source.name}: each expert gets its own copy of the transformer; to save that memory, {AS_STUDENT}")
         options |= {"copies_denoiser": True, "boundaries": headers[0].boundaries}
-        is_whole = True
-    if not is_whole:
+        experts_take_turns = True
+
+    if not experts_take_turns:
         problem = "these LoRA files are not one student's experts with its Euler steps"
         warn(f"{source.name}: {problem}, so a transformer gets the sum of its files at every step; {AS_STUDENT}")
-    elif not takes_its_levels or values.get("steps") != steps or guides(values.get("guidance", 1.0)):
+    elif not keeps_grid or values.get("steps") != steps or guides(values.get("guidance", 1.0)):
         warn(f"{source.name}: its LoRA is a student of {steps} Euler steps without guidance, but is sampled otherwise")
-    if not takes_its_levels:
+
+    if not keeps_grid:
         del options["grid"]
-    elif is_whole:
+    elif experts_take_turns:
         options["boundaries"] = headers[0].boundaries
     return options
+
+
+def _trained_options(source: ModelSource, trained: Layer) -> Values:
+    """Return the user's options, completed by the settings that a LoRA was `trained` with. The LoRA files and their
+    strengths are put in the order in which the transformers take them."""
+    defaults = {key: value for key, value in trained.values.items() if not _user_states(source, key)}
+    options = defaults | source.options
+    if not source.options.get("scheduler"):  # pdmd's Euler steps take no timesteps, so these need the pipeline's loop
+        options["scheduler"] = None if options.get("timesteps") else EULER
+    options["lora"], options["lora_strength"] = by_transformer(source, source.loras, options.get("lora_strength", 1.0))
+    return options
+
+
+def _cover_all_steps(headers: Sequence[Header], steps: int) -> bool:
+    """Return whether each of a student's steps belongs to exactly one of these LoRA files."""
+    covered_steps: list[int] = []
+    for header in headers:
+        covered_steps += header.steps_of_this_expert
+    return sorted(covered_steps) == list(range(steps))
 
 
 def _can_copy_denoiser(source: ModelSource, headers: Sequence[Header]) -> bool:
@@ -252,20 +342,24 @@ def _public_student(source: ModelSource, options: Values) -> PublicStudent | Non
     if model.student:
         return None
     public = recognised(model.name, model.files.class_name, options.get("lora", ()))
-    is_fast = source.is_distilled or any(map(needs_few_steps, source.loras))
-    if is_fast and not (public or "steps" in options or _states(source, "steps")):
+    seems_distilled = source.is_distilled or any(map(needs_few_steps, source.loras))
+    if seems_distilled and not (public or "steps" in options or _user_states(source, "steps")):
         warn(f"{source.name} seems to be made for few steps, but none are stated; give its --steps and --guidance")
     return public
 
 
 def _with_official_defaults(source: ModelSource, options: Values, official: Values) -> tuple[Values, Values]:
     """The overrides and the options, with the `official` settings that the user has not replaced."""
-    stated = _user_settings(source)
-    call, steps = stated.get("call") or {}, options.get("steps") or stated.get("steps")
-    defaults = {key: value for key, value in official.items() if not _states(source, key)}
+    user_settings = _user_settings(source)
+    user_call = user_settings.get("call") or {}
+    user_steps = options.get("steps") or user_settings.get("steps")
+
+    defaults = {key: value for key, value in official.items() if not _user_states(source, key)}
     if "call" in official:
-        defaults["call"] = official["call"] | call
-    if (steps and steps != official.get("steps")) or call.keys() & LEVELS:
+        defaults["call"] = official["call"] | user_call
+    changes_steps = user_steps and user_steps != official.get("steps")
+    if changes_steps or user_call.keys() & LEVELS:
         defaults.pop("timesteps", None)
-    settings, sampling = split_keys(defaults)
-    return {**source.overrides, **settings}, sampling | options
+
+    default_overrides, default_options = split_keys(defaults)
+    return {**source.overrides, **default_overrides}, default_options | options

@@ -66,11 +66,12 @@ def check_finite(x: Tensor, name: str, seeds: Sequence[int]) -> None:
 
 def warn_of_shape(model: Any, references: References, size: tuple[int, int]) -> None:
     """Warn once for a model if a prompt's image lacks the shape of its samples. `size` has 0 for an unknown side."""
-    if model.first_frames and all(size) and not model.has_warned_of_shape:
-        height, width = np.shape(each_image(references)[0])[:2]  # it may be a PIL image
-        if warning := other_shapes({f"an image of {width} x {height}": width / height}, size):
-            model.has_warned_of_shape = True
-            warn(warning)
+    if not model.first_frames or not all(size) or model.has_warned_of_shape:
+        return
+    height, width = np.shape(each_image(references)[0])[:2]  # it may be a PIL image
+    if warning := other_shapes({f"an image of {width} x {height}": width / height}, size):
+        model.has_warned_of_shape = True
+        warn(warning)
 
 
 @ordinary_modes()
@@ -95,11 +96,16 @@ class Sampler(ABC):
     has_warned_of_shape = False
 
     def __init__(self, teacher: Teacher, name: str) -> None:
-        self.teacher, self.name = teacher, name
-        self.domain, self.first_frames = teacher.domain, teacher.first_frames
-        self.fps, self.frames, self.noise_order = teacher.fps, teacher.frames, teacher.noise_order
+        self.teacher = teacher
+        self.name = name
+        self.domain = teacher.domain
+        self.first_frames = teacher.first_frames
+        self.fps = teacher.fps
+        self.frames = teacher.frames
+        self.noise_order = teacher.noise_order
         #: For a model from the hub, owner/name@commit.
-        self.pin, self.device = teacher.pin, teacher.device
+        self.pin = teacher.pin
+        self.device = teacher.device
         teacher.keep_all_if_they_fit()
         speed_up_decoder(teacher)
 
@@ -171,19 +177,22 @@ class Sampler(ABC):
         """Run every network on this batch without timing it. The first call of a network is slower than later ones."""
         stopwatch, self.stopwatch = self.stopwatch, None
         try:
-            self._decode(*self._denoise(self.short_flow, prompts, seeds, frames, images), seeds)
+            x, cond = self._denoise(self.short_flow, prompts, seeds, frames, images)
+            self._decode(x, cond, seeds)
         finally:
             self.stopwatch = stopwatch
 
     def _timing(self, part: str, samples: int) -> AbstractContextManager[None]:
         return self.stopwatch.timing(part, samples) if self.stopwatch else nullcontext()
 
-    def _request(
+    def _checked_arguments(
         self, prompts: object, seeds: object, frames: object, images: Images
     ) -> tuple[list[str], list[int], int | None, Images]:
         """The converted arguments of `generate`. A model that ignores its prompts gets an empty one."""
         kind = self.teacher.kind
-        return as_request(prompts if kind in (PIPELINE, MODULE) else [""], seeds, frames, images, kind != MODULE)
+        if kind not in (PIPELINE, MODULE):
+            prompts = [""]
+        return as_request(prompts, seeds, frames, images, only_text=kind != MODULE)
 
     @sampling_modes()
     @torch.no_grad()
@@ -191,7 +200,9 @@ class Sampler(ABC):
         self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
     ) -> Tensor:
         """The samples before they are decoded, float32 (n, ...)."""
-        return self._denoise(self.flow, *self._request(prompts, seeds, frames, images))[0]
+        prompts, seeds, frames, images = self._checked_arguments(prompts, seeds, frames, images)
+        x, _ = self._denoise(self.flow, prompts, seeds, frames, images)
+        return x
 
     def _denoise(
         self,
@@ -205,7 +216,9 @@ class Sampler(ABC):
         x = noise(self.teacher, seeds, frames or self.teacher.frames)
         with during("encoding the prompts"), self._timing(TEXT_ENCODER, len(x)):
             cond = self.teacher.encode(self._with_suffix(prompts), images)
-        for references in [p.image for p in prompts if isinstance(p, Pictured)] if images is None else images:
+        if images is None:  # a prompt may carry its image itself
+            images = [prompt.image for prompt in prompts if isinstance(prompt, Pictured)]
+        for references in images:
             warn_of_shape(self, references, self.size)
         with during("sampling"), self._timing(DENOISING, len(x)):
             return self._offloading_if_needed(flow, x, cond.to(self.teacher.device)), cond
@@ -247,8 +260,9 @@ class Sampler(ABC):
         self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
     ) -> np.ndarray:
         """Pixels, uint8 (n, frames, H, W, 3). Raises UserError if a sample is not finite."""
-        prompts, seeds, frames, images = self._request(prompts, seeds, frames, images)
-        return self._decode(*self._denoise(self.flow, prompts, seeds, frames, images), seeds)
+        prompts, seeds, frames, images = self._checked_arguments(prompts, seeds, frames, images)
+        x, cond = self._denoise(self.flow, prompts, seeds, frames, images)
+        return self._decode(x, cond, seeds)
 
     def _decode(self, x: Tensor, cond: Cond, seeds: Sequence[int]) -> np.ndarray:
         check_finite(x, self.name, seeds)
@@ -277,10 +291,10 @@ class Guided(Sampler):
     def identity(self) -> dict[str, Any]:
         weights, record = self.teacher.identity(), self.record
         sampler = record.values("sampler", "steps", "shift", "guidance")
-        stated = {"untrained": self.untrained, "first_sample": self.teacher.first_sample}
-        stated |= record.values("prompt_suffix", "grid")
-        stated = {key: value for key, value in stated.items() if value}
-        return weights | sampler | self.compute.stated_with(weights) | stated
+        optional = {"untrained": self.untrained, "first_sample": self.teacher.first_sample}
+        optional |= record.values("prompt_suffix", "grid")
+        optional = {key: value for key, value in optional.items() if value}
+        return weights | sampler | self.compute.stated_with(weights) | optional
 
     @property
     def sampling(self) -> str:
@@ -313,7 +327,9 @@ class Guided(Sampler):
 
     def _euler_steps(self, z: Tensor, cond: Cond, steps: int, progress: Update | None = None) -> Tensor:
         grid = self._grid(steps)
-        return guided_flow(self.teacher, self.teacher.from_noise(z, grid[0]), cond, grid, True, progress)
+        return guided_flow(
+            self.teacher, self.teacher.from_noise(z, grid[0]), cond, grid, settle=True, progress=progress
+        )
 
     @property
     def network_calls(self) -> int:
@@ -329,7 +345,8 @@ class PredictorCorrector(Guided):
         self, teacher: Teacher, steps: int, compute: Compute | None = None, shrink: float | None = SHRINK
     ) -> None:
         super().__init__(teacher, steps, compute)
-        self.resolved, self.shrink = SamplingRecord("predictor-corrector"), shrink
+        self.resolved = SamplingRecord("predictor-corrector")
+        self.shrink = shrink
 
     @property
     def identity(self) -> dict[str, Any]:
@@ -345,7 +362,9 @@ class PredictorCorrector(Guided):
         if self.shrink is None:
             grid = self.teacher.grid(self.steps)
             return predict_and_correct(self.teacher, self.teacher.from_noise(x, grid[0]), cond, grid, euler_last=True)
-        return euler(x, along_path(self.teacher, x, x, cond, 1.0, 0.0, self.steps, self.shrink), 1.0, 0.0)
+        # along_path ignores its third argument, a student's velocity.
+        mean_velocity = along_path(self.teacher, x, x, cond, 1.0, 0.0, self.steps, self.shrink)
+        return euler(x, mean_velocity, 1.0, 0.0)
 
 
 class Student(Sampler):
@@ -364,7 +383,10 @@ class Student(Sampler):
         identity: dict[str, Any],
     ) -> None:
         super().__init__(teacher, name)
-        self._experts, self.grid, self.expert_of_step, self._identity = experts, grid, expert_of_step, identity
+        self._experts = experts
+        self.grid = grid
+        self.expert_of_step = expert_of_step
+        self._identity = identity
         #: The checksum of the experts as they were loaded. It is taken only once somebody could change them.
         self._loaded_sha256: str | None = None
 
@@ -397,9 +419,12 @@ class Student(Sampler):
 
     @property
     def identity(self) -> dict[str, Any]:
-        sampler = self.record.values("sampler", "steps", "grid", "guidance")
-        sha256 = self._loaded_sha256 and self._experts_sha256()
-        return self._identity | sampler | ({} if sha256 == self._loaded_sha256 else {"changed_in_memory": sha256})
+        identity = self._identity | self.record.values("sampler", "steps", "grid", "guidance")
+        if self._loaded_sha256:  # somebody has had access to the experts, and may have changed them
+            sha256 = self._experts_sha256()
+            if sha256 != self._loaded_sha256:
+                identity["changed_in_memory"] = sha256
+        return identity
 
     def earlier_identities(self) -> Iterable[dict[str, Any]]:
         """Only the configuration can differ, because all weights in a student's folder are loaded."""
@@ -422,6 +447,7 @@ class Student(Sampler):
 def unread_text(model: Model, prompts: Sequence[tuple[str, str]]) -> list[str]:
     """Warnings about the prompts that a model cuts, or that have a web UI's weights. Each prompt comes after its place,
     such as "prompt m003"."""
-    record = getattr(model, "record", model)
+    settings = getattr(model, "record", model)  # a model without a record may have the negative prompt itself
     limits = model.token_limits() if hasattr(model, "token_limits") else []
-    return prompt_warnings(prompts, limits, getattr(record, "negative_prompt", None) or "")
+    negative_prompt = getattr(settings, "negative_prompt", None) or ""
+    return prompt_warnings(prompts, limits, negative_prompt)

@@ -15,7 +15,10 @@ from typing import NamedTuple
 
 import torch
 
-TEXT_ENCODER, DENOISING, DECODER = PARTS = ("text_encoder", "denoising", "decoder")
+TEXT_ENCODER = "text_encoder"
+DENOISING = "denoising"
+DECODER = "decoder"
+PARTS = (TEXT_ENCODER, DENOISING, DECODER)
 #: If the parts cannot be told apart, as in a function, all the time counts as denoising.
 WHOLE_SAMPLE = DENOISING
 #: A batch that takes this many times as long as the median batch is a stall.
@@ -62,7 +65,9 @@ class Stopwatch:
     def seconds_a_sample(self) -> dict[str, float]:
         """The mean seconds of one sample in each part that was timed. Denoising is without its stalls."""
         means = {part: self.seconds[part] / self.samples[part] for part in PARTS if self.samples[part]}
-        return means | ({DENOISING: statistics.mean(without_stalls(self.batches))} if self.batches else {})
+        if self.batches:
+            means[DENOISING] = statistics.mean(without_stalls(self.batches))
+        return means
 
     def waiting_share(self) -> float | None:
         """The share of the denoising time in which this thread had no CPU. None on a GPU, for which it has to wait."""
@@ -97,7 +102,8 @@ def hardware(device: torch.device) -> str:
     if device.type != "cpu":
         return f"{device.type} of {_processor()}"
     threads = torch.get_num_threads()
-    return f"{_processor()}, {threads} thread{'s' * (threads > 1)}"
+    noun = "threads" if threads > 1 else "thread"
+    return f"{_processor()}, {threads} {noun}"
 
 
 def _processor() -> str:

@@ -33,51 +33,91 @@ def class_of(source: ModelSource, public: PublicStudent | None) -> Any:
 def sampler_of(source: ModelSource, values: Mapping[str, Any], public: PublicStudent | None) -> Layer:
     """The sampler that these settings imply. EULER stands for pdmd's own steps, as in training; otherwise the pipeline
     is called. Raises UserError if a student of pdmd is given another scheduler."""
-    files, scheduler = source.pipeline.files, values.get("scheduler")
-    euler, as_stated = Layer(Origin.DEFAULT, {"sampler": EULER}), Layer(Origin.DEFAULT, {})
+    files = source.pipeline.files
+    scheduler = values.get("scheduler")
     has_levels = values.get("timesteps") or (values.get("call") or {}).keys() & LEVELS
+    euler = Layer(Origin.DEFAULT, {"sampler": EULER})
+    as_stated = Layer(Origin.DEFAULT, {})
+
+    # Some models leave no choice.
     is_student = (source.alias_of or source).student
     if is_student and (scheduler not in (None, EULER) or has_levels):
         raise OptionError(f"{source.name} is based on a student of pdmd, which takes no other scheduler or timesteps")
     if public is FASTWAN:
         return as_stated if scheduler else Layer(Origin.OFFICIAL, {"sampler": FastWanScheduler.__name__})
-    if is_student or not (files.is_modular or pipeline_class(files.class_name)):
+    if is_student:
+        return euler
+    if files.is_modular:
+        return as_stated
+    if not pipeline_class(files.class_name):
         return euler  # the teacher's loader says what is wrong with an unknown class
-    if files.is_modular or scheduler is not None or has_levels:
+
+    # For all others, the settings decide.
+    if scheduler is not None or has_levels:
         return as_stated
     if values.get("shift"):
         return Layer("for the stated shift", euler.values)
+    return euler if _defaults_to_euler(source, values) else as_stated
+
+
+def _defaults_to_euler(source: ModelSource, values: Mapping[str, Any]) -> bool:
+    """Return whether a pipeline gets pdmd's Euler steps although no setting asks for them.
+
+    Its scheduler must take plain Euler steps too. It must also be a model of one of pdmd's test worlds, such as
+    `sprites`, or a pipeline in SAME_AS_EULER without the keys `call` and `image`.
+    """
+    files = source.pipeline.files
     if not is_plain_euler(files.config(SCHEDULER_CONFIG)):
-        return as_stated
-    is_by_pdmd = domain_of(values.get("domain", "")).is_world
-    is_same = files.class_name in SAME_AS_EULER and not values.keys() & {"call", "image"}
-    return euler if is_by_pdmd or is_same else as_stated
+        return False
+    is_test_world = domain_of(values.get("domain", "")).is_world
+    gives_same_samples = files.class_name in SAME_AS_EULER and not values.keys() & {"call", "image"}
+    return is_test_world or gives_same_samples
 
 
-def unpacked(kind: Any, settings: dict[str, Any], options: dict[str, Any], predicts_noise: bool) -> dict[str, Any]:
+def unpack_settings(
+    pipeline_type: Any, settings: dict[str, Any], options: dict[str, Any], predicts_noise: bool
+) -> dict[str, Any]:
     """The settings, with those that the arguments in `call` and the noise levels stand for, and then the options. If a
     model `predicts_noise`, its last sigma only ends the last step. A flow's scheduler adds that sigma itself."""
     call = dict(settings.get("call") or {})
-    levels = {"timesteps": list(options["timesteps"])} if options.get("timesteps") else {}
-    levels |= {key: call.pop(key) for key in LEVELS if key in call}
-    values = with_call_unpacked(kind, settings | {"call": call}, allowed=["eta"]) | options | levels
+    levels: dict[str, Any] = {}
+    if options.get("timesteps"):
+        levels["timesteps"] = list(options["timesteps"])
+    for key in LEVELS:
+        if key in call:
+            levels[key] = call.pop(key)
+
+    values = with_call_unpacked(pipeline_type, settings | {"call": call}, allowed=["eta"]) | options | levels
     for key, numbers in levels.items():
-        if not (isinstance(numbers, list) and numbers and all(isinstance(number, int | float) for number in numbers)):
-            raise UserError(f"{SETTINGS_FILE}: {key} must be a list of numbers, one for each step")
-        has_final_sigma = key == "sigmas" and predicts_noise and len(numbers) > 1
-        values.setdefault("steps", len(numbers) - has_final_sigma)
+        values.setdefault("steps", _count_steps(key, numbers, predicts_noise))
     return values
 
 
-def unpacked_layer(kind: Any, layer: Layer, predicts_noise: bool) -> Layer:
+def _count_steps(key: str, numbers: object, predicts_noise: bool) -> int:
+    """Return how many steps a list of "timesteps" or "sigmas" stands for. Raises UserError unless it has numbers.
+
+    Usually each number is a step. But the last sigma of a model that `predicts_noise` only ends the last step, whereas
+    a flow's scheduler adds that sigma itself.
+    """
+    if not (isinstance(numbers, list) and numbers and all(isinstance(number, int | float) for number in numbers)):
+        raise UserError(f"{SETTINGS_FILE}: {key} must be a list of numbers, one for each step")
+    has_final_sigma = key == "sigmas" and predicts_noise and len(numbers) > 1
+    return len(numbers) - 1 if has_final_sigma else len(numbers)
+
+
+def unpack_layer(pipeline_type: Any, layer: Layer, predicts_noise: bool) -> Layer:
     try:
-        return Layer(layer.origin, unpacked(kind, *split_keys(layer.values), predicts_noise))
+        settings, options = split_keys(layer.values)
+        return Layer(layer.origin, unpack_settings(pipeline_type, settings, options, predicts_noise))
     except UserError:  # a mistake in a `call` that another file has replaced
-        return layer.only(*layer.values.keys() - {"call"})
+        other_keys = layer.values.keys() - {"call"}
+        return layer.only(*other_keys)
 
 
-def explain_guidance(name: str, kind: Any, values: Mapping[str, Any]) -> None:
+def explain_guidance(name: str, pipeline_type: Any, values: Mapping[str, Any]) -> None:
     """Warn if a stated guidance means something else in the model's card."""
-    stated = values.get("guidance")
-    if isinstance(stated, int | float) and (note := guidance_note(kind, stated, values.get("call") or {})):
+    guidance = values.get("guidance")
+    if not isinstance(guidance, int | float):
+        return
+    if note := guidance_note(pipeline_type, guidance, values.get("call") or {}):
         warn(f"{name}: {note}")

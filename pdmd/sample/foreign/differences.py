@@ -21,10 +21,11 @@ MAX_FINAL_SIGMA = 0.03
 
 def differences(record: SamplingRecord, schedule: Schedule, is_flow: bool) -> list[str]:
     """How a sample's schedule differs from a pipeline's complete record, for warnings that begin with its name."""
-    return list(filter(None, [_other_timesteps(record, schedule, is_flow), _other_guidance(record, schedule)]))
+    messages = [_timestep_difference(record, schedule, is_flow), _guidance_difference(record, schedule)]
+    return [message for message in messages if message]
 
 
-def _other_timesteps(record: SamplingRecord, schedule: Schedule, is_flow: bool) -> str:
+def _timestep_difference(record: SamplingRecord, schedule: Schedule, is_flow: bool) -> str:
     assert record.steps
     stated, timesteps = record.timesteps, schedule.timesteps
     if not stated and record.sigmas and is_flow:
@@ -44,7 +45,7 @@ def _other_timesteps(record: SamplingRecord, schedule: Schedule, is_flow: bool) 
     return ""
 
 
-def _other_guidance(record: SamplingRecord, schedule: Schedule) -> str:
+def _guidance_difference(record: SamplingRecord, schedule: Schedule) -> str:
     assert record.guidance is not None
     has_cfg = schedule.guidance == GuidanceKind.CFG
     if not guides(record.guidance):

@@ -34,7 +34,10 @@ class FastWanScheduler(FlowMatchEulerDiscreteScheduler):
             )
         timesteps = timesteps or TIMESTEPS
         table = FlowMatchEulerDiscreteScheduler(shift=TABLE_SHIFT)
-        levels = [table.sigmas[(table.timesteps - t).abs().argmin()].item() for t in timesteps]
+        levels = []
+        for t in timesteps:
+            nearest = (table.timesteps - t).abs().argmin()
+            levels.append(table.sigmas[nearest].item())
         self.timesteps = torch.tensor(timesteps, dtype=torch.float32, device=device)
         self.sigmas = torch.tensor([*levels, 0.0], device=device)
         self._step_index = 0

@@ -45,9 +45,12 @@ class FunctionModel:
     def __init__(self, make: Callable[..., Any], name: str, compute: Compute, file: Path | None = None) -> None:
         """`compute` says where the function runs, and `file` has its code. Raises UserError unless the function takes a
         prompt and a seed."""
-        self.make, self.name, self.compute, self.file = make, name, compute, file
+        self.make = make
+        self.name = name
+        self.compute = compute
+        self.file = file
         self.device = torch.device(compute.device)
-        self.parameters = _parameters(make, name)
+        self.parameters = _parameter_names(make, name)
         self.first_frames = "image" in self.parameters
         self.domain = str(getattr(make, "domain", "open"))
         self.states_fps = hasattr(make, "fps")
@@ -67,7 +70,9 @@ class FunctionModel:
         identity = {"kind": FUNCTION, "sha256": self.code_sha256, "first_sample": self.first_sample}
         if self.sha256_with_imports != self.code_sha256:
             identity[CONFIGURATION] = self.sha256_with_imports
-        return identity | ({"path": str(self.file)} if self.file else {}) | self.compute.stated
+        if self.file:
+            identity["path"] = str(self.file)
+        return identity | self.compute.stated
 
     def warm_up(
         self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
@@ -75,7 +80,8 @@ class FunctionModel:
         """Make the first sample without timing it, unless that is done."""
         if self.first_sample is None:
             pixels = self._sample(prompts[0], seeds[0], frames, images[0] if images else None)
-            self.first_sample, self.first_length = hashlib.sha256(pixels.tobytes()).hexdigest(), len(pixels)
+            self.first_sample = hashlib.sha256(pixels.tobytes()).hexdigest()
+            self.first_length = len(pixels)
 
     def generate(
         self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
@@ -126,16 +132,18 @@ def of_file(file: Path, function: str, compute: Compute) -> FunctionModel:
     """Run a Python file, and return the model of one of its functions. Raises UserError if the file fails, or has no
     such function."""
     with keeping_directory(file):
-        make, directory = function_in(file, function), Path.cwd()
+        make = function_in(file, function)
+        directory = Path.cwd()  # the file may have changed it
     model = FunctionModel(make, f"{file.stem}-{function}", compute, file)
     model.directory = directory_of_calls(file, directory)
     return model
 
 
-def _parameters(make: Callable[..., Any], name: str) -> set[str]:
+def _parameter_names(make: Callable[..., Any], name: str) -> set[str]:
     signature = inspect.signature(make)
+    optional = {key: None for key in ("frames", "image") if key in signature.parameters}
     try:
-        signature.bind("a prompt", 0, **{key: None for key in ("frames", "image") if key in signature.parameters})
+        signature.bind("a prompt", 0, **optional)
     except TypeError as error:
         raise UserError(f"{name} must take a prompt and a seed, but takes {signature}") from error
     return set(signature.parameters)

@@ -43,28 +43,37 @@ def with_levels(pipeline: Any, levels: Mapping[str, Any]) -> Any:
     arguments = _arguments_for(scheduler, levels)
     if passes_levels(pipeline, levels):
         return scheduler
-    kind = type(scheduler)
+    return _with_fixed_levels(scheduler, levels, arguments)
 
-    @wraps(kind.set_timesteps)
+
+def _with_fixed_levels(scheduler: Any, levels: Mapping[str, Any], arguments: Mapping[str, Any]) -> Any:
+    """Return a scheduler whose `set_timesteps` ignores the steps that the pipeline asks for, and uses these `arguments`
+    instead. A flow's scheduler is rebuilt without its time shift. Raises UserError if a trial call fails."""
+    scheduler_type = type(scheduler)
+
+    @wraps(scheduler_type.set_timesteps)
     def set_timesteps(self: Any, num_inference_steps: int | None = None, *args: Any, **kwargs: Any) -> None:
         others = {name: value for name, value in kwargs.items() if name not in SPACING_ARGUMENTS}
-        kind.set_timesteps(self, None, *args, **others, **copy.deepcopy(arguments))  # UniPC changes its sigmas
+        copied = copy.deepcopy(arguments)  # UniPC changes its sigmas
+        scheduler_type.set_timesteps(self, None, *args, **others, **copied)
 
     if is_flow(scheduler):
-        unshifted = {name: value for name, value in SPACING_OPTIONS.items() if name in signature(kind).parameters}
-        scheduler = kind.from_config(scheduler.config, **unshifted)
-    scheduler.__class__ = subclass_with(kind, set_timesteps)
+        parameters = signature(scheduler_type).parameters
+        unshifted = {name: value for name, value in SPACING_OPTIONS.items() if name in parameters}
+        scheduler = scheduler_type.from_config(scheduler.config, **unshifted)
+    scheduler.__class__ = subclass_with(scheduler_type, set_timesteps)
     try:
         copy.deepcopy(scheduler).set_timesteps()
     except Exception as error:  # some schedulers take the argument only for other kinds of models
-        problem = f"{kind.__name__} cannot take these {' and '.join(levels)} ({first_line(error)})"
+        problem = f"{scheduler_type.__name__} cannot take these {' and '.join(levels)} ({first_line(error)})"
         raise OptionError(f"{problem}; {_advice(scheduler)}") from error
     return scheduler
 
 
 def _arguments_for(scheduler: Any, levels: Mapping[str, Any]) -> dict[str, Any]:
     """The levels as arguments of `set_timesteps`. A flow's solver that takes only sigmas gets its timesteps as such."""
-    parameters, arguments = signature(scheduler.set_timesteps).parameters, dict(levels)
+    parameters = signature(scheduler.set_timesteps).parameters
+    arguments = dict(levels)
     if is_flow(scheduler) and "sigmas" in parameters and "timesteps" not in parameters:
         if "sigmas" not in arguments:
             arguments["sigmas"] = [t / scheduler.config.num_train_timesteps for t in arguments.pop("timesteps")]
@@ -89,6 +98,7 @@ def moves_levels(scheduler: Any, fixed: Any, levels: Mapping[str, Any]) -> bool:
     if not is_flow(scheduler):
         return False
     scheduler, fixed = copy.deepcopy(scheduler), copy.deepcopy(fixed)
+    # A shift that depends on the size of the image needs `mu`. Any size will do here.
     any_size = {"mu": 1.0} if scheduler.config.get("use_dynamic_shifting") else {}
     with without_logged_warnings(), np.errstate(all="ignore"):
         fixed.set_timesteps()
@@ -102,14 +112,23 @@ def moves_levels(scheduler: Any, fixed: Any, levels: Mapping[str, Any]) -> bool:
 def check_steps(pipeline: Any, steps: int, levels: Mapping[str, Any]) -> None:
     """Raises UserError if a pipeline's scheduler refuses these steps, which the pipeline would show only in its first
     sample. A scheduler is not tried if the pipeline may give it sigmas, or further arguments of its call."""
-    scheduler = pipeline.scheduler
-    parameters = signature(scheduler.set_timesteps).parameters.keys() if hasattr(scheduler, "set_timesteps") else set()
-    from_call = (parameters & call_parameters(type(pipeline)).keys()) - {"num_inference_steps", "timesteps", "device"}
-    if "num_inference_steps" not in parameters or "sigmas" in parameters or from_call:
+    if not _can_try_scheduler(pipeline):
         return
+    arguments = levels or {"num_inference_steps": steps}
     try:
-        copy.deepcopy(scheduler).set_timesteps(**levels or {"num_inference_steps": steps})
+        copy.deepcopy(pipeline.scheduler).set_timesteps(**arguments)
     except ValueError as error:
         raise OptionError(first_line(error)) from error
     except TypeError:  # it needs an argument that only the pipeline knows
         return
+
+
+def _can_try_scheduler(pipeline: Any) -> bool:
+    """Return whether we know how the pipeline will call `set_timesteps`. We do not if the pipeline may pass sigmas, or
+    further arguments of its own call."""
+    scheduler = pipeline.scheduler
+    if not hasattr(scheduler, "set_timesteps"):
+        return False
+    parameters = signature(scheduler.set_timesteps).parameters.keys()
+    from_call = (parameters & call_parameters(type(pipeline)).keys()) - {"num_inference_steps", "timesteps", "device"}
+    return "num_inference_steps" in parameters and "sigmas" not in parameters and not from_call

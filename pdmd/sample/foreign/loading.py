@@ -32,20 +32,20 @@ from pdmd.teachers.sources.pipeline_folder import (
 )
 
 
-def whole_pipeline(files: PipelineFolder, kind: Any, dtype: torch.dtype, name: str) -> Any:
+def whole_pipeline(files: PipelineFolder, pipeline_type: Any, dtype: torch.dtype, name: str) -> Any:
     """The pipeline of the class `kind` in a downloaded folder, without its safety checker and its watermark, which
     would distort measurements. Raises UserError if a part is missing or damaged."""
-    given: dict[str, Any] = {}
-    if SAFETY_CHECKER in files.parts and SAFETY_CHECKER in kind._optional_components:
-        given[SAFETY_CHECKER] = None
-    lacking = [part for part in files.lacking(weights=False) if part not in given]
+    ready_parts: dict[str, Any] = {}
+    if SAFETY_CHECKER in files.parts and SAFETY_CHECKER in pipeline_type._optional_components:
+        ready_parts[SAFETY_CHECKER] = None
+    lacking = [part for part in files.lacking(weights=False) if part not in ready_parts]
     if lacking:
         raise UserError(f"{name} lacks {', '.join(lacking)}, which its model_index.json names")
     with explained(f"cannot load {name} as a {files.class_name}"):
-        for part, (library, model) in files.parts.items():
-            if library == "transformers" and model_class(model) and part not in given:
-                given[part] = load_encoder(files, part, dtype)
-        pipeline = read_pipeline(files, kind, given, {"default": dtype})
+        for part, (library, class_name) in files.parts.items():
+            if library == "transformers" and model_class(class_name) and part not in ready_parts:
+                ready_parts[part] = load_encoder(files, part, dtype)
+        pipeline = read_pipeline(files, pipeline_type, ready_parts, {"default": dtype})
     if getattr(pipeline, "watermark", None):
         pipeline.watermark = None
     return pipeline
@@ -54,34 +54,37 @@ def whole_pipeline(files: PipelineFolder, kind: Any, dtype: torch.dtype, name: s
 def fill_modular_pipeline(pipeline: Any, files: PipelineFolder, dtype: torch.dtype, name: str) -> str:
     """Give a modular pipeline the parts and options that its folder names. Returns a hash of the weights that are in
     other folders. Raises UserError if a part is missing or damaged, which diffusers would only log."""
-    parts, elsewhere = {}, []
-    for part, (library, model) in files.parts.items():
+    parts = {}
+    outside_checksums = []
+    for part, (library, class_name) in files.parts.items():
         place = modular.place_of(files, part)
         if place is None:
             continue
         folder, subfolder = place
-        weights = chosen_weights(folder.inside(subfolder), files.index[part][2].get("variant"))
+        loading_options = files.index[part][2]  # an entry of the index is [library, class, options]
+        weights = chosen_weights(folder.inside(subfolder), loading_options.get("variant"))
+        part_dtype = torch.float32 if part == AUTOENCODER else dtype
         with explained(f"cannot load the {part} of {name}"):
-            parts[part] = _read_part(
-                library, model, folder.path / subfolder, weights, torch.float32 if part == AUTOENCODER else dtype
-            )
+            parts[part] = _read_part(library, class_name, folder.path / subfolder, weights, part_dtype)
             complete(parts[part], folder, subfolder, weights)
         if folder is not files:
-            elsewhere += [cached_sha256(folder.path / file) for file in weights if file.endswith(WEIGHT_SUFFIXES)]
+            weight_files = [folder.path / file for file in weights if file.endswith(WEIGHT_SUFFIXES)]
+            outside_checksums += [cached_sha256(file) for file in weight_files]
     options = {key: value for key, value in files.options.items() if key in pipeline.config}
     with without_logged_warnings():  # about where the parts came from
         pipeline.update_components(**parts, **options)
-    return json_sha256(elsewhere)
+    return json_sha256(outside_checksums)
 
 
-def _read_part(library: str, model: str, folder: Path, weights: list[str], dtype: torch.dtype) -> Any:
+def _read_part(library: str, class_name: str, folder: Path, weights: list[str], dtype: torch.dtype) -> Any:
+    module_name = library if library in LIBRARIES else f"diffusers.pipelines.{library}"
     with todays_tokenizer_name():
-        kind = getattr(import_module(library if library in LIBRARIES else f"diffusers.pipelines.{library}"), model)
-    if not issubclass(kind, nn.Module):
-        return kind.from_pretrained(folder)
+        part_type = getattr(import_module(module_name), class_name)
+    if not issubclass(part_type, nn.Module):
+        return part_type.from_pretrained(folder)
     variant = variant_of(weights[0]) if weights else None
-    precision = dtype_option("diffusers" if issubclass(kind, diffusers.ModelMixin) else "transformers", dtype)
-    return kind.from_pretrained(folder, **precision, variant=variant)
+    precision = dtype_option("diffusers" if issubclass(part_type, diffusers.ModelMixin) else "transformers", dtype)
+    return part_type.from_pretrained(folder, **precision, variant=variant)
 
 
 def convert_for_autoencoder(pipeline: Any, dtype: torch.dtype) -> bool:
@@ -112,7 +115,11 @@ def convert_for_autoencoder(pipeline: Any, dtype: torch.dtype) -> bool:
 def move_to(pipeline: Any, device: torch.device, name: str) -> None:
     """Put a pipeline on a device. If its weights do not fit on a GPU, only the part that is running is there."""
     nets = [part for part in pipeline.components.values() if isinstance(part, nn.Module)]
-    if fit_on(device, nets) or not offload(pipeline, device, name):
+    if fit_on(device, nets):
+        pipeline.to(device)
+        return
+    is_offloaded = offload(pipeline, device, name)
+    if not is_offloaded:
         pipeline.to(device)
 
 

@@ -21,7 +21,9 @@ class Meter:
     counts as the text encoder, and what follows the last call as the decoder."""
 
     def __init__(self, denoisers: Sequence[nn.Module], scheduler: Any, stopwatch: Stopwatch | None) -> None:
-        self.denoisers, self.scheduler, self.stopwatch = denoisers, scheduler, stopwatch
+        self.denoisers = denoisers
+        self.scheduler = scheduler
+        self.stopwatch = stopwatch
         #: The timestep of each of the scheduler's steps. They stay tensors, because reading one waits for the GPU.
         self.timesteps: list[Any] = []
         #: The latents that went through a denoiser. A guided step has two, in one batch or in two.
@@ -59,24 +61,24 @@ class Meter:
     @contextmanager
     def _noting_timesteps(self) -> Iterator[None]:
         """A scheduler's own list may have timesteps that the pipeline skips, so its steps are watched."""
-        kind = type(self.scheduler)
-        if not hasattr(kind, "step"):
+        scheduler_type = type(self.scheduler)
+        if not hasattr(scheduler_type, "step"):
             yield
             return
-        step_signature = signature(kind.step)
+        step_signature = signature(scheduler_type.step)
 
-        @wraps(kind.step)
+        @wraps(scheduler_type.step)
         def step(scheduler: Any, *args: Any, **kwargs: Any) -> Any:
             timestep = step_signature.bind(scheduler, *args, **kwargs).arguments.get("timestep")
             if scheduler is self.scheduler and timestep is not None:  # a copy of it may step the sound
                 self.timesteps.append(timestep)
-            return kind.step(scheduler, *args, **kwargs)
+            return scheduler_type.step(scheduler, *args, **kwargs)
 
-        self.scheduler.__class__ = subclass_with(kind, step)
+        self.scheduler.__class__ = subclass_with(scheduler_type, step)
         try:
             yield
         finally:
-            self.scheduler.__class__ = kind
+            self.scheduler.__class__ = scheduler_type
 
     def _now(self) -> Moment | None:
         return self.stopwatch.now() if self.stopwatch else None
@@ -86,13 +88,15 @@ class Meter:
             if offloading := getattr(net, "_hf_hook", None):  # loading the first denoiser is no part of denoising
                 offloading.pre_forward(net)
             self.first_call = self._now()
-        inputs = [kwargs.get("hidden_states"), *args, *kwargs.values()]
-        self.calls += next((len(x) for x in inputs if _is_batch(x)), 1)
+        self.calls += _batch_size(args, kwargs)
 
     def _after_call(self, net: nn.Module, args: Sequence[Any], output: Any) -> None:
         self.last_call = self._now()
 
 
-def _is_batch(x: Any) -> bool:
-    """Whether an argument holds latents. Z-Image passes them as a list."""
-    return isinstance(x, list) or (isinstance(x, Tensor) and x.ndim > 1)
+def _batch_size(args: Sequence[Any], kwargs: Mapping[str, Any]) -> int:
+    """Return how many latents a denoiser gets with these arguments, or 1 if no argument looks like a batch."""
+    for x in [kwargs.get("hidden_states"), *args, *kwargs.values()]:
+        if isinstance(x, list) or (isinstance(x, Tensor) and x.ndim > 1):  # Z-Image passes its latents as a list
+            return len(x)
+    return 1

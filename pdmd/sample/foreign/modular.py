@@ -17,33 +17,42 @@ from pdmd.teachers.sources.pipeline_folder import PipelineFolder, chosen_weights
 def empty_pipeline(files: PipelineFolder) -> Any:
     """The modular pipeline of a folder, still without its networks. Its `__call__` has a parameter for each input of
     its blocks, and returns the images or clips first. Raises UserError if its code is not part of diffusers."""
-    kind = _of_diffusers(files, files.class_name, diffusers.ModularPipeline)
-    blocks_name = files.index.get("_blocks_class_name") or kind.default_blocks_name
-    blocks = _of_diffusers(files, blocks_name, diffusers.ModularPipelineBlocks)
+    pipeline_type = _diffusers_class(files, files.class_name, diffusers.ModularPipeline)
+    blocks_name = files.index.get("_blocks_class_name") or pipeline_type.default_blocks_name
+    blocks = _diffusers_class(files, blocks_name, diffusers.ModularPipelineBlocks)
     if not getattr(blocks, "block_classes", None):  # a part of the default blocks is saved under a general name
-        blocks = _of_diffusers(files, kind.default_blocks_name, diffusers.ModularPipelineBlocks)
-    pipeline = kind(blocks=blocks())
+        blocks = _diffusers_class(files, pipeline_type.default_blocks_name, diffusers.ModularPipelineBlocks)
+    pipeline = pipeline_type(blocks=blocks())
+    _give_ordinary_call(pipeline, pipeline_type)
+    return pipeline
+
+
+def _give_ordinary_call(pipeline: Any, pipeline_type: Any) -> None:
+    """Make a modular pipeline's `__call__` look like an ordinary pipeline's.
+
+    The new call returns a tuple that holds the images or clips. Its signature has a parameter for each input of the
+    blocks, because pdmd reads from the signature which settings a pipeline takes.
+    """
 
     def call(self: Any, **arguments: Any) -> tuple[Any]:
-        state = kind.__call__(self, **arguments)
+        state = pipeline_type.__call__(self, **arguments)
         return (state.get("images") if state.get("videos") is None else state.get("videos"),)
 
     inputs = {parameter.name: parameter.default for parameter in pipeline.blocks.inputs if parameter.name}
     keyword = inspect.Parameter.KEYWORD_ONLY
     parameters = [inspect.Parameter(name, keyword, default=default) for name, default in inputs.items()]
     call.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
-    pipeline.__class__ = type(kind.__name__, (kind,), {"__call__": call})
-    return pipeline
+    pipeline.__class__ = type(pipeline_type.__name__, (pipeline_type,), {"__call__": call})
 
 
-def _of_diffusers(files: PipelineFolder, name: object, base: type) -> Any:
-    kind = getattr(diffusers, str(name), None)
-    if not (isinstance(kind, type) and issubclass(kind, base)):
+def _diffusers_class(files: PipelineFolder, name: object, base: type) -> Any:
+    candidate = getattr(diffusers, str(name), None)
+    if not (isinstance(candidate, type) and issubclass(candidate, base)):
         raise UserError(
             f"{files.path / MODULAR_INDEX} names {name}, which the installed diffusers does not have; pdmd runs no "
             "downloaded code, so load it in a function of your own: --model mine.py:make"
         )
-    return kind
+    return candidate
 
 
 def place_of(files: PipelineFolder, part: str) -> tuple[PipelineFolder, str] | None:
@@ -51,17 +60,18 @@ def place_of(files: PipelineFolder, part: str) -> tuple[PipelineFolder, str] | N
     of another model on the hub is downloaded. Raises UserError if it is not found."""
     if files.inside(part):
         return files, part
-    stated = files.index[part][2]
-    model = stated.get("pretrained_model_name_or_path") or stated.get("repo")
-    subfolder = stated.get("subfolder") or ""
+    options = files.index[part][2]  # an entry of the index is [library, class, options]
+    model = options.get("pretrained_model_name_or_path") or options.get("repo")
+    subfolder = options.get("subfolder") or ""
     if not model:
         return None
     if Path(model).is_dir():
         return PipelineFolder.read(Path(model)), subfolder
     if not HUB_ID.fullmatch(model):
         raise UserError(f"{files.path / MODULAR_INDEX}: its {part} is in {model}, but there is no such folder")
-    snapshot, other = small_files(f"{model}@{stated['revision']}" if stated.get("revision") else model)
-    snapshot.download(
-        [*other.small_files_of(subfolder), *chosen_weights(other.inside(subfolder), stated.get("variant"))]
-    )
-    return other, subfolder
+    hub_id = f"{model}@{options['revision']}" if options.get("revision") else model
+    snapshot, hub_folder = small_files(hub_id)
+    part_files = hub_folder.small_files_of(subfolder)
+    weights = chosen_weights(hub_folder.inside(subfolder), options.get("variant"))
+    snapshot.download([*part_files, *weights])
+    return hub_folder, subfolder

@@ -25,14 +25,14 @@ from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.sampling_record import SamplingRecord
 
 
-def noise_order(source: ModelSource, kind: Any, record: SamplingRecord) -> str:
+def noise_order(source: ModelSource, pipeline_type: Any, record: SamplingRecord) -> str:
     """The order of the noise that a pipeline of the class `kind` starts from: that of its students. It keeps its own if
     the user says so, and if it mixes an image into its first latents."""
-    mixes_image = record.image and (length_argument(kind) or "strength" in call_parameters(kind))
-    if record.noise or mixes_image or not hasattr(kind, "prepare_latents"):
+    mixes_image = record.image and (length_argument(pipeline_type) or "strength" in call_parameters(pipeline_type))
+    if record.noise or mixes_image or not hasattr(pipeline_type, "prepare_latents"):
         return AS_PIPELINE
     family = own_family(source.pipeline, record.overrides)
-    return family.noise_order if family else noise_order_of(kind)
+    return family.noise_order if family else noise_order_of(pipeline_type)
 
 
 @contextmanager
@@ -64,5 +64,6 @@ def _noise_like(tokens: Tensor, order: str, seed: int, positions: Any = None) ->
     if order == AS_TOKENS:
         return noise.to(tokens)
     assert order == AS_PIXELS
-    rows, columns = (int(positions[..., axis].max()) + 1 for axis in (1, 2))
+    rows = int(positions[..., 1].max()) + 1
+    columns = int(positions[..., 2].max()) + 1
     return pack(noise.view(1, -1, 1, PATCH * rows, PATCH * columns)).to(tokens)

@@ -50,6 +50,7 @@ from pdmd.teachers.prompt_text import pipeline_limits
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
 from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
 from pdmd.teachers.sources.model_source import ModelSource
+from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.published import with_overrides
 from pdmd.teachers.sources.sampling import LEVELS, lora_file
 from pdmd.teachers.sources.sampling_record import SamplingRecord, guides, in_words
@@ -92,20 +93,28 @@ class PipelineModel:
     has_warned_of_shape = False
 
     def __post_init__(self) -> None:
-        kind, settings = type(self.pipeline), Settings(**self.record.values(*SETTINGS))
-        self.settings, self.levels = settings, self.record.values(*LEVELS)
-        self.sampling, self.noise_order = in_words(self.record), self.record.noise or AS_PIPELINE
+        settings = Settings(**self.record.values(*SETTINGS))
+        self.settings = settings
+        self.levels = self.record.values(*LEVELS)  # the stated "timesteps" or "sigmas"; usually empty
+        self.sampling = in_words(self.record)
+        self.noise_order = self.record.noise or AS_PIPELINE
         self.size = settings.height, settings.width  # 0 where only the pipeline's call knows them
-        self.device, self.pin = torch.device(self.compute.device), self.source.pin
-        self.domain, self.fps, self.first_frames = settings.domain, settings.fps, bool(settings.image)
-        length = length_argument(kind)
-        #: 0 if only the pipeline's call knows the length of its clips.
-        self.frames = settings.frames or (arguments.default(kind, length) or 0 if length else 1)
+        self.device = torch.device(self.compute.device)
+        self.pin = self.source.pin
+        self.domain = settings.domain
+        self.fps = settings.fps
+        self.first_frames = bool(settings.image)
+        self.frames = settings.frames or _default_frames(type(self.pipeline))
+        self._check_level_count()
+
+    def _check_level_count(self) -> None:
+        """Raise UserError unless there is one stated timestep or sigma for each step. A model that is not a flow may
+        have a further sigma, at which its last step ends."""
+        steps = self.settings.steps
         for name, levels in self.levels.items():
-            may_have_final_sigma = name == "sigmas" and not is_flow(self.pipeline.scheduler)
-            if len(levels) not in (settings.steps, settings.steps + may_have_final_sigma):
-                problem = f"{self.name} has {len(levels)} {name}, but takes {settings.steps} steps"
-                raise OptionError(f"{problem}; remove either")
+            has_final_sigma = name == "sigmas" and not is_flow(self.pipeline.scheduler) and len(levels) == steps + 1
+            if len(levels) != steps and not has_final_sigma:
+                raise OptionError(f"{self.name} has {len(levels)} {name}, but takes {steps} steps; remove either")
 
     @property
     def negative_prompt(self) -> str:
@@ -127,11 +136,11 @@ class PipelineModel:
         stated = {key: value for key, value in stated.items() if value}
         if self.noise_order != AS_PIPELINE:
             stated["noise"] = self.noise_order
-        identity = {**self.weights, **sampler, **stated, "call": self._arguments(None)}
+        identity = {**self.weights, **sampler, **stated, "call": self._arguments_from_settings(None)}
         return identity | self.compute.stated_with(self.weights)
 
     def token_limits(self) -> list[TokenLimit]:
-        return pipeline_limits(self.pipeline, self._arguments(None))
+        return pipeline_limits(self.pipeline, self._arguments_from_settings(None))
 
     @sampling_modes()
     @torch.no_grad()
@@ -203,21 +212,10 @@ class PipelineModel:
 
     def _call(self, prompt: str, seed: int, frames: int | None, images: References | None, output_type: str) -> Any:
         """The first of the pipeline's outputs for one sample."""
-        parameters = call_parameters(type(self.pipeline))
-        optional = {
-            "num_inference_steps": self.settings.steps,
-            "generator": torch.Generator().manual_seed(seed),
-            "output_type": output_type,
-        }
         if self.progress:
             self.progress(0, self.settings.steps)
-            optional["callback_on_step_end"] = self._report_step
-        call = {name: value for name, value in optional.items() if name in parameters}
-        call |= self._arguments(frames) | {"prompt": prompt + self.prompt_suffix}
-        if self.levels and not passes_levels(self.pipeline, self.levels):  # its scheduler has them
-            call = {name: value for name, value in call.items() if name not in LEVELS}
+        call = self._call_arguments(prompt, seed, frames, images, output_type)
         if images is not None:
-            call["image"] = self._as_pil(images)
             warn_of_shape(self, images, self.size)
         with (
             explained(f"{self.name} cannot sample"),
@@ -227,18 +225,39 @@ class PipelineModel:
         ):
             return self.pipeline(**call)[0]
 
-    def _arguments(self, frames: int | None) -> dict[str, Any]:
+    def _call_arguments(
+        self, prompt: str, seed: int, frames: int | None, images: References | None, output_type: str
+    ) -> dict[str, Any]:
+        """Return all arguments of the pipeline's call for one sample."""
+        parameters = call_parameters(type(self.pipeline))
+        optional = {
+            "num_inference_steps": self.settings.steps,
+            "generator": torch.Generator().manual_seed(seed),
+            "output_type": output_type,
+        }
+        if self.progress:
+            optional["callback_on_step_end"] = self._report_step
+        call = {name: value for name, value in optional.items() if name in parameters}
+        call |= self._arguments_from_settings(frames) | {"prompt": prompt + self.prompt_suffix}
+        if self.levels and not passes_levels(self.pipeline, self.levels):  # its scheduler has them
+            call = {name: value for name, value in call.items() if name not in LEVELS}
+        if images is not None:
+            call["image"] = self._as_pil(images)
+        return call
+
+    def _arguments_from_settings(self, frames: int | None) -> dict[str, Any]:
         """The arguments of the call that its settings give, for samples of this length."""
-        kind = type(self.pipeline)
-        parameters = call_parameters(kind)
-        if frames not in (None, 1) and not length_argument(kind):
+        pipeline_type = type(self.pipeline)
+        parameters = call_parameters(pipeline_type)
+        if frames not in (None, 1) and not length_argument(pipeline_type):
             raise UserError(f"frames {frames}: {self.name} makes single images")
-        call = arguments.stock_arguments(kind, replace(self.settings, frames=frames or self.settings.frames))
+        call = arguments.stock_arguments(pipeline_type, replace(self.settings, frames=frames or self.settings.frames))
         if "use_kv_cache" not in (self.settings.call or {}):  # only a teacher has to do without that cache
             call.pop("use_kv_cache", None)
         if "intermediate_timesteps" in parameters and (self.settings.steps != SPRINT_STEPS or self.levels):
             call.setdefault("intermediate_timesteps", None)
-        if kind.__name__.startswith(("Wan", "FastWan")) and self.pipeline.tokenizer.model_max_length < LONGEST_PROMPT:
+        is_wan = pipeline_type.__name__.startswith(("Wan", "FastWan"))
+        if is_wan and self.pipeline.tokenizer.model_max_length < LONGEST_PROMPT:
             call.setdefault("max_sequence_length", self.pipeline.tokenizer.model_max_length)  # as it was trained
         return call | {name: levels for name, levels in self.levels.items() if name in parameters}
 
@@ -256,7 +275,8 @@ class PipelineModel:
     def _seeded(self, seed: int) -> Iterator[None]:
         """Seed torch's global generators of the CPU and of this device for one sample, and restore them afterwards.
         `torch.manual_seed` would seed all other devices too."""
-        device, seed = self.device, seed ^ GLOBAL_SEED_MASK
+        device = self.device
+        seed = seed ^ GLOBAL_SEED_MASK
         devices = [] if device.type == "cpu" else [device]
         with torch.random.fork_rng(devices, device_type=device.type):
             torch.default_generator.manual_seed(seed)
@@ -272,6 +292,14 @@ def denoisers(pipeline: Any) -> list[nn.Module]:
     return [part for name, part in parts if DENOISER.fullmatch(name) and isinstance(part, nn.Module)]
 
 
+def _default_frames(pipeline_type: Any) -> int:
+    """Return the default length of a pipeline's samples: 1 for images, and 0 if only the call knows the length."""
+    length = length_argument(pipeline_type)
+    if not length:
+        return 1
+    return arguments.default(pipeline_type, length) or 0
+
+
 def _has_scheduler(pipeline: Any) -> bool:
     return getattr(pipeline, "scheduler", None) is not None
 
@@ -284,50 +312,67 @@ def load_pipeline_model(source: ModelSource, stated: SamplingRecord, compute: Co
     """
     check_device(compute.device)
     hide_bars()
-    kind, name, dtype = stated.pipeline_class, Path(source.name).name, getattr(torch, compute.dtype)
-    _check_arguments(kind, name, stated)
+    name = Path(source.name).name
+    dtype = getattr(torch, compute.dtype)
+    _check_arguments(stated.pipeline_class, name, stated)
     lora_files = [str(lora_file(lora)) for lora in stated.lora]
 
+    # Read the weights, and merge the LoRAs into them.
     files = source.pipeline.downloaded().files
-    weights = {"kind": "teacher", "family": kind.__name__, "path": str(files.path), "sha256": files.sha256}
-    if files.is_modular:
-        pipeline = modular.empty_pipeline(files)
-        weights["other_parts"] = fill_modular_pipeline(pipeline, files, dtype, source.name)
-    else:
-        pipeline = whole_pipeline(files, kind, dtype, source.name)
-    identity: dict[str, Any] = {**weights, CONFIGURATION: files.configuration_sha256, **files.options}
-    if convert_for_autoencoder(pipeline, dtype):
-        identity["autoencoder"] = "float32"
+    pipeline, identity = _read_pipeline(files, stated.pipeline_class, dtype, source.name)
     settings = with_overrides(arguments.default_settings(pipeline), stated.values(*SETTINGS))
     if lora_files:
         merge(pipeline, denoisers(pipeline), lora_files, stated.lora_strength, name, settings)
         identity["fine_tune"] = identity_of(lora_files, stated.lora_strength)
 
+    # Set the scheduler and the guidance.
     if stated.sampler == FastWanScheduler.__name__:
-        settings, pipeline.scheduler = replace(settings, shift=0.0), FastWanScheduler()
-    stated, of_scheduler = _set_scheduler(pipeline, name, stated, settings)
-    identity |= of_scheduler
+        settings = replace(settings, shift=0.0)
+        pipeline.scheduler = FastWanScheduler()
+    stated, scheduler_identity = _set_scheduler(pipeline, name, stated, settings)
+    identity |= scheduler_identity
     settings = _set_guidance(pipeline, name, stated, settings)
+
     pipeline.set_progress_bar_config(disable=True)
     move_to(pipeline, torch.device(compute.device), name)
     if any("audio" in part or "vocoder" in part for part in files.parts):
         warn(f"{name} also makes sound, which pdmd neither saves nor measures")
+
+    # Complete the record.
     sampler = type(pipeline.scheduler if _has_scheduler(pipeline) else pipeline).__name__
     record = replace(stated, sampler=sampler, **settings.stated)
-    record = replace(record, noise=noise_order(source, kind, record))
+    record = replace(record, noise=noise_order(source, stated.pipeline_class, record))
     return PipelineModel(pipeline, source, name, record, compute, identity | record.values("scheduler"))
 
 
-def _check_arguments(kind: Any, name: str, stated: SamplingRecord) -> None:
+def _read_pipeline(
+    files: PipelineFolder, pipeline_type: Any, dtype: torch.dtype, name: str
+) -> tuple[Any, dict[str, Any]]:
+    """Read a pipeline from its downloaded folder. Returns the pipeline, and what identifies its files."""
+    weights = {"kind": "teacher", "family": pipeline_type.__name__, "path": str(files.path), "sha256": files.sha256}
+    if files.is_modular:
+        pipeline = modular.empty_pipeline(files)
+        weights["other_parts"] = fill_modular_pipeline(pipeline, files, dtype, name)
+    else:
+        pipeline = whole_pipeline(files, pipeline_type, dtype, name)
+    identity: dict[str, Any] = {**weights, CONFIGURATION: files.configuration_sha256, **files.options}
+    if convert_for_autoencoder(pipeline, dtype):
+        identity["autoencoder"] = "float32"
+    return pipeline, identity
+
+
+def _check_arguments(pipeline_type: Any, name: str, stated: SamplingRecord) -> None:
     """Raises UserError for a setting that the pipeline has no argument for, and for an unknown scheduler."""
-    if "prompt" not in call_parameters(kind):
-        raise UserError(f"{name}, a {kind.__name__}, takes no prompt; sample it with a function: --model mine.py:make")
+    if "prompt" not in call_parameters(pipeline_type):
+        advice = "sample it with a function: --model mine.py:make"
+        raise UserError(f"{name}, a {pipeline_type.__name__}, takes no prompt; {advice}")
     for key, value in stated.values("height", "width", "steps", "negative_prompt").items():
-        if value and key not in arguments.argument_names(kind):
+        if value and key not in arguments.argument_names(pipeline_type):
             where = "" if stated.options(key) else f" of {SETTINGS_FILE}"
-            raise OptionError(f"{name}: {kind.__name__} takes no {key.replace('_', ' ')}; leave it out{where}")
-    if (stated.frames or 1) > 1 and not length_argument(kind):
-        raise OptionError(f"{name}: {kind.__name__} makes single images; leave out frames")
+            setting = key.replace("_", " ")
+            raise OptionError(f"{name}: {pipeline_type.__name__} takes no {setting}; leave it out{where}")
+    if (stated.frames or 1) > 1 and not length_argument(pipeline_type):
+        raise OptionError(f"{name}: {pipeline_type.__name__} makes single images; leave out frames")
     if stated.scheduler:
         scheduler_class(stated.scheduler)
 
@@ -344,7 +389,8 @@ def _set_scheduler(
         return stated, {}
     try:
         with explained("its scheduler cannot be made"), without_logged_warnings():  # about options of its own scheduler
-            chosen = pipeline.scheduler = chosen_scheduler(pipeline.scheduler, stated.scheduler, settings.shift)
+            chosen = chosen_scheduler(pipeline.scheduler, stated.scheduler, settings.shift)
+            pipeline.scheduler = chosen
             stated = _with_final_zero(stated, chosen, name, settings.steps)
             levels = stated.values(*LEVELS)
             if levels:
@@ -352,7 +398,9 @@ def _set_scheduler(
             check_steps(pipeline, settings.steps, levels)
     except UserError as error:
         raise type(error)(f"{name}: {error}") from error
-    return stated, UNSHIFTED if levels and moves_levels(chosen, pipeline.scheduler, levels) else {}
+    if levels and moves_levels(chosen, pipeline.scheduler, levels):
+        return stated, UNSHIFTED
+    return stated, {}
 
 
 def _with_final_zero(stated: SamplingRecord, scheduler: Any, name: str, steps: int) -> SamplingRecord:
@@ -371,10 +419,11 @@ def _set_guidance(pipeline: Any, name: str, stated: SamplingRecord, settings: Se
     if problem := arguments.lora_scale_problem(settings):
         raise OptionError(f"{name}: {problem}")
     if stated.guidance is not None and not isinstance(settings.guidance, Sequence):
-        parts = arguments.stock_parts(pipeline, settings.guidance)
-        if not parts and not arguments.guidance_argument(type(pipeline)) and guides(settings.guidance):
+        guiders = arguments.stock_parts(pipeline, settings.guidance)
+        takes_guidance = guiders or arguments.guidance_argument(type(pipeline))
+        if guides(settings.guidance) and not takes_guidance:
             raise OptionError(f"{name}: {type(pipeline).__name__} takes no guidance; leave it out")
-        for part, guider in parts.items():
+        for part, guider in guiders.items():
             setattr(pipeline, part, guider)
     _warn_of_ignored_scale(pipeline, name, settings)
     if guides(settings.guidance):

@@ -11,6 +11,15 @@ import diffusers
 from pdmd.errors import OptionError, UserError, suggest
 from pdmd.teachers.sources.sampling import EULER
 
+#: The options with which a flow's Euler scheduler adds noise, or chooses other noise levels.
+EULER_VARIATIONS = (
+    "stochastic_sampling",
+    "invert_sigmas",
+    "use_karras_sigmas",
+    "use_exponential_sigmas",
+    "use_beta_sigmas",
+)
+
 
 def scheduler_class(stated: Mapping[str, Any]) -> Any:
     """The class that the key `scheduler` names. Raises UserError if diffusers has no such scheduler, or if it has no
@@ -19,42 +28,59 @@ def scheduler_class(stated: Mapping[str, Any]) -> Any:
     name = stated["_class_name"]
     if name not in known:
         raise OptionError(f"no scheduler {name!r}; {suggest(name, [EULER, *known])}")
-    kind = getattr(diffusers, name)
+    scheduler_type = getattr(diffusers, name)
     for option in _options(stated):
-        if option not in signature(kind).parameters:
-            raise UserError(f"{name} has no option {option!r}; {suggest(option, signature(kind).parameters)}")
-    return kind
+        parameters = signature(scheduler_type).parameters
+        if option not in parameters:
+            raise UserError(f"{name} has no option {option!r}; {suggest(option, parameters)}")
+    return scheduler_type
 
 
-def chosen_scheduler(own: Any, stated: Mapping[str, Any] | None, shift: float) -> Any:
+def chosen_scheduler(original: Any, stated: Mapping[str, Any] | None, shift: float) -> Any:
     """The scheduler that the key `scheduler` states, or else the pipeline's `own`, with a time `shift` unless that is
     0. Options that are not stated stay those of its own scheduler. Raises UserError if the two do not fit."""
     if not stated and not shift:
-        return own
-    kind = scheduler_class(stated) if stated else type(own)
-    own_shift, parameters = _flow_shift(own), signature(kind).parameters
+        return original
+    scheduler_type = scheduler_class(stated) if stated else type(original)
+    original_shift = _flow_shift(original)
     options: dict[str, Any] = {}
-    if own_shift is None:
-        if shift:
-            raise UserError("it is not a flow model, so it has no time shift; leave out shift")
-        if kind.__name__.startswith("FlowMatch"):
-            raise OptionError(f"it is not a flow model, so {kind.__name__} cannot sample it; choose another scheduler")
-    elif "use_flow_sigmas" in parameters:  # a solver that serves both kinds of models
-        options = {"use_flow_sigmas": True, "prediction_type": "flow_prediction", "flow_shift": shift or own_shift}
-    elif "shift" in parameters:
-        options = {"shift": shift or own_shift}
+    if original_shift is None:
+        _refuse_flow_settings(scheduler_type, shift)
     else:
-        raise OptionError(f"it is a flow model, which {kind.__name__} cannot sample; try UniPCMultistepScheduler")
+        options = _flow_options(scheduler_type, shift or original_shift)
     if shift:  # these two would replace it
         options |= {"use_dynamic_shifting": False, "shift_terminal": None}
+
+    parameters = signature(scheduler_type).parameters
     options = {name: value for name, value in options.items() if name in parameters}
-    return kind.from_config(own.config, **options | _options(stated or {}))
+    options |= _options(stated or {})
+    return scheduler_type.from_config(original.config, **options)
 
 
-def subclass_with(kind: type, method: Callable[..., Any]) -> type:
+def _refuse_flow_settings(scheduler_type: Any, shift: float) -> None:
+    """Raise UserError if a model that is not a flow is given a time shift, or a flow's scheduler."""
+    if shift:
+        raise UserError("it is not a flow model, so it has no time shift; leave out shift")
+    if scheduler_type.__name__.startswith("FlowMatch"):
+        problem = f"it is not a flow model, so {scheduler_type.__name__} cannot sample it"
+        raise OptionError(f"{problem}; choose another scheduler")
+
+
+def _flow_options(scheduler_type: Any, shift: float) -> dict[str, Any]:
+    """Return the options with which a scheduler samples a flow at this time shift. Raises UserError if it cannot."""
+    parameters = signature(scheduler_type).parameters
+    if "use_flow_sigmas" in parameters:  # a solver that serves both kinds of models
+        return {"use_flow_sigmas": True, "prediction_type": "flow_prediction", "flow_shift": shift}
+    if "shift" in parameters:
+        return {"shift": shift}
+    raise OptionError(f"it is a flow model, which {scheduler_type.__name__} cannot sample; try UniPCMultistepScheduler")
+
+
+def subclass_with(scheduler_type: type, method: Callable[..., Any]) -> type:
     """A scheduler's class with one method replaced, under the same name. A method that is set on the scheduler itself
     would also serve its copies, which some pipelines make."""
-    return type(kind.__name__, (kind,), {method.__name__: method, "__module__": kind.__module__})
+    attributes = {method.__name__: method, "__module__": scheduler_type.__module__}
+    return type(scheduler_type.__name__, (scheduler_type,), attributes)
 
 
 def is_flow(scheduler: Any) -> bool:
@@ -63,8 +89,8 @@ def is_flow(scheduler: Any) -> bool:
 
 def is_plain_euler(config: Mapping[str, Any]) -> bool:
     """Whether a scheduler's configuration takes a flow's Euler steps at shifted, evenly spaced noise levels."""
-    others = "stochastic_sampling", "invert_sigmas", "use_karras_sigmas", "use_exponential_sigmas", "use_beta_sigmas"
-    return config.get("_class_name") == "FlowMatchEulerDiscreteScheduler" and not any(map(config.get, others))
+    is_euler = config.get("_class_name") == "FlowMatchEulerDiscreteScheduler"
+    return is_euler and not any(config.get(option) for option in EULER_VARIATIONS)
 
 
 def _options(stated: Mapping[str, Any]) -> dict[str, Any]:
@@ -73,7 +99,8 @@ def _options(stated: Mapping[str, Any]) -> dict[str, Any]:
 
 def _flow_shift(scheduler: Any) -> float | None:
     """A flow's time shift; None for another kind of model. A configuration may carry keys that its class ignores."""
-    parameters, config = signature(type(scheduler)).parameters, getattr(scheduler, "config", {})
+    parameters = signature(type(scheduler)).parameters
+    config = getattr(scheduler, "config", {})
     if "use_flow_sigmas" in parameters:
         return float(config["flow_shift"]) if config["use_flow_sigmas"] else None
     return float(config["shift"]) if "shift" in parameters else None
