@@ -40,8 +40,8 @@ def array_frames(path: Path) -> np.ndarray:
 def write_array(path: Path, array: np.ndarray) -> None:
     """Raises UserError if the file cannot be written."""
 
-    def write(part: Path) -> None:
-        with part.open("wb") as file:
+    def write(temporary: Path) -> None:
+        with temporary.open("wb") as file:
             np.save(file, array, allow_pickle=False)
 
     write_atomically(path, write)

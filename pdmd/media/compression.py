@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import tempfile
 from collections.abc import Callable
+from fractions import Fraction
 from functools import partial
 from io import BytesIO
 from itertools import islice
@@ -44,18 +45,24 @@ def compression_of(sample: Frames) -> Compression | None:
     if not isinstance(sample, Clip) or holds_array(sample.path):
         return None
     file = frame_files(sample.path)[0] if sample.path.is_dir() else sample.path
-    return _of_images(file, sample) if holds_images(file) else _of_video(sample)
+    return _image_compression(file, sample) if holds_images(file) else _video_compression(sample)
 
 
-def _of_images(file: Path, sample: Clip) -> Compression | None:
+def _image_compression(file: Path, sample: Clip) -> Compression | None:
     with opened_image(file) as image:
         if isinstance(image, JpegImagePlugin.JpegImageFile):
             subsampling = JpegImagePlugin.get_sampling(image)
             return partial(_through_pillow, format="JPEG", qtables=image.quantization, subsampling=subsampling)
         if image.format == "GIF":
             return partial(_through_gif, sample)
-        chunk = WEBP_PICTURE.search(file.read_bytes()) if image.format == "WEBP" else None
-    return partial(_through_webp, sample) if chunk and chunk[0] == b"VP8 " else None
+        if image.format == "WEBP" and _is_lossy_webp(file):
+            return partial(_through_webp, sample)
+    return None
+
+
+def _is_lossy_webp(file: Path) -> bool:
+    chunk = WEBP_PICTURE.search(file.read_bytes())
+    return chunk is not None and chunk[0] == b"VP8 "
 
 
 def _through_pillow(frames: Frames, **options: Any) -> np.ndarray:
@@ -68,34 +75,47 @@ def _through_pillow(frames: Frames, **options: Any) -> np.ndarray:
     return np.stack(saved)
 
 
-def _through_gif(model: Clip, frames: Frames) -> np.ndarray:
+def _through_gif(reference: Clip, frames: Frames) -> np.ndarray:
     """Compress frames like the GIF clip `model`. A GIF does not record its dithering, so three methods are tried on the
     first frame. The method whose error is closest to that frame's distance from the GIF's first frame is used."""
-    target, first = model.pick([0])[0], next(iter(frames))
-    palette = Image.fromarray(np.concatenate(model.pick(sorted({0, len(model) // 2, len(model) - 1})))).quantize()
-    ways: list[Compression] = [partial(_through_pillow, format="GIF"), partial(_dithered, palette), _in_fixed_palette]
-    loss = cv2.norm(target, first)
-    return min(ways, key=lambda save: abs(cv2.norm(save(first[None])[0], first) - loss))(frames)
+    gif_frame = reference.pick([0])[0]
+    first_frame = next(iter(frames))
+    first_middle_last = reference.pick(sorted({0, len(reference) // 2, len(reference) - 1}))
+    palette = Image.fromarray(np.concatenate(first_middle_last)).quantize()
+    methods: list[Compression] = [
+        partial(_through_pillow, format="GIF"),
+        partial(_through_dithering, palette),
+        _through_fixed_palette,
+    ]
+    gif_error = cv2.norm(gif_frame, first_frame)
+
+    def mismatch(method: Compression) -> float:
+        error = cv2.norm(method(first_frame[None])[0], first_frame)
+        return abs(error - gif_error)
+
+    best_method = min(methods, key=mismatch)
+    return best_method(frames)
 
 
-def _dithered(palette: Image.Image, frames: Frames) -> np.ndarray:
+def _through_dithering(palette: Image.Image, frames: Frames) -> np.ndarray:
     """With one palette for all frames and error diffusion, as FFmpeg's `palettegen` and most editors save a GIF."""
     images = [Image.fromarray(frame).quantize(palette=palette) for frame in frames]
     return np.stack([np.asarray(image.convert("RGB")) for image in images])
 
 
-def _in_fixed_palette(frames: Frames) -> np.ndarray:
+def _through_fixed_palette(frames: Frames) -> np.ndarray:
     """As FFmpeg saves a GIF by default."""
     write = partial(encode_video, frames=frames, fps=FOLDER_FPS, encoder=Encoder("gif", "bgr8", {}))
     return _through_file("clip.gif", write)
 
 
-def _through_webp(model: Clip, frames: Frames) -> np.ndarray:
+def _through_webp(reference: Clip, frames: Frames) -> np.ndarray:
     """Compress frames like the WebP clip `model`, at the quality that best reproduces that clip's first frame."""
-    target, beginning = model.pick([0])[0], list(islice(frames, 2))
+    target = reference.pick([0])[0]
+    beginning = list(islice(frames, 2))  # with two frames, a clip is saved as an animation
 
     def save(frames: Frames, quality: int) -> np.ndarray:
-        if len(frames) == 1 or model.path.is_dir():
+        if len(frames) == 1 or reference.path.is_dir():
             return _through_pillow(frames, format="WEBP", quality=quality)
         first, *others = (Image.fromarray(frame) for frame in frames)
         write = partial(first.save, save_all=True, append_images=others, duration=100, quality=quality)
@@ -116,7 +136,7 @@ def _through_file(name: str, write: Callable[[Path], object]) -> np.ndarray:
         raise UserError(f"cannot write a temporary file: {error.strerror or error}") from error
 
 
-def _of_video(sample: Clip) -> Compression | None:
+def _video_compression(sample: Clip) -> Compression | None:
     """A video's compression: with the settings that x264 wrote into the file, or else at the file's bit rate."""
     with opened_video(sample.path) as (container, stream):
         codec, pix_fmt = stream.codec_context.name, stream.codec_context.pix_fmt or ""
@@ -124,14 +144,24 @@ def _of_video(sample: Clip) -> Compression | None:
             return None
         packets = container.demux(stream)
         first_packet = bytes(next(packets))
-        size = len(first_packet) + sum(packet.size for packet in packets)
+        total_bytes = len(first_packet) + sum(packet.size for packet in packets)
     fps = sample.fps or FOLDER_FPS
     if note := X264_NOTE.search(first_packet):
-        stated = re.findall(r"(\w+)=([\w.]+)", note[1].decode())
-        options = {"x264-params": ":".join(f"{name}={value}" for name, value in stated if name in X264_SETTINGS)}
+        options = {"x264-params": _x264_params(note[1].decode())}
     else:
-        options = {"b": str(round(8 * size * fps / len(sample))), "threads": "1"}
+        bit_rate = round(8 * total_bytes * fps / len(sample))
+        options = {"b": str(bit_rate), "threads": "1"}
     if codec == "hevc":
         options["x265-params"] = "log-level=none"
     encoder = Encoder(ENCODERS[codec], pix_fmt, options)
-    return lambda frames: _through_file("clip.mkv", partial(encode_video, frames=frames, fps=fps, encoder=encoder))
+    return partial(_through_encoder, encoder, fps)
+
+
+def _x264_params(note: str) -> str:
+    """Turn x264's note into its parameters. For example, "cabac=1 rc=crf crf=23.0" becomes "cabac=1:crf=23.0"."""
+    settings = re.findall(r"(\w+)=([\w.]+)", note)
+    return ":".join(f"{name}={value}" for name, value in settings if name in X264_SETTINGS)
+
+
+def _through_encoder(encoder: Encoder, fps: Fraction, frames: Frames) -> np.ndarray:
+    return _through_file("clip.mkv", partial(encode_video, frames=frames, fps=fps, encoder=encoder))

@@ -6,7 +6,7 @@ import os
 import re
 import threading
 import warnings
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from fractions import Fraction
 from itertools import count
@@ -46,12 +46,21 @@ def image_times(path: Path) -> Times:
             raise UserError(f"{path} is an HDR picture; save it with standard colours (sRGB)")
         if not has_animation(image) and not image.info.get("duration"):
             return Times(1)
-        unit, starts, end = TIME_UNIT[str(image.format)], list[int](), 0
-        for duration in _map_frames(image, _duration):
-            starts.append(end)
-            end += round((duration if duration >= MIN_DURATION else DEFAULT_DURATION) / (1000 * unit))
-        if image.format == "GIF" and not _has_end(image):
+        times = _animation_times(image)
+        if image.format == "GIF" and not _has_end_mark(image):
             raise UserError(f"{path} is cut short; copy or make it again")
+    return times
+
+
+def _animation_times(image: Image.Image) -> Times:
+    """Return the timestamps of an animation's frames, by adding up their durations."""
+    unit = TIME_UNIT[str(image.format)]
+    starts = []
+    end = 0
+    for duration in _map_frames(image, _duration):
+        starts.append(end)
+        milliseconds = duration if duration >= MIN_DURATION else DEFAULT_DURATION
+        end += round(milliseconds / (1000 * unit))
     return Times(len(starts), starts, end, unit)
 
 
@@ -90,7 +99,7 @@ def _image_passes(path: Path, predicate: Callable[[Image.Image], bool]) -> bool:
 def opened_image(path: Path) -> Iterator[Image.Image]:
     """An image file. Raises UserError if opening or reading it fails."""
     try:
-        with _our_settings():
+        with _pillow_settings():
             opened = Image.open(path, formats=FORMATS)
         with opened as image:
             yield image
@@ -107,22 +116,27 @@ def opened_image(path: Path) -> Iterator[Image.Image]:
 
 
 @contextmanager
-def _our_settings() -> Iterator[None]:
+def _pillow_settings() -> Iterator[None]:
     """Silence Pillow's warnings and set its limit on PNG text chunks, then restore the calling program's settings."""
     with SETTINGS_LOCK, warnings.catch_warnings():
         warnings.simplefilter("ignore")
-        limit, PngImagePlugin.MAX_TEXT_CHUNK = PngImagePlugin.MAX_TEXT_CHUNK, MAX_NOTE_BYTES
+        previous_limit = PngImagePlugin.MAX_TEXT_CHUNK
+        PngImagePlugin.MAX_TEXT_CHUNK = MAX_NOTE_BYTES
         try:
             yield
         finally:
-            PngImagePlugin.MAX_TEXT_CHUNK = limit
+            PngImagePlugin.MAX_TEXT_CHUNK = previous_limit
 
 
 def _map_frames(image: Image.Image, function: Callable[[Image.Image], T]) -> Iterator[T]:
     """Apply `function` to an image, or to each frame of an animation. The fallback picture of an animated PNG is
     skipped."""
-    for index in count(int(getattr(image, "default_image", False))) if image.format in ANIMATED else (0,):
-        with _our_settings():
+    indices: Iterable[int] = [0]
+    if image.format in ANIMATED:
+        has_fallback = getattr(image, "default_image", False)
+        indices = count(1 if has_fallback else 0)
+    for index in indices:
+        with _pillow_settings():
             try:
                 image.seek(index)
             except EOFError:
@@ -146,7 +160,7 @@ def _is_hdr(path: Path) -> bool:
         return HDR.search(file.read(HEADER_BYTES)) is not None
 
 
-def _has_end(image: Image.Image) -> bool:
+def _has_end_mark(image: Image.Image) -> bool:
     """Whether the last byte that was read of a GIF is its end mark."""
     file = cast(BinaryIO, image.fp)  # type: ignore[attr-defined]
     file.seek(-1, os.SEEK_CUR)

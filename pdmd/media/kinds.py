@@ -5,6 +5,7 @@ from __future__ import annotations
 import codecs
 import os
 import re
+from collections.abc import Sequence
 from pathlib import Path
 
 from pdmd.errors import UserError
@@ -34,16 +35,24 @@ def kind_of(path: Path) -> Kind:
     ending = path.suffix.lower()
     if ending in VIDEOS:
         return "video"
-    if ending not in IMAGES:
-        if frame_files(path):
-            return "video"
-        if not os.path.isfile(path) or not os.access(path, os.R_OK):
-            return "unknown"
-        if _is_text(path):
-            return "nothing"
-        if not is_picture(path):
-            return kind_by_ffmpeg(path)
-    return "video" if ending not in STILLS and is_animated(path) else "image"
+    if ending in STILLS:
+        return "image"
+    if ending in IMAGES:
+        return "video" if is_animated(path) else "image"
+    return _kind_by_content(path)
+
+
+def _kind_by_content(path: Path) -> Kind:
+    """Return what a folder, or a file with an unusual ending, holds."""
+    if frame_files(path):
+        return "video"
+    if not os.path.isfile(path) or not os.access(path, os.R_OK):
+        return "unknown"
+    if _is_text(path):
+        return "nothing"
+    if is_picture(path):
+        return "video" if is_animated(path) else "image"
+    return kind_by_ffmpeg(path)
 
 
 def holds_images(path: Path) -> bool:
@@ -74,7 +83,8 @@ def _is_text(path: Path) -> bool:
     """Whether a file holds text. FFmpeg must not see it: it takes some texts for lists of other files to open."""
     with path.open("rb") as file:
         start = file.read(SNIFFED_BYTES)
-    return start.startswith(UTF_16) or len(start.translate(None, CONTROLS)) == len(start)
+    without_controls = start.translate(None, delete=CONTROLS)
+    return start.startswith(UTF_16) or without_controls == start
 
 
 def frame_files(folder: Path) -> list[Path]:
@@ -85,16 +95,36 @@ def frame_files(folder: Path) -> list[Path]:
     """
     if not os.path.isdir(folder):
         return []
-    files = [file for file in folder.iterdir() if file.suffix.lower() in IMAGES and file.name[0] != "."]
-    names = {file: NUMBERS.split(file.stem) for file in files if NUMBERS.search(file.stem)}  # text, number, text, ...
-    patterns = {tuple(parts[::2]) for parts in names.values()}
-    if len(patterns) != 1 or len(names) < max(2, len(files) / 2):
+    images = [file for file in folder.iterdir() if file.suffix.lower() in IMAGES and file.name[0] != "."]
+    numbered = [file for file in images if NUMBERS.search(file.stem)]
+    if len(numbered) < max(2, len(images) / 2):
         return []
-    numbers = [parts[1::2] for parts in names.values()]
-    differing = [column for column in zip(*numbers, strict=True) if len({*map(int, column)}) > 1]
-    if len(differing) != 1 or len({*map(int, differing[0])}) < len(names):
+    frame_numbers = _frame_numbers(numbered)
+    if frame_numbers is None:
         return []
-    return [file for _, file in sorted(zip(map(int, differing[0]), names, strict=True))]
+    return [file for _, file in sorted(zip(frame_numbers, numbered, strict=True))]
+
+
+def _frame_numbers(files: Sequence[Path]) -> Sequence[int] | None:
+    """Return the frame number in each file's name, or None if the files are not named like the frames of one clip.
+
+    The names must be the same apart from one number, and no value of that number may occur twice. For example,
+    take2_07.png and take2_08.png have the frame numbers 7 and 8.
+    """
+    patterns = set()
+    numbers_of_files = []
+    for file in files:
+        parts = NUMBERS.split(file.stem)  # text, number, text, ...
+        patterns.add(tuple(parts[::2]))
+        numbers_of_files.append([int(number) for number in parts[1::2]])
+    if len(patterns) != 1:
+        return None
+
+    columns = zip(*numbers_of_files, strict=True)  # the first number of every name, then the second, and so on
+    varying = [column for column in columns if len(set(column)) > 1]
+    if len(varying) != 1 or len(set(varying[0])) < len(files):
+        return None
+    return varying[0]
 
 
 def is_named_as_frame(file: Path) -> bool:

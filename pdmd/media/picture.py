@@ -61,7 +61,8 @@ def on_screen(pixels: np.ndarray, transfer: int, primaries: int) -> np.ndarray:
         brightest = np.maximum(reduce(cv2.max, cv2.split(light)), 0.5)
         light *= ((1 - 0.25 / brightest) / brightest)[..., None]
     np.clip(light, 0, 1, out=light)
-    return _screen_codes()[(cv2.sqrt(light) * (2**16 - 1)).astype(np.uint16)]
+    table_indices = (cv2.sqrt(light) * (2**16 - 1)).astype(np.uint16)
+    return _screen_codes()[table_indices]
 
 
 @lru_cache
@@ -86,7 +87,7 @@ def _screen_codes() -> np.ndarray:
 def in_srgb(image: Image.Image) -> Image.Image:
     """An image converted to sRGB by its colour profile. An image with no profile, or with sRGB's, is unchanged."""
     base = image if image.mode in ("L", "CMYK", "RGB") else image.convert("RGB")
-    transform = _transform(image.info.get("icc_profile") or b"", base.mode)
+    transform = _transform_to_srgb(image.info.get("icc_profile") or b"", base.mode)
     if transform is None:
         return image
     converted = ImageCms.applyTransform(base, transform)
@@ -97,7 +98,7 @@ def in_srgb(image: Image.Image) -> Image.Image:
 
 
 @lru_cache(maxsize=8)
-def _transform(profile: bytes, mode: str) -> ImageCms.ImageCmsTransform | None:
+def _transform_to_srgb(profile: bytes, mode: str) -> ImageCms.ImageCmsTransform | None:
     """The transform from a colour profile to sRGB; None if it changes nothing, or does not fit the mode."""
     if not profile:
         return None
@@ -106,10 +107,14 @@ def _transform(profile: bytes, mode: str) -> ImageCms.ImageCmsTransform | None:
         transform = ImageCms.buildTransform(source, ImageCms.createProfile("sRGB"), mode, "RGB")
     except (ImageCms.PyCMSError, OSError):
         return None
-    if mode == "RGB":
-        levels = np.linspace(0, 255, 9).astype(np.uint8)
-        cube = np.stack(np.meshgrid(levels, levels, levels), axis=-1).reshape(27, 27, 3)
-        converted = np.asarray(ImageCms.applyTransform(Image.fromarray(cube), transform))
-        if np.abs(converted.astype(int) - cube).max() <= SRGB_TOLERANCE:
-            return None
+    if mode == "RGB" and _keeps_colours(transform):
+        return None
     return transform
+
+
+def _keeps_colours(transform: ImageCms.ImageCmsTransform) -> bool:
+    """Return whether a transform leaves a test picture of 9 x 9 x 9 colours as it is, within SRGB_TOLERANCE."""
+    levels = np.linspace(0, 255, 9).astype(np.uint8)
+    cube = np.stack(np.meshgrid(levels, levels, levels), axis=-1).reshape(27, 27, 3)
+    converted = np.asarray(ImageCms.applyTransform(Image.fromarray(cube), transform))
+    return bool(np.abs(converted.astype(int) - cube).max() <= SRGB_TOLERANCE)

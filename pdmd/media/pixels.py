@@ -30,13 +30,14 @@ def as_pixels(output: Any, strict: bool = False) -> np.ndarray:
     its file would be, upright and on white.
     """
     x = as_array(output, strict)
-    shape = x.shape
+    original_shape = x.shape
     while x.ndim > 4 and len(x) == 1:  # a batch of one clip
         x = x[0]
     if x.ndim == 5:
         raise ValueError(f"its shape {x.shape} is a batch of {len(x)} clips; give one at a time")
-    if x.ndim not in (3, 4) or 3 not in (x.shape[-3], x.shape[-1]) or not x.size:
-        raise ValueError(f"its sample has the shape {shape}; {_shape_advice(shape)}")
+    is_rgb = x.ndim in (3, 4) and 3 in (x.shape[-3], x.shape[-1])
+    if not is_rgb or not x.size:
+        raise ValueError(f"its sample has the shape {original_shape}; {_shape_advice(original_shape)}")
     if strict:
         _check_one_layout(x, listed=isinstance(output, list | tuple) and len(output) > 1)
     if x.shape[-1] != 3:
@@ -63,23 +64,28 @@ def as_array(output: Any, strict: bool = False) -> np.ndarray:
     if isinstance(output, np.ndarray):
         return output
     if isinstance(output, Image.Image):
-        return _as_its_file(output) if strict else np.asarray(output.convert("RGB"))
+        return _pil_image_as_shown(output) if strict else np.asarray(output.convert("RGB"))
     if isinstance(output, list | tuple) and output:
         frames = [as_array(frame, strict) for frame in output]
         if len({(frame.shape, frame.dtype.kind) for frame in frames}) > 1:
             raise ValueError("its frames differ in shape or type; give all of them in one form and size")
         return np.stack(frames)
+    return _pipeline_output_as_array(output, strict)
+
+
+def _pipeline_output_as_array(output: Any, strict: bool) -> np.ndarray:
+    """Return the samples in a diffusers pipeline's output as an array. Raises ValueError for any other object."""
     samples = samples_of(output)
     if samples is output:
         what = "an empty list" if isinstance(output, list | tuple) else type(output).__name__
-        raise ValueError(f"it returned {what}, not an image or a clip" if not strict else f"it is {what}, not pixels")
+        raise ValueError(f"it is {what}, not pixels" if strict else f"it returned {what}, not an image or a clip")
     are_images = samples is getattr(output, "images", None)
     if strict and are_images and len(samples) > 1:
         raise ValueError(f"it is a pipeline's output of {len(samples)} images; give one of its .images at a time")
     return as_array(samples, strict)
 
 
-def _as_its_file(image: Image.Image) -> np.ndarray:
+def _pil_image_as_shown(image: Image.Image) -> np.ndarray:
     if has_animation(image):
         raise ValueError("it is an animation, of which a PIL image shows one frame; give its file")
     if image.mode in ("I", "F"):
@@ -115,8 +121,9 @@ def _as_uint8(x: np.ndarray, minimum: float) -> np.ndarray:
         )
     low, high = x.min(), x.max()
     if low < minimum or high > 1 + OVERSHOOT:
-        advice = "if they run to 255, divide them by 255"
         if low < minimum and high < 2:
             advice = "convert -1 to 1 with (x + 1) / 2, or else clip them"
+        else:
+            advice = "if they run to 255, divide them by 255"
         raise ValueError(f"its pixels run from {low:.3g} to {high:.3g}; floats must run from 0 to 1: {advice}")
     return (255 * x.clip(0, 1)).round().astype(np.uint8)

@@ -16,7 +16,7 @@ from pdmd.errors import UserError
 from .array_file import array_frames, holds_array
 from .image_file import image_frames, image_times
 from .kinds import check_file, frame_files, holds_images, holds_tensors
-from .timing import STILL_FPS, Times, even
+from .timing import STILL_FPS, Times, resample_evenly
 from .video_file import OtherTimesError, seen_times, stated_times, video_frames
 
 STILL_CLIPS = ".webp"  # WebP encoders save a clip of identical frames as one image without a duration
@@ -73,20 +73,22 @@ class Clip:
 
     def __iter__(self) -> Iterator[np.ndarray]:
         numbers, counts = np.unique(self.shown, return_counts=True)
-        for frame, repeats in zip(self._read({*numbers.tolist()}), counts.tolist(), strict=True):
+        for frame, repeats in zip(self._read(set(numbers.tolist())), counts.tolist(), strict=True):
             for _ in range(repeats):
                 yield frame
 
-    def pick(self, places: Sequence[int]) -> list[np.ndarray]:
+    def pick(self, indices: Sequence[int]) -> list[np.ndarray]:
         """The frames at these indices. The other frames are decoded, but not kept in memory."""
-        wanted = self.shown[places].tolist()
-        frames = dict(zip(sorted({*wanted}), self._read({*wanted}), strict=True))
+        wanted = self.shown[indices].tolist()
+        numbers = set(wanted)
+        frames = dict(zip(sorted(numbers), self._read(numbers), strict=True))
         return [frames[number] for number in wanted]
 
     def _read(self, numbers: Collection[int]) -> Iterator[np.ndarray]:
         """The file's frames that have these indices, at the clip's size."""
         for frame in self._decode(numbers):
-            if self.size in (None, (frame.shape[1], frame.shape[0])):
+            height, width = frame.shape[:2]
+            if self.size is None or self.size == (width, height):
                 yield frame
             else:  # Lanczos keeps the most sharpness; a blurred base would hide a blurred student
                 yield np.array(Image.fromarray(frame).resize(self.size, Image.Resampling.LANCZOS))
@@ -124,16 +126,16 @@ def read_through(path: Path, measure: Callable[[Clip], T], moving: bool = False,
     Raises UserError if the file cannot be read, is cut short or exceeds the limits.
     """
     check_file(path)
-    clip = _clip(path, _times(path), size)
+    clip = _resampled_clip(path, _read_times(path), size)
     if moving and len(clip) == 1 and not clip.fps and path.suffix.lower() == STILL_CLIPS:
         clip = replace(clip, shown=np.zeros(STILL_FRAMES, int), fps=STILL_FPS, still=True)
     try:
         return measure(clip)
     except OtherTimesError:
-        return measure(_clip(path, seen_times(path), size))
+        return measure(_resampled_clip(path, seen_times(path), size))
 
 
-def _times(path: Path) -> Times:
+def _read_times(path: Path) -> Times:
     if files := frame_files(path):
         return Times(len(files), fps=FOLDER_FPS)
     if holds_array(path):
@@ -146,13 +148,15 @@ def _times(path: Path) -> Times:
     return image_times(path) if holds_images(path) else stated_times(path)
 
 
-def _clip(path: Path, times: Times, size: Size | None) -> Clip:
+def _resampled_clip(path: Path, times: Times, size: Size | None) -> Clip:
     if not times.count:
         raise UserError(f"{path} has no frames")
-    shown, fps = even(times, most=MAX_REPEATS * times.count + 1)
-    if len(shown) > MAX_REPEATS * times.count:
+    max_length = MAX_REPEATS * times.count
+    shown, fps = resample_evenly(times, max_frames=max_length + 1)
+    if len(shown) > max_length:
         raise UserError(f"{path} is refused: its timestamps hold one frame thousands of times too long; make it again")
-    return Clip(path, times, shown, fps, still=times.count == 1 < len(shown), size=size)
+    still = times.count == 1 and len(shown) > 1
+    return Clip(path, times, shown, fps, still, size)
 
 
 def read_video(path: Path, size: Size | None = None) -> Video:
@@ -163,7 +167,8 @@ def read_video(path: Path, size: Size | None = None) -> Video:
 
 def read_frames(folder: Path, numbers: Collection[int]) -> Iterator[np.ndarray]:
     """The frames of a folder that have these indices. Raises UserError if a frame cannot be read or differs in size."""
-    files, shape = frame_files(folder), None
+    files = frame_files(folder)
+    shape = None
     for number in sorted(numbers):
         image_times(files[number])  # raises for a size that is not read
         frame = next(image_frames(files[number]))

@@ -62,7 +62,7 @@ def _write_with_pillow(path: Path, frames: Frames, fps: Fraction) -> None:
             raise UserError(f"cannot write {path}: {name} holds one image, not {len(frames)} frames; name an .mp4")
         durations = _durations(len(frames), fps, TIME_UNIT[name])
         options = options | {"save_all": True, "append_images": others, "duration": durations, "loop": 0}
-    write_atomically(path, lambda part: first.save(part, name, **options))
+    write_atomically(path, lambda temporary: first.save(temporary, name, **options))
 
 
 def _durations(count: int, fps: Fraction, unit: Fraction) -> list[float]:

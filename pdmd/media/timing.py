@@ -30,7 +30,7 @@ class Times:
     fps: Fraction | None = None
 
 
-def even(times: Times, most: int) -> tuple[np.ndarray, Fraction | None]:
+def resample_evenly(times: Times, max_frames: int) -> tuple[np.ndarray, Fraction | None]:
     """Resample to a constant frame rate. Returns the index of the frame that is shown at each time, and the rate.
 
     If at most one frame would be added or dropped, the frames stay as they are, at the rate that the file states.
@@ -41,51 +41,81 @@ def even(times: Times, most: int) -> tuple[np.ndarray, Fraction | None]:
     if len(starts) == 1:
         duration = (times.end - times.starts[0]) * times.unit
         if duration > STILL_SECONDS:
-            return np.zeros(min(round(duration * STILL_FPS), most), int), STILL_FPS
+            length = min(round(duration * STILL_FPS), max_frames)
+            return np.zeros(length, int), STILL_FPS
     gaps = np.diff(starts)
-    if len(starts) < 2 or gaps.min() <= 0 or (times.fps and gaps.max() * float(times.unit) > MAX_GAP):
+    if not _can_resample(times, gaps):
         return unchanged, times.fps
-    step, fps = _step(gaps, times.unit)
-    length = round(int(gaps.sum()) / step) + max(round((times.end - int(starts[-1])) / step), 1)
-    sample_times = (np.arange(min(length, most)) + 0.5) * float(step)
-    shown = np.searchsorted(starts - starts[0], sample_times, side="right") - 1
+
+    # Divide the clip into equal steps, and find the frame that is on the screen in the middle of each step.
+    step, estimated_fps = _estimate_step(gaps, times.unit)
+    steps_before_last_frame = round(int(gaps.sum()) / step)
+    steps_of_last_frame = max(round((times.end - int(starts[-1])) / step), 1)
+    length = min(steps_before_last_frame + steps_of_last_frame, max_frames)
+    middles = (np.arange(length) + 0.5) * float(step)
+    shown = np.searchsorted(starts - starts[0], middles, side="right") - 1
+
     off_by_one = times.fps is not None and abs(len(shown) - len(unchanged)) <= 1  # as in a trimmed video
     if not off_by_one and not np.array_equal(shown, unchanged):
-        return shown, fps
-    return unchanged, times.fps if times.fps and np.ptp(gaps) <= 1 else fps
+        return shown, estimated_fps
+    if times.fps and np.ptp(gaps) <= 1:  # the gaps differ only by rounding, so the stated rate holds
+        return unchanged, times.fps
+    return unchanged, estimated_fps
 
 
-def _step(gaps: np.ndarray, unit: Fraction) -> tuple[Fraction, Fraction]:
+def _can_resample(times: Times, gaps: np.ndarray) -> bool:
+    """Return whether the `gaps` between a file's timestamps are a sound basis for resampling."""
+    if len(gaps) == 0 or gaps.min() <= 0:
+        return False
+    clock_jumps = times.fps and gaps.max() * float(times.unit) > MAX_GAP
+    return not clock_jumps
+
+
+def _estimate_step(gaps: np.ndarray, unit: Fraction) -> tuple[Fraction, Fraction]:
     """The frame duration after resampling, in time units, and the frame rate, from the `gaps` between timestamps."""
-    usable = gaps[gaps * float(unit) * MAX_FPS >= 1]
-    gaps = usable if len(usable) else gaps
+    plausible = gaps[gaps * float(unit) * MAX_FPS >= 1]
+    if len(plausible):
+        gaps = plausible
     shortest = int(gaps.min())
-    single = gaps[gaps < 1.5 * shortest]
-    if np.ptp(single) == 0 and _are_whole(gaps, shortest):
+    short_gaps = gaps[gaps < 1.5 * shortest]  # the shortest gap, rounded up or down
+    if np.ptp(short_gaps) == 0 and _are_multiples(gaps, shortest):
         return Fraction(shortest), 1 / (shortest * unit)
-    for parts in (1, 2, 3):
-        step = float(single.mean()) / parts
-        if _are_whole(gaps, step) and (parts == 1 or step * unit * MAX_INFERRED_FPS >= 1):
-            break
-    else:
-        step = float(gaps[gaps < 2 * np.median(gaps)].mean())
-    near = gaps[gaps < 8 * step]  # a long gap says little about a single frame
-    span = int(near.sum())
-    exact = Fraction(span, int((near / step).round().sum()))
+
+    # The timestamps are rounded or irregular. Guess the step, and then average it over many gaps.
+    guess = _guess_step(gaps, float(short_gaps.mean()), unit)
+    counted_gaps = gaps[gaps < 8 * guess]  # a long gap says little about a single frame
+    span = int(counted_gaps.sum())
+    steps_in_span = int((counted_gaps / guess).round().sum())
+    step = Fraction(span, steps_in_span)
+
+    # Of the rates that fit within the error, take the simplest, such as 30 for 29.99.
     error = max(RATE_TOLERANCE, Fraction(1, span))
-    return exact, _simplest((1 - error) / (exact * unit), (1 + error) / (exact * unit))
+    return step, _simplest_fraction((1 - error) / (step * unit), (1 + error) / (step * unit))
 
 
-def _are_whole(gaps: np.ndarray, step: float) -> bool:
+def _guess_step(gaps: np.ndarray, short_gap: float, unit: Fraction) -> float:
+    """Return roughly how long one frame lasts, in time units.
+
+    The `short_gap` usually lasts one frame. It may also last two or three frames, if the file shows every frame
+    repeatedly. If none of these fits the other gaps, the result is the mean gap, without the long gaps.
+    """
+    for frames_in_gap in (1, 2, 3):
+        step = short_gap / frames_in_gap
+        if _are_multiples(gaps, step) and (frames_in_gap == 1 or step * unit * MAX_INFERRED_FPS >= 1):
+            return step
+    return float(gaps[gaps < 2 * np.median(gaps)].mean())
+
+
+def _are_multiples(gaps: np.ndarray, step: float) -> bool:
     """Whether the shorter gaps are whole multiples of `step`, within GAP_TOLERANCE."""
     steps = gaps[gaps < 3 * gaps.min()] / step
     return bool((np.abs(steps - steps.round()) <= GAP_TOLERANCE).all())
 
 
-def _simplest(low: Fraction, high: Fraction) -> Fraction:
+def _simplest_fraction(low: Fraction, high: Fraction) -> Fraction:
     """The fraction with the smallest denominator from `low` to `high`."""
     if high < 1:
-        return 1 / _simplest(1 / high, 1 / low)
+        return 1 / _simplest_fraction(1 / high, 1 / low)
     denominator = 1
     while ceil(low * denominator) > high * denominator:
         denominator += 1

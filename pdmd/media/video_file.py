@@ -56,22 +56,22 @@ def stated_times(path: Path) -> Times:
     Raises UserError if the file cannot be read, is damaged or cut short.
     """
     appearances: list[Appearance] = []
-    reached = Fraction(0)
+    last_end = Fraction(0)
     with opened_video(path) as (container, stream):
         for packet in container.demux():  # audio packets count towards the file's length, too
             if packet.pts is not None and packet.time_base:
-                reached = max(reached, (packet.pts + (packet.duration or 0)) * packet.time_base)
+                last_end = max(last_end, (packet.pts + (packet.duration or 0)) * packet.time_base)
             if packet.stream.index != stream.index or not packet.size:
                 continue
             if packet.is_corrupt:
                 raise _truncation_error(path, len(appearances))
             if not packet.is_discard:
                 appearances.append((packet.pts, packet.duration or 0))
-        if _is_truncated(path, container, reached, stream.average_rate):
+        if _is_truncated(path, container, last_end, stream.average_rate):
             raise _truncation_error(path, len(appearances))
         if all(start is not None for start, _ in appearances):
             appearances.sort()
-        return _times(appearances, container, stream)
+        return _as_times(appearances, container, stream)
 
 
 def seen_times(path: Path) -> Times:
@@ -79,7 +79,7 @@ def seen_times(path: Path) -> Times:
     with opened_video(path) as (container, stream):
         frames = _decoded(path, container, stream)
         appearances = [(frame.pts, getattr(frame, "duration", 0) or 0) for frame in frames]  # none in PyAV 14
-        return _times(appearances, container, stream)
+        return _as_times(appearances, container, stream)
 
 
 def video_frames(path: Path, times: Times, wanted: Collection[int]) -> Iterator[np.ndarray]:
@@ -87,25 +87,29 @@ def video_frames(path: Path, times: Times, wanted: Collection[int]) -> Iterator[
     and OtherTimesError as soon as a frame's timestamp or the frame count differs from `times`."""
     import av
 
+    converter = av.video.reformatter.VideoReformatter()
     matrix: np.ndarray | None = None
-    count, aspect, converter = 0, Fraction(1), av.video.reformatter.VideoReformatter()
+    pixel_aspect = Fraction(1)
+    count = 0
     with opened_video(path) as (container, stream):
         for number, frame in enumerate(_decoded(path, container, stream)):
             if number == times.count or (times.starts and frame.pts != times.starts[number]):
                 raise OtherTimesError
             if number == 0:
-                matrix, aspect = _display_matrix(frame), _exact(stream.sample_aspect_ratio) or aspect
-                squeezed = abs(aspect - 1) > ASPECT_TOLERANCE
+                matrix = _display_matrix(frame)
+                pixel_aspect = _exact_fraction(stream.sample_aspect_ratio) or Fraction(1)
             count += 1
             if number in wanted:
-                pixels = _rgb_pixels(_with_square_pixels(path, frame, aspect) if squeezed else frame, stream, converter)
+                pixels = _rgb_pixels(_with_square_pixels(path, frame, pixel_aspect), stream, converter)
                 yield pixels if matrix is None else upright(pixels, matrix)
     if count != times.count:
         raise OtherTimesError
 
 
 def _decoded(path: Path, container: InputContainer, stream: VideoStream) -> Iterator[VideoFrame]:
-    decoder, number, size = _decoder(stream), 0, None
+    decoder = _decoder(stream)
+    number = 0
+    size = None
     for packet in container.demux(stream):
         if not packet.size and packet.pts is not None:  # the frame before it stays; the very last packet has no time
             continue
@@ -120,20 +124,23 @@ def _decoded(path: Path, container: InputContainer, stream: VideoStream) -> Iter
             yield frame
 
 
-def _exact(rate: Fraction | None) -> Fraction | None:
+def _exact_fraction(rate: Fraction | None) -> Fraction | None:
     """A PyAV rational as a Fraction, since PyAV 19 has its own type. None if the value is missing or 0."""
     return Fraction(rate.numerator, rate.denominator) if rate else None
 
 
-def _times(appearances: Sequence[Appearance], container: InputContainer, stream: VideoStream) -> Times:
-    raw = lacks_timestamps(container)  # FFmpeg invents a rate for it
-    rate, unit = _exact(stream.average_rate), _exact(stream.time_base) or Fraction(1)
-    fps = None if raw or not rate or rate > MAX_FPS else rate
-    known = [(start, duration) for start, duration in appearances if start is not None]
-    if raw or not known or len(known) < len(appearances):
+def _as_times(appearances: Sequence[Appearance], container: InputContainer, stream: VideoStream) -> Times:
+    is_raw = lacks_timestamps(container)  # FFmpeg invents a rate for a raw stream
+    unit = _exact_fraction(stream.time_base) or Fraction(1)
+    fps = _exact_fraction(stream.average_rate)
+    if is_raw or (fps and fps > MAX_FPS):
+        fps = None
+
+    timed = [(start, duration) for start, duration in appearances if start is not None]
+    if is_raw or not timed or len(timed) < len(appearances):
         return Times(len(appearances), fps=fps)
-    last, duration = max(known, key=lambda appearance: appearance[0])
-    return Times(len(appearances), [start for start, _ in known], last + duration, unit, fps)
+    last_start, last_duration = max(timed, key=lambda appearance: appearance[0])
+    return Times(len(appearances), [start for start, _ in timed], last_start + last_duration, unit, fps)
 
 
 def _open(path: Path, **options: Any) -> InputContainer:
@@ -175,13 +182,13 @@ def kind_by_ffmpeg(path: Path) -> Kind:
 
     try:
         with _open(path, container_options=PROBE_OPTIONS) as container:
-            kind = container.format
+            file_format = container.format
             if container.metadata.get("major_brand") in HEIF_BRANDS:
                 return "image"
-            if kind.name.startswith("image2") or kind.name.endswith("_pipe"):
+            if file_format.name.startswith("image2") or file_format.name.endswith("_pipe"):
                 return "unknown"
-            bare = kind.name == "mp3" or lacks_timestamps(container)
-            if bare and path.suffix[1:].lower() not in kind.extensions:
+            is_unreliable = file_format.name == "mp3" or lacks_timestamps(container)
+            if is_unreliable and path.suffix[1:].lower() not in file_format.extensions:
                 return "unknown"
             return "video" if _video_streams(container) else "nothing"
     except (av.FFmpegError, OSError, ValueError):
@@ -198,7 +205,7 @@ def _decoder(stream: VideoStream) -> VideoCodecContext:
     return cast("VideoCodecContext", av.CodecContext.create(name, "r"))
 
 
-def _is_truncated(path: Path, container: InputContainer, reached: Fraction, fps: Fraction | None) -> bool:
+def _is_truncated(path: Path, container: InputContainer, last_end: Fraction, fps: Fraction | None) -> bool:
     """Whether a file ends before it should. `reached` is when its last packet ends, in seconds."""
     import av
 
@@ -210,7 +217,8 @@ def _is_truncated(path: Path, container: InputContainer, reached: Fraction, fps:
     if not container.duration:
         return False
     length = Fraction(container.duration, av.time_base)
-    return length - reached > max(MAX_MISSING * length, 2 / (fps or 1))
+    two_frames = 2 / (fps or 1)
+    return length - last_end > max(MAX_MISSING * length, two_frames)
 
 
 def _ends_in_zeros(path: Path, size: int) -> bool:
@@ -231,16 +239,28 @@ def _matroska_end(path: Path, size: int) -> int:
         for _ in range(MAX_ELEMENTS):
             file.seek(offset)
             head = file.read(12)
-            name = 9 - head[0].bit_length() if head else 9
-            width = 9 - head[name].bit_length() if name < len(head) else 9
-            if width > 8:
+            id_bytes = _field_bytes(head, 0)
+            length_bytes = _field_bytes(head, id_bytes)
+            if length_bytes > 8:
                 break  # the end, or something else behind it
-            unknown = (1 << 7 * width) - 1
-            length = int.from_bytes(head[name : name + width]) & unknown
-            offset += name + width + (0 if length == unknown else length)
-            if offset > size or (head.startswith(SEGMENT) and length < unknown):
+            all_ones = (1 << 7 * length_bytes) - 1
+            length = int.from_bytes(head[id_bytes : id_bytes + length_bytes]) & all_ones
+            has_length = length != all_ones
+
+            offset += id_bytes + length_bytes
+            if has_length:  # otherwise the element's children are read next
+                offset += length
+            if offset > size or (head.startswith(SEGMENT) and has_length):
                 break
     return offset
+
+
+def _field_bytes(head: bytes, position: int) -> int:
+    """Return how many bytes the Matroska identifier or length at this position takes, or 9 if there is no valid one."""
+    if position >= len(head):
+        return 9
+    leading_zeros = 8 - head[position].bit_length()
+    return 1 + leading_zeros
 
 
 def _truncation_error(path: Path, frames: int) -> UserError:
@@ -249,6 +269,8 @@ def _truncation_error(path: Path, frames: int) -> UserError:
 
 def _with_square_pixels(path: Path, frame: VideoFrame, aspect: Fraction) -> VideoFrame:
     """A frame with square pixels, enlarged."""
+    if abs(aspect - 1) <= ASPECT_TOLERANCE:
+        return frame
     width = round(frame.width * aspect) if aspect > 1 else frame.width
     height = round(frame.height / aspect) if aspect < 1 else frame.height
     check_picture(path, width, height)
@@ -289,6 +311,11 @@ def upright(pixels: np.ndarray, matrix: np.ndarray) -> np.ndarray:
     The matrix, 9 numbers, maps a stored point (x, y) to (a x + c y, b x + d y); libavutil/display.h has the details.
     """
     a, b, _, c, d = matrix[:5].tolist()
-    if abs(a) + abs(d) < abs(b) + abs(c):
-        pixels, a, d = pixels.swapaxes(0, 1), c, b
-    return pixels[:: -1 if d < 0 else 1, :: -1 if a < 0 else 1]
+    if abs(a) + abs(d) >= abs(b) + abs(c):
+        x_factor, y_factor = a, d
+    else:  # rows become columns
+        pixels = pixels.swapaxes(0, 1)
+        x_factor, y_factor = c, b
+    x_direction = -1 if x_factor < 0 else 1
+    y_direction = -1 if y_factor < 0 else 1
+    return pixels[::y_direction, ::x_direction]

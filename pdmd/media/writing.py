@@ -97,10 +97,10 @@ def encode_video(path: Path, frames: Iterable[np.ndarray], fps: float | Fraction
     if encoder.name not in av.codecs_available:
         raise UserError(f"cannot write {path}: this PyAV lacks the encoder {encoder.name}; install its wheel from PyPI")
 
-    def write(part: Path) -> None:
+    def write(temporary: Path) -> None:
         is_matroska = path.suffix.lower() in (".mkv", ".webm")
-        exact = {"fflags": "+bitexact"} if is_matroska else {}  # else it writes a random identifier
-        with av.open(str(part.absolute()), "w", options=exact) as container:
+        options = {"fflags": "+bitexact"} if is_matroska else {}  # without it, FFmpeg writes a random identifier
+        with av.open(str(temporary.absolute()), "w", options=options) as container:
             stream = cast(av.VideoStream, container.add_stream(encoder.name, rate=as_fraction(fps)))
             context = stream.codec_context
             context.width, context.height, context.pix_fmt = width, height, encoder.pix_fmt
@@ -131,18 +131,21 @@ def contact_sheet(clips: Sequence[np.ndarray], columns: int, gap: int = 2, scale
     """One picture of clips, uint8 (F, H, W, 3) each: a row per clip, with `columns` evenly spaced frames.
 
     `gap` is the white space between frames in pixels, and `scale` enlarges them. Returns uint8 (H', W', 3)."""
+    end = -gap if gap else None  # cuts off the gap after the last frame, and below the last row
     rows = []
     for clip in clips:
         picked = clip[np.linspace(0, len(clip) - 1, columns).round().astype(int)]
         picked = picked.repeat(scale, axis=1).repeat(scale, axis=2)
         padded = np.pad(picked, ((0, 0), (0, gap), (0, gap), (0, 0)), constant_values=255)
-        rows.append(np.concatenate(list(padded), axis=1)[:, : -gap or None])
-    return np.concatenate(rows)[: -gap or None]
+        rows.append(np.concatenate(list(padded), axis=1)[:, :end])
+    return np.concatenate(rows)[:end]
 
 
 def image_grid(images: Sequence[np.ndarray], columns: int, scale: int = 1) -> np.ndarray:
     """One picture of images of one size, uint8 (H, W, 3), in rows of `columns`. The last row is filled with white."""
-    filled = [*images, *[np.full_like(images[0], 255)] * (-len(images) % columns)]
+    white = np.full_like(images[0], 255)
+    missing = -len(images) % columns
+    filled = list(images) + [white] * missing
     rows = [np.stack(filled[start : start + columns]) for start in range(0, len(filled), columns)]
     return contact_sheet(rows, columns, scale=scale)
 

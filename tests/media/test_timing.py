@@ -7,14 +7,14 @@ from fractions import Fraction
 import numpy as np
 import pytest
 
-from pdmd.media.timing import Times, even
+from pdmd.media.timing import Times, resample_evenly
 
 CS, MS = Fraction(1, 100), Fraction(1, 1000)
 
 
 def shown(starts: list[int], end: int, unit: Fraction, fps: Fraction | None = None) -> tuple[list[int], float]:
     """How often each frame is seen, and the frame rate."""
-    frames, rate = even(Times(len(starts), starts, end, unit, fps), most=1000)
+    frames, rate = resample_evenly(Times(len(starts), starts, end, unit, fps), max_frames=1000)
     assert rate is not None
     return np.bincount(frames, minlength=len(starts)).tolist(), float(rate)
 
@@ -53,7 +53,7 @@ def test_a_phone_is_late_at_times_and_drops_frames() -> None:
 
 def test_a_single_frame_that_stays_is_a_clip_that_stands_still() -> None:
     assert shown([0], 160, CS) == ([16], 10)
-    assert even(Times(1, [0], 10, CS), most=1000)[0].tolist() == [0]
+    assert resample_evenly(Times(1, [0], 10, CS), max_frames=1000)[0].tolist() == [0]
 
 
 def test_times_that_make_no_sense_change_nothing() -> None:
@@ -66,6 +66,6 @@ def test_times_that_make_no_sense_change_nothing() -> None:
 def test_a_damaged_file_that_states_years_takes_no_memory() -> None:
     year = 10**9 * CS.denominator
     for starts in ([0], [0, year], [0, 10, year], [0, 10, 20, year, 2**60]):
-        frames, fps = even(Times(len(starts), starts, 2**61, CS), most=1000)
+        frames, fps = resample_evenly(Times(len(starts), starts, 2**61, CS), max_frames=1000)
         assert len(frames) <= 1000
         assert fps
