@@ -1,4 +1,7 @@
-"""An image or a clip in numpy's .npy format, in one of the layouts that pixels.py reads."""
+"""Reads and writes an image or a clip in numpy's .npy format.
+
+The array may have any layout that `as_pixels` accepts, such as (H, W, 3) or (frames, 3, H, W).
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,10 @@ def holds_array(path: Path) -> bool:
 
 
 def read_array(path: Path) -> np.ndarray:
-    """The array as it was stored, mapped into memory. Raises UserError if it cannot be read; nothing is unpickled."""
+    """Return the array as it was stored, mapped into memory. Nothing is unpickled.
+
+    Raises UserError if the file cannot be read.
+    """
     try:
         return np.lib.format.open_memmap(path, mode="r")
     except Exception as error:  # whatever a damaged header makes numpy raise
@@ -28,7 +34,7 @@ def read_array(path: Path) -> np.ndarray:
 
 
 def array_frames(path: Path) -> np.ndarray:
-    """The file's frames, uint8 (F, H, W, 3). Raises UserError unless it holds one image or clip."""
+    """Return the file's frames as uint8 (F, H, W, 3). Raises UserError unless the file holds one image or clip."""
     try:
         frames = as_pixels(read_array(path), strict=True)
     except ValueError as error:
@@ -38,7 +44,7 @@ def array_frames(path: Path) -> np.ndarray:
 
 
 def write_array(path: Path, array: np.ndarray) -> None:
-    """Raises UserError if the file cannot be written."""
+    """Write an array, whole or not at all. Raises UserError if the file cannot be written."""
 
     def write(temporary: Path) -> None:
         with temporary.open("wb") as file:

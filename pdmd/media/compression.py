@@ -1,4 +1,11 @@
-"""How a lossy file was compressed, so that other frames can be given the same loss."""
+"""Works out how a lossy file was compressed, so that other frames can be given the same loss.
+
+The same-seed check compares new frames with a reference file. If the reference is a JPEG, a GIF, a WebP or a video, its
+compression alone makes it differ from the new frames. The check then calls `compression_of(reference)`, and applies the
+result to the new frames before it compares again.
+
+Each function named `_through_...` saves frames in some way and reads them back, as uint8 (F, H, W, 3).
+"""
 
 from __future__ import annotations
 
@@ -28,12 +35,15 @@ from .writing import Encoder, encode_video
 #: Saves frames and reads them again, as uint8 (F, H, W, 3). Raises UserError if they cannot be saved.
 Compression = Callable[[Frames], np.ndarray]
 
-WEBP_QUALITIES = 75, 80, 85, 90, 95  # the usual ones; a WebP does not state its own
-WEBP_PICTURE = re.compile(rb"VP8[ L]")  # the chunk of a lossy picture, or of a lossless one
+#: A WebP does not state its quality, so these usual values are tried.
+WEBP_QUALITIES = 75, 80, 85, 90, 95
+#: The chunk that holds a WebP's picture: "VP8 " if it is lossy, and "VP8L" if it is lossless.
+WEBP_PICTURE = re.compile(rb"VP8[ L]")
 #: The encoder for each lossy codec of videos.
 ENCODERS = {"h264": "libx264", "hevc": "libx265", "vp8": "libvpx", "vp9": "libvpx-vp9", "mpeg4": "mpeg4"}
-#: x264 writes its settings into the first frame. These are the ones that it also takes under the same names.
+#: x264 writes a note with its settings into the first frame.
 X264_NOTE = re.compile(rb"x264 - core .*? options: ([ -~]+)")
+#: The settings in that note which x264 also accepts as parameters, under the same names.
 X264_SETTINGS = (
     "crf qp bitrate cabac ref me subme trellis 8x8dct bframes b_adapt weightp keyint rc_lookahead mbtree threads "
     "lookahead_threads sliced_threads"
@@ -41,7 +51,11 @@ X264_SETTINGS = (
 
 
 def compression_of(sample: Frames) -> Compression | None:
-    """The compression of a sample's file. None for frames in memory, for lossless files, and for unknown codecs."""
+    """Return a function that compresses frames as the sample's file was compressed.
+
+    Returns None for frames in memory, for lossless files, and for unknown codecs. For a folder of frames, the first
+    file decides.
+    """
     if not isinstance(sample, Clip) or holds_array(sample.path):
         return None
     file = frame_files(sample.path)[0] if sample.path.is_dir() else sample.path
@@ -49,6 +63,8 @@ def compression_of(sample: Frames) -> Compression | None:
 
 
 def _image_compression(file: Path, sample: Clip) -> Compression | None:
+    """Return the compression of a JPEG, a GIF or a lossy WebP, and None for any other image. `file` is the sample's
+    file, or its first frame."""
     with opened_image(file) as image:
         if isinstance(image, JpegImagePlugin.JpegImageFile):
             subsampling = JpegImagePlugin.get_sampling(image)
@@ -66,6 +82,7 @@ def _is_lossy_webp(file: Path) -> bool:
 
 
 def _through_pillow(frames: Frames, **options: Any) -> np.ndarray:
+    """Save each frame as an image of its own, with these options of Pillow, and read it back."""
     saved = []
     for frame in frames:
         content = BytesIO()
@@ -76,8 +93,11 @@ def _through_pillow(frames: Frames, **options: Any) -> np.ndarray:
 
 
 def _through_gif(reference: Clip, frames: Frames) -> np.ndarray:
-    """Compress frames like the GIF clip `model`. A GIF does not record its dithering, so three methods are tried on the
-    first frame. The method whose error is closest to that frame's distance from the GIF's first frame is used."""
+    """Compress frames like the GIF `reference`.
+
+    A GIF does not record its dithering, so three methods are tried on the first frame. The best method is the one that
+    changes this frame by about as much as the frame differs from the GIF's first frame.
+    """
     gif_frame = reference.pick([0])[0]
     first_frame = next(iter(frames))
     first_middle_last = reference.pick(sorted({0, len(reference) // 2, len(reference) - 1}))
@@ -98,19 +118,19 @@ def _through_gif(reference: Clip, frames: Frames) -> np.ndarray:
 
 
 def _through_dithering(palette: Image.Image, frames: Frames) -> np.ndarray:
-    """With one palette for all frames and error diffusion, as FFmpeg's `palettegen` and most editors save a GIF."""
+    """Reduce all frames to one palette with error diffusion, as FFmpeg's `palettegen` and most editors save a GIF."""
     images = [Image.fromarray(frame).quantize(palette=palette) for frame in frames]
     return np.stack([np.asarray(image.convert("RGB")) for image in images])
 
 
 def _through_fixed_palette(frames: Frames) -> np.ndarray:
-    """As FFmpeg saves a GIF by default."""
+    """Save frames as a GIF with a fixed palette, as FFmpeg does by default, and read them back."""
     write = partial(encode_video, frames=frames, fps=FOLDER_FPS, encoder=Encoder("gif", "bgr8", {}))
     return _through_file("clip.gif", write)
 
 
 def _through_webp(reference: Clip, frames: Frames) -> np.ndarray:
-    """Compress frames like the WebP clip `model`, at the quality that best reproduces that clip's first frame."""
+    """Compress frames like the WebP `reference`, at the quality that best reproduces the reference's first frame."""
     target = reference.pick([0])[0]
     beginning = list(islice(frames, 2))  # with two frames, a clip is saved as an animation
 
@@ -128,6 +148,7 @@ def _through_webp(reference: Clip, frames: Frames) -> np.ndarray:
 
 
 def _through_file(name: str, write: Callable[[Path], object]) -> np.ndarray:
+    """Let `write` make a temporary file with this name, and return the frames in that file."""
     try:
         with tempfile.TemporaryDirectory(prefix="pdmd-") as folder:
             write(Path(folder, name))
@@ -137,7 +158,10 @@ def _through_file(name: str, write: Callable[[Path], object]) -> np.ndarray:
 
 
 def _video_compression(sample: Clip) -> Compression | None:
-    """A video's compression: with the settings that x264 wrote into the file, or else at the file's bit rate."""
+    """Return the compression of a video, or None if its codec is not in ENCODERS or its pixels are not YUV.
+
+    The encoder gets the settings that x264 wrote into the file. Without such settings, it aims at the file's bit rate.
+    """
     with opened_video(sample.path) as (container, stream):
         codec, pix_fmt = stream.codec_context.name, stream.codec_context.pix_fmt or ""
         if codec not in ENCODERS or not pix_fmt.startswith("yuv"):

@@ -1,4 +1,8 @@
-"""Reads images as a viewer shows them, and animated GIF, PNG and WebP files as clips."""
+"""Decodes images with Pillow, as a viewer shows them: upright, in sRGB, and on white where they are transparent.
+
+Animated GIF, PNG, WebP and AVIF files are read as clips. reading.py first calls `image_times` to check a file and learn
+when its frames appear, and then `image_frames` for the pixels.
+"""
 
 from __future__ import annotations
 
@@ -23,14 +27,15 @@ from .picture import check_picture, in_srgb
 from .timing import Times
 
 FORMATS = ("PNG", "JPEG", "BMP", "TIFF", "WEBP", "GIF", "AVIF")  # Pillow's names
-ANIMATED = ("PNG", "WEBP", "GIF", "AVIF")  # the pages of the others are not a clip
+ANIMATED = ("PNG", "WEBP", "GIF", "AVIF")  # several pictures in another format, such as TIFF, are not a clip
 #: The resolution of each format's timestamps, in seconds.
 TIME_UNIT = {"GIF": Fraction(1, 100), "WEBP": Fraction(1, 1000), "AVIF": Fraction(1, 1000), "PNG": Fraction(1, 10**6)}
-MIN_DURATION, DEFAULT_DURATION = 20, 100  # ms; viewers show a frame below the minimum for the default duration
-#: How PNG and AVIF state the transfer functions PQ and HLG, within the first HEADER_BYTES.
+#: In ms. If a frame states less than the minimum, viewers show it for the default duration.
+MIN_DURATION, DEFAULT_DURATION = 20, 100
+#: The bytes with which PNG and AVIF state an HDR transfer function (PQ or HLG), within the first HEADER_BYTES.
 HDR = re.compile(rb"cICP.[\x10\x12]|colrnclx..\0[\x10\x12]", re.DOTALL)
 HEADER_BYTES = 2**16
-#: The limit of a PNG's notes or colour profile, unpacked. Pillow's own is 1 MB, which ComfyUI's workflows exceed.
+#: The limit on a PNG's unpacked text or colour profile. Pillow's own limit is 1 MB, which ComfyUI's workflows exceed.
 MAX_NOTE_BYTES = 64 * 2**20
 SETTINGS_LOCK = threading.Lock()  # Python's filter of warnings and Pillow's limits belong to all threads
 
@@ -38,8 +43,10 @@ T = TypeVar("T")
 
 
 def image_times(path: Path) -> Times:
-    """The timestamps of an animation's frames; a still image is one frame without a timestamp. Raises UserError if the
-    file cannot be read, exceeds the limits or is cut short."""
+    """Return the timestamps of an animation's frames. A still image is one frame without a timestamp.
+
+    Raises UserError if the file cannot be read, is cut short, is HDR or exceeds the limits of size.
+    """
     with opened_image(path) as image:
         check_picture(path, *image.size)
         if image.format in ("PNG", "AVIF") and _is_hdr(path):
@@ -65,7 +72,7 @@ def _animation_times(image: Image.Image) -> Times:
 
 
 def image_frames(path: Path) -> Iterator[np.ndarray]:
-    """The frames of an animation, or an image. Raises UserError if the file cannot be read.
+    """Yield an image, or each frame of an animation, as uint8 (H, W, 3). Raises UserError if the file cannot be read.
 
     Pillow takes no more memory than the picture needs, whatever a hostile file claims.
     """
@@ -74,12 +81,13 @@ def image_frames(path: Path) -> Iterator[np.ndarray]:
 
 
 def image_size(path: Path) -> tuple[int, int]:
-    """The stored width and height, from the header alone. Raises UserError if the file cannot be read."""
+    """Return the stored width and height, from the header alone. Raises UserError if the file cannot be read."""
     with opened_image(path) as image:
         return image.size
 
 
 def is_picture(path: Path) -> bool:
+    """Return whether Pillow can open the file as an image or an animation."""
     return _image_passes(path, lambda image: True)
 
 
@@ -88,6 +96,7 @@ def is_animated(path: Path) -> bool:
 
 
 def _image_passes(path: Path, predicate: Callable[[Image.Image], bool]) -> bool:
+    """Open an image and return `predicate(image)`. Returns False if the file cannot be opened."""
     try:
         with opened_image(path) as image:
             return predicate(image)
@@ -97,7 +106,10 @@ def _image_passes(path: Path, predicate: Callable[[Image.Image], bool]) -> bool:
 
 @contextmanager
 def opened_image(path: Path) -> Iterator[Image.Image]:
-    """An image file. Raises UserError if opening or reading it fails."""
+    """Open an image file for a `with` block.
+
+    Any failure to open it, or to read it in the block, becomes a UserError.
+    """
     try:
         with _pillow_settings():
             opened = Image.open(path, formats=FORMATS)
@@ -129,8 +141,10 @@ def _pillow_settings() -> Iterator[None]:
 
 
 def _map_frames(image: Image.Image, function: Callable[[Image.Image], T]) -> Iterator[T]:
-    """Apply `function` to an image, or to each frame of an animation. The fallback picture of an animated PNG is
-    skipped."""
+    """Yield the result of `function` for an image, or for each frame of an animation.
+
+    An animated PNG may begin with a fallback picture for viewers that cannot play it. That picture is skipped.
+    """
     indices: Iterable[int] = [0]
     if image.format in ANIMATED:
         has_fallback = getattr(image, "default_image", False)
@@ -146,7 +160,7 @@ def _map_frames(image: Image.Image, function: Callable[[Image.Image], T]) -> Ite
 
 
 def _duration(frame: Image.Image) -> float:
-    """A frame's duration in ms. A WebP frame reports its duration only once its pixels are loaded."""
+    """Return a frame's duration in ms. A WebP frame reports its duration only once its pixels are loaded."""
     frame.load()
     return frame.info.get("duration") or 0
 
@@ -161,16 +175,17 @@ def _is_hdr(path: Path) -> bool:
 
 
 def _has_end_mark(image: Image.Image) -> bool:
-    """Whether the last byte that was read of a GIF is its end mark."""
+    """Return whether a GIF whose frames have all been read ended with its end mark. If not, it is cut short."""
     file = cast(BinaryIO, image.fp)  # type: ignore[attr-defined]
     file.seek(-1, os.SEEK_CUR)
     return file.read(1) == b";"
 
 
 def rgb_pixels(path: Path, image: Image.Image) -> np.ndarray:
-    """Pixels, uint8 (H, W, 3), RGB, upright and on white. 16-bit grey keeps its upper 8 bits.
+    """Return an image as uint8 (H, W, 3) in sRGB, upright and on white. 16-bit grey keeps its upper 8 bits.
 
-    Raises UserError for 32-bit and floating-point pixels: nothing says which of them is white.
+    Raises UserError for 32-bit and floating-point pixels, because nothing says which value is white. `path` is only
+    used in that message.
     """
     if image.mode in ("I", "F"):
         raise UserError(f"{path} has 32-bit pixels, whose white is unknown; save it with 8 or 16 bits a channel")

@@ -1,4 +1,8 @@
-"""What a path holds: an image, a video, a folder of frames or something else, and whether it may be opened."""
+"""Tells what a path holds, and whether it may be opened.
+
+The benchmark uses `kind_of` to find the samples among a user's files, and reading.py uses the `holds_...` functions to
+choose a decoder. A clip may also be a folder of numbered images, which `frame_files` recognises.
+"""
 
 from __future__ import annotations
 
@@ -14,23 +18,26 @@ from pdmd.io.files import name_on_disk
 from .image_file import is_animated, is_picture
 from .video_file import Kind, kind_by_ffmpeg
 
+#: The endings of images that are never read as an animation.
 STILLS = frozenset({".jpg", ".jpeg", ".bmp", ".tif", ".tiff"})
 IMAGES = STILLS | {".png", ".webp"}
 VIDEOS = frozenset(".mp4 .mkv .webm .mov .avi .m4v .mpg .mpeg .ts .gif .apng .h264 .mjpeg .mjpg .y4m".split())
 #: The endings of tensors that torch, numpy, pickle and the like have saved. pdmd reads none of these as a sample.
 TENSORS = frozenset(".pt .pth .ckpt .bin .safetensors .pkl .pickle .joblib .npz .h5 .hdf5".split())
-#: How raw streams begin, which people name .bin too: Y4M, and the start codes of H.264, HEVC and MPEG.
+#: People name raw video streams .bin too. These are their first bytes: Y4M, and the start codes of H.264, HEVC and
+#: MPEG.
 RAW_STREAMS = (b"YUV4MPEG2", b"\0\0\1", b"\0\0\0\1")
 SNIFFED_BYTES = 4096  # enough to distinguish text from other files
 UTF_16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
-CONTROLS = bytes({*range(32)} - {*b"\t\n\f\r\x1b"})  # characters that no text has
+CONTROLS = bytes({*range(32)} - {*b"\t\n\f\r\x1b"})  # the control characters that no text has
 NUMBERS = re.compile(r"(\d+)")  # in the name of a frame: clip/frame_0001.png
 
 
 def kind_of(path: Path) -> Kind:
-    """What a file holds; animated images and folders of frames are a "video".
+    """Return what a path holds: "image", "video", "nothing" (text or sound) or "unknown".
 
-    With a usual ending, only PNG and WebP are opened.
+    Animated images and folders of frames count as a "video". A usual ending decides without opening the file, except
+    that PNG and WebP files are opened to see whether they are animated.
     """
     ending = path.suffix.lower()
     if ending in VIDEOS:
@@ -56,7 +63,10 @@ def _kind_by_content(path: Path) -> Kind:
 
 
 def holds_images(path: Path) -> bool:
-    """Whether Pillow reads the file. GIFs are recognised by their content: many that are offered as .gif are videos."""
+    """Return whether the file is one for Pillow to decode, and not for FFmpeg.
+
+    A file with an ending in VIDEOS is recognised by its first bytes, because many files named .gif are really videos.
+    """
     ending = path.suffix.lower()
     if ending not in VIDEOS:
         return ending in IMAGES or ending == ".avif" or is_picture(path)  # an old Pillow knows no AVIF
@@ -65,7 +75,7 @@ def holds_images(path: Path) -> bool:
 
 
 def holds_tensors(path: Path) -> bool:
-    """Whether a file has the extension of a tensor file, and its content is not an image or a video."""
+    """Return whether a file has the ending of a tensor file, and its content is not an image or a video."""
     if path.suffix.lower() not in TENSORS or kind_of(path) in ("image", "video"):
         return False
     return not _is_raw_stream(path)
@@ -80,7 +90,10 @@ def _is_raw_stream(path: Path) -> bool:
 
 
 def _is_text(path: Path) -> bool:
-    """Whether a file holds text. FFmpeg must not see it: it takes some texts for lists of other files to open."""
+    """Return whether a file holds text.
+
+    FFmpeg must not see it, because it takes some texts for lists of other files to open.
+    """
     with path.open("rb") as file:
         start = file.read(SNIFFED_BYTES)
     without_controls = start.translate(None, delete=CONTROLS)
@@ -88,10 +101,11 @@ def _is_text(path: Path) -> bool:
 
 
 def frame_files(folder: Path) -> list[Path]:
-    """The images of a folder in the order of their numbers, as in 0.png, cat_12.png or 00001_rgb.png. Single images
-    without a number, such as preview.png, are left out.
+    """Return the frames of a clip that is stored as a folder of images, in the order of their numbers.
 
-    Empty if it is not a folder, or if the names of the others differ in more than one number.
+    The names may look like 0.png, cat_12.png or 00001_rgb.png. Images without a number, such as preview.png, are left
+    out, but at least two images, and at least half of all, must have a number. The list is empty if the path is not
+    such a folder.
     """
     if not os.path.isdir(folder):
         return []
@@ -128,12 +142,15 @@ def _frame_numbers(files: Sequence[Path]) -> Sequence[int] | None:
 
 
 def is_named_as_frame(file: Path) -> bool:
-    """Whether an image's name marks it as a frame of a clip."""
+    """Return whether an image's name marks it as a frame of a clip."""
     return "frame" in file.stem.lower()
 
 
 def check_file(path: Path) -> None:
-    """Raises UserError if the path is neither a file that may be read nor a folder of frames: a pipe may never end."""
+    """Raise UserError unless the path is a readable file or a folder of frames.
+
+    A pipe is refused, because it may never end.
+    """
     if not os.path.isfile(path) and not frame_files(path):  # unlike Path.is_file, it accepts names of any length
         raise UserError(f"{path} is not a file" if os.path.lexists(path) else f"{path} does not exist")
     if not os.access(path, os.R_OK):
@@ -141,15 +158,18 @@ def check_file(path: Path) -> None:
 
 
 def path_inside(folder: Path, file: str) -> Path:
-    """The path of a file that a manifest names. Links to files are followed. Raises UserError if the name leads out of
-    the folder, by ".." or as an absolute path, and for a FIFO or a device, which must not be opened."""
+    """Return the path of a file that a manifest, the list of a folder's samples, names. The file need not exist.
+
+    Links to files are followed. Raises UserError if the name leads out of the folder, by ".." or as an absolute path.
+    It also refuses a FIFO or a device, which must not be opened.
+    """
     path = folder / file
     if Path(file).is_absolute() or ".." in Path(file).parts:
         raise UserError(f"{file!r} leads out of {folder}; only files inside it are read")
     try:
         if "\0" in file:  # for Path.exists such a file does not exist, but Path.stat raises ValueError
             raise ValueError
-        if not path.exists() and (folder / name_on_disk(file)).exists():
+        if not path.exists() and (folder / name_on_disk(file)).exists():  # the name on the disk is not UTF-8
             path = folder / name_on_disk(file)
         if path.exists():
             check_file(path)

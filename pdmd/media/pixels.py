@@ -1,4 +1,9 @@
-"""Turns tensors, arrays, PIL images and the outputs of pipelines into pixels. It does not import torch."""
+"""Turns tensors, arrays, PIL images and the outputs of diffusers pipelines into pixels, uint8 (frames, H, W, 3).
+
+`as_pixels` converts whatever a pipeline or a user's function returns, and the samples that a program passes to the
+benchmark. The messages of its errors are clauses such as "its pixels are int64", to which the caller adds the name of
+the model or the sample. This module does not import torch.
+"""
 
 from __future__ import annotations
 
@@ -20,14 +25,14 @@ OUTPUT_FIELDS = "frames", "videos", "video", "images"
 
 
 def as_pixels(output: Any, strict: bool = False) -> np.ndarray:
-    """One image or clip as uint8 (frames, H, W, 3).
+    """Return one image or clip as uint8 (frames, H, W, 3).
 
     `output` may be a PIL image, an array or a tensor, a list of these, or the output of a diffusers pipeline. An image
     is (H, W, 3) or (3, H, W), and a clip has its frames in front of that. Values are uint8, or floats from 0 to 1.
     Raises ValueError for anything else.
 
-    `strict` is for pixels of unknown origin: what can be read in two ways is refused too, and a PIL image is read as
-    its file would be, upright and on white.
+    Set `strict` for pixels of unknown origin. Input that can be read in two ways, such as an array (3, 3, H, W), is
+    then refused too. A PIL image is then read as its file would be, upright and on white.
     """
     x = as_array(output, strict)
     original_shape = x.shape
@@ -48,7 +53,7 @@ def as_pixels(output: Any, strict: bool = False) -> np.ndarray:
 
 
 def samples_of(output: Any) -> Any:
-    """The batch of samples in the output of a diffusers pipeline. Anything else is returned as it is."""
+    """Return the batch of samples in the output of a diffusers pipeline. Anything else is returned as it is."""
     for name in OUTPUT_FIELDS:
         if getattr(output, name, None) is not None:
             return getattr(output, name)
@@ -56,7 +61,10 @@ def samples_of(output: Any) -> Any:
 
 
 def as_array(output: Any, strict: bool = False) -> np.ndarray:
-    """Any input of `as_pixels` as an array, with its layout and range unchanged. Raises ValueError for other input."""
+    """Return any input of `as_pixels` as an array, with its layout and range unchanged.
+
+    Raises ValueError for other input.
+    """
     torch = sys.modules.get("torch")  # whoever has a tensor has imported it
     if torch and isinstance(output, torch.Tensor):
         tensor = output.detach().cpu()
@@ -86,6 +94,7 @@ def _pipeline_output_as_array(output: Any, strict: bool) -> np.ndarray:
 
 
 def _pil_image_as_shown(image: Image.Image) -> np.ndarray:
+    """Return a PIL image as its file would be read. Raises ValueError for an animation, and for 32-bit pixels."""
     if has_animation(image):
         raise ValueError("it is an animation, of which a PIL image shows one frame; give its file")
     if image.mode in ("I", "F"):
@@ -94,15 +103,19 @@ def _pil_image_as_shown(image: Image.Image) -> np.ndarray:
 
 
 def _shape_advice(shape: tuple[int, ...]) -> str:
+    """Return advice for a refused shape. A clip with its channels before its frames gets the exact remedy."""
     if len(shape) >= 4 and shape[-4] == 3 and shape[-3] != 1:
-        axis = len(shape) - 4  # of the channels, behind those of a batch of one
+        axis = len(shape) - 4  # the axis of the channels, after any batch axes of length 1
         layout = f"({'1, ' * axis}3, frames, height, width)"
         return f"if that is {layout}, put the frames first with .swapaxes({axis}, {axis + 1})"
     return "give RGB as (height, width, 3) or (3, height, width), and for a clip the frames in front of that"
 
 
 def _check_one_layout(x: np.ndarray, listed: bool) -> None:
-    """Raises ValueError if two axes may be the channels. Frames that were `listed` one by one are known to be first."""
+    """Raise ValueError if either of two axes could be the channels.
+
+    `listed` says that the frames came as the items of a list, so that the first axis is known to be the frames.
+    """
     if x.shape[-1] == 3:
         if x.shape[-3] == 3 and x.dtype != np.uint8:  # pdmd's own pixels are uint8 with the channels last
             raise ValueError(f"its shape {x.shape} may have the channels first or last; give PIL images instead")
@@ -111,6 +124,10 @@ def _check_one_layout(x: np.ndarray, listed: bool) -> None:
 
 
 def _as_uint8(x: np.ndarray, minimum: float) -> np.ndarray:
+    """Return pixels as uint8. Floats are clipped to the range from 0 to 1, and scaled.
+
+    Raises ValueError for other integers, and for floats that are not finite, below `minimum` or above 1 + OVERSHOOT.
+    """
     if x.dtype == np.uint8:
         return x
     if x.dtype.kind != "f":

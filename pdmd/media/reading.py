@@ -1,4 +1,11 @@
-"""Read video and image files as arrays."""
+"""Reads a sample as frames, whether it is a video, an image, an animation, a .npy file or a folder of frames.
+
+`read_video` returns all frames as one array. `read_through` lends a function a `Clip`, which decodes its frames while
+the function iterates over them, so that a long clip needs little memory.
+
+Both give the frames at a constant rate. If a file stores a frame once but shows it for longer, the frame is repeated.
+In the code below, an "index" counts the frames of the clip, and a "number" counts the frames that the file stores.
+"""
 
 from __future__ import annotations
 
@@ -19,11 +26,16 @@ from .kinds import check_file, frame_files, holds_images, holds_tensors
 from .timing import STILL_FPS, Times, resample_evenly
 from .video_file import OtherTimesError, seen_times, stated_times, video_frames
 
-STILL_CLIPS = ".webp"  # WebP encoders save a clip of identical frames as one image without a duration
-STILL_FRAMES = 16  # of such a clip
-FOLDER_FPS = Fraction(8)  # a folder of frames states no rate; VBench looks at 8 frames a second
-MAX_ARRAY = 8 * 10**8  # bytes of all frames, where they are needed at once
-MAX_REPEATS = 10**4  # of a frame at the constant frame rate, on average; a damaged file may state years
+#: WebP encoders save a clip of identical frames as one image without a duration. So an image with this ending may be a
+#: clip that stands still, and is then given STILL_FRAMES frames.
+STILL_CLIPS = ".webp"
+STILL_FRAMES = 16
+#: A folder of frames states no frame rate, so it gets this one. VBench looks at 8 frames a second.
+FOLDER_FPS = Fraction(8)
+#: The most bytes that a clip's frames may take, where all of them are needed at once.
+MAX_ARRAY = 8 * 10**8
+#: How often a stored frame may be repeated, on average. A damaged file may state a length of years.
+MAX_REPEATS = 10**4
 
 T = TypeVar("T")
 Size = tuple[int, int]  # width and height, in pixels
@@ -38,9 +50,11 @@ class Frames(Protocol):
 
 @dataclass(frozen=True)
 class Video:
-    """A decoded clip. `frames` is uint8 (F, H, W, 3), RGB. `fps` is exact, or None if the file has none.
+    """A decoded clip.
 
-    `still`: the file holds a single frame that stays for a while, so the clip fits every frame rate.
+    frames  uint8 (F, H, W, 3), RGB
+    fps     the exact frame rate; None if the file has none
+    still   whether the file holds a single frame that stays for a while, so that the clip fits every frame rate
     """
 
     frames: np.ndarray
@@ -52,13 +66,17 @@ class Video:
 class Clip:
     """A video, or an image as one frame, that is decoded while it is iterated over.
 
-    The frames are uint8 (H, W, 3), RGB, as a player shows them: upright, on white, at a constant frame rate. A frame
-    that is shown longer is repeated, as the same array. `shown` has the index of the file's frame at each time. `fps`
-    is exact, or None if the file has none. `still`: the file holds a single frame that stays for a while, so the clip
-    fits every frame rate. With a `size`, the frames are resized to it.
+    The frames are uint8 (H, W, 3), RGB, as a player shows them: upright, on white, and at a constant frame rate. A
+    repeated frame is the same array each time.
 
-    Iterating raises UserError if a frame cannot be read, and OtherTimesError if the frames' timestamps differ from
-    `times`.
+    times  the timestamps of the frames that the file stores
+    shown  for each frame of the clip, the number of the stored frame; [0, 0, 1] shows the first frame twice
+    fps    the exact frame rate; None if the file has none
+    still  whether the file holds a single frame that stays for a while, so that the clip fits every frame rate
+    size   the width and height that the frames are resized to; None keeps their size
+
+    Iterating raises UserError if a frame cannot be read, and OtherTimesError if the decoded frames have other
+    timestamps than `times`.
     """
 
     path: Path
@@ -78,22 +96,23 @@ class Clip:
                 yield frame
 
     def pick(self, indices: Sequence[int]) -> list[np.ndarray]:
-        """The frames at these indices. The other frames are decoded, but not kept in memory."""
+        """Return the frames at these indices. The other frames are decoded, but not kept in memory."""
         wanted = self.shown[indices].tolist()
         numbers = set(wanted)
         frames = dict(zip(sorted(numbers), self._read(numbers), strict=True))
         return [frames[number] for number in wanted]
 
     def _read(self, numbers: Collection[int]) -> Iterator[np.ndarray]:
-        """The file's frames that have these indices, at the clip's size."""
+        """Yield the stored frames with these numbers, in the file's order and at the clip's size."""
         for frame in self._decode(numbers):
             height, width = frame.shape[:2]
             if self.size is None or self.size == (width, height):
                 yield frame
-            else:  # Lanczos keeps the most sharpness; a blurred base would hide a blurred student
+            else:  # Lanczos keeps the most sharpness; blurring the reference would hide a student's blur
                 yield np.array(Image.fromarray(frame).resize(self.size, Image.Resampling.LANCZOS))
 
     def _decode(self, numbers: Collection[int]) -> Iterator[np.ndarray]:
+        """Yield the stored frames with these numbers, from the decoder that fits the file."""
         if self.path.is_dir():
             return read_frames(self.path, numbers)
         if holds_array(self.path):
@@ -103,7 +122,7 @@ class Clip:
         return (frame for number, frame in enumerate(image_frames(self.path)) if number in numbers)
 
     def whole(self) -> np.ndarray:
-        """All frames, uint8 (F, H, W, 3). Raises UserError, too, if they take too much memory."""
+        """Return all frames as uint8 (F, H, W, 3). Raises UserError if they take more than MAX_ARRAY bytes."""
         frames = None
         for i, frame in enumerate(self):
             if frames is None:
@@ -117,11 +136,13 @@ class Clip:
 
 
 def read_through(path: Path, measure: Callable[[Clip], T], moving: bool = False, size: Size | None = None) -> T:
-    """Call `measure` with a clip that is decoded lazily, and return its result. Memory does not grow with the clip.
+    """Call `measure` with the file as a lazily decoded clip, and return its result. Memory does not grow with the clip.
 
-    The frames' times are read from the packets first. If decoding shows other times, `measure` is called again.
-    `moving` marks a clip of the motion suite, where a WebP of a single frame is a clip that stands still. With a
-    `size`, the frames are resized to it.
+    `measure` may be called twice. A video's timestamps are first read from its packets, which is quick. If decoding
+    shows other timestamps, `measure` starts again with a corrected clip.
+
+    Set `moving` if the file is meant to be a clip, as in the motion suite. A WebP of a single frame is then read as a
+    clip that stands still. With a `size`, the frames are resized to it.
 
     Raises UserError if the file cannot be read, is cut short or exceeds the limits.
     """
@@ -136,6 +157,10 @@ def read_through(path: Path, measure: Callable[[Clip], T], moving: bool = False,
 
 
 def _read_times(path: Path) -> Times:
+    """Return how many frames a file or a folder stores, and when they appear.
+
+    Raises UserError for a file of tensors.
+    """
     if files := frame_files(path):
         return Times(len(files), fps=FOLDER_FPS)
     if holds_array(path):
@@ -149,6 +174,7 @@ def _read_times(path: Path) -> Times:
 
 
 def _resampled_clip(path: Path, times: Times, size: Size | None) -> Clip:
+    """Return a file as a clip at a constant frame rate. Raises UserError if it has no frames, or absurd timestamps."""
     if not times.count:
         raise UserError(f"{path} has no frames")
     max_length = MAX_REPEATS * times.count
@@ -166,11 +192,14 @@ def read_video(path: Path, size: Size | None = None) -> Video:
 
 
 def read_frames(folder: Path, numbers: Collection[int]) -> Iterator[np.ndarray]:
-    """The frames of a folder that have these indices. Raises UserError if a frame cannot be read or differs in size."""
+    """Yield the frames with these numbers from a folder of frames.
+
+    Raises UserError if a frame cannot be read, or differs in size from the others.
+    """
     files = frame_files(folder)
     shape = None
     for number in sorted(numbers):
-        image_times(files[number])  # raises for a size that is not read
+        image_times(files[number])  # only for its checks, such as the limits of size
         frame = next(image_frames(files[number]))
         shape = shape or frame.shape
         if frame.shape != shape:

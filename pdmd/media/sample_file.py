@@ -1,6 +1,7 @@
-"""Write an image or a clip in the format that its file's name asks for, without loss where that format allows.
+"""Writes an image or a clip in the format that its file's name asks for, without loss where that format allows.
 
-Clips are stored in RGB. Chromium plays such a .webm, but shows an .mp4 in wrong colours; VLC and mpv play all formats.
+The same-seed check stores its references with `write_sample`. Clips are stored in RGB. Chromium plays such a .webm, but
+shows an .mp4 in wrong colours; VLC and mpv play all formats.
 """
 
 from __future__ import annotations
@@ -39,8 +40,10 @@ VIDEO_ENCODERS = {
 
 
 def write_sample(path: Path, frames: Frames, fps: Fraction) -> None:
-    """Write one frame or several, whole or not at all. Raises UserError if the format is unknown or cannot hold the
-    frames, or if the file cannot be written."""
+    """Write an image or a clip, whose frames are uint8 (H, W, 3). The file is written whole or not at all.
+
+    Raises UserError if the format is unknown or cannot hold the frames, or if the file cannot be written.
+    """
     ending = path.suffix.lower()
     if ending == ARRAY:
         pixels = np.stack(list(frames))
@@ -55,6 +58,7 @@ def write_sample(path: Path, frames: Frames, fps: Fraction) -> None:
 
 
 def _write_with_pillow(path: Path, frames: Frames, fps: Fraction) -> None:
+    """Write one frame as an image, or several as an animation that loops."""
     name, options = IMAGE_FORMATS[path.suffix.lower()]
     first, *others = (Image.fromarray(frame) for frame in frames)
     if others:
@@ -66,6 +70,10 @@ def _write_with_pillow(path: Path, frames: Frames, fps: Fraction) -> None:
 
 
 def _durations(count: int, fps: Fraction, unit: Fraction) -> list[float]:
-    """How long each frame stays, in ms. The frames' starts are rounded to the `unit`, so that errors do not add up."""
+    """Return how long each of `count` frames stays, in ms, in a format that counts time in `unit` seconds.
+
+    The frames' starts are rounded, and not their durations, so that errors do not add up. For example, three frames of
+    a GIF at 30 fps last 30, 40 and 30 ms.
+    """
     starts = [round(number / (fps * unit)) for number in range(count + 1)]
     return [float(1000 * unit * (end - start)) for start, end in pairwise(starts)]

@@ -1,4 +1,12 @@
-"""Resample to a constant frame rate. GIFs and some videos show a frame longer instead of repeating it."""
+"""Resamples a clip to a constant frame rate.
+
+GIFs and some videos show a frame for longer instead of repeating it. Metrics of motion need evenly spaced frames, so
+reading.py calls `resample_evenly` to learn which stored frame is on the screen at each time. This module sees only
+timestamps, and no pixels.
+
+A "gap" is the time from one stored frame to the next, and the "step" is the duration of one frame after resampling.
+Both are measured in the file's own unit of time.
+"""
 
 from __future__ import annotations
 
@@ -9,19 +17,32 @@ from math import ceil
 
 import numpy as np
 
-MAX_FPS = 240  # frames a second; a shorter gap is an error in the file
-MAX_INFERRED_FPS = 60  # the highest frame rate that is inferred from gaps of 2 and 3 frames
-GAP_TOLERANCE = 0.24  # how far a gap may be from a whole number of frames: files round times, and phones are late
-RATE_TOLERANCE = Fraction(1, 200)  # the relative error of an estimated frame rate
-MAX_GAP = 60  # seconds; where a stream was interrupted, its clock jumps, and players skip the gap
-STILL_SECONDS = Fraction(1, 4)  # a single frame that stays longer is a clip that stands still
-STILL_FPS = Fraction(10)  # such a clip states no rate, and fits every other
+#: The highest plausible frame rate. A shorter gap is an error in the file.
+MAX_FPS = 240
+#: The highest frame rate that is inferred when even the shortest gap lasts 2 or 3 frames.
+MAX_INFERRED_FPS = 60
+#: How far a gap may be from a whole number of frames. Files round their timestamps, and phones record frames late.
+GAP_TOLERANCE = 0.24
+#: The relative error that an estimated frame rate may have.
+RATE_TOLERANCE = Fraction(1, 200)
+#: The longest plausible gap, in seconds. Where a stream was interrupted, its clock jumps, and players skip the gap.
+MAX_GAP = 60
+#: A single frame that stays for longer than this is a clip that stands still.
+STILL_SECONDS = Fraction(1, 4)
+#: The frame rate that such a clip is given. It states no rate itself, and fits every other rate.
+STILL_FPS = Fraction(10)
 
 
 @dataclass(frozen=True)
 class Times:
-    """The timestamps of a file's `count` frames, in units of `unit` seconds: all `starts`, and the last frame's `end`.
-    Without `starts`, the frames are evenly spaced. `fps` is the frame rate that the file states, if any."""
+    """The timestamps of the frames that a file stores.
+
+    count   the number of frames
+    starts  when each frame appears; empty if the file has no timestamps, and then the frames are evenly spaced
+    end     when the last frame disappears
+    unit    the unit of `starts` and `end`, in seconds
+    fps     the frame rate that the file states; None if it states none
+    """
 
     count: int
     starts: Sequence[int] = ()
@@ -31,10 +52,15 @@ class Times:
 
 
 def resample_evenly(times: Times, max_frames: int) -> tuple[np.ndarray, Fraction | None]:
-    """Resample to a constant frame rate. Returns the index of the frame that is shown at each time, and the rate.
+    """Return the index of the stored frame that is shown at each evenly spaced time, and the frame rate.
 
-    If at most one frame would be added or dropped, the frames stay as they are, at the rate that the file states.
-    `most` limits the number of times, because a damaged file may state a length of years.
+    For example, a GIF whose three frames last 0.1, 0.2 and 0.1 seconds gives [0, 1, 1, 2] at 10 fps. A single frame
+    that stays for a while is repeated at STILL_FPS.
+
+    The frames stay as they are if their timestamps are missing or unusable, and the rate is then the stated one, or
+    None. They also stay if the file states a rate, and at most one frame would be added or dropped.
+
+    `max_frames` limits the resampled length, because a damaged file may state a length of years.
     """
     unchanged = np.arange(times.count)
     starts = np.sort(np.array(times.starts, np.int64))  # AVI states the times of decoding, in another order
@@ -64,7 +90,11 @@ def resample_evenly(times: Times, max_frames: int) -> tuple[np.ndarray, Fraction
 
 
 def _can_resample(times: Times, gaps: np.ndarray) -> bool:
-    """Return whether the `gaps` between a file's timestamps are a sound basis for resampling."""
+    """Return whether the `gaps` between a file's timestamps are a sound basis for resampling.
+
+    They are not if there are none, or if two frames have the same timestamp. A jump of the clock rules them out too,
+    but only in a file that states a frame rate to fall back on.
+    """
     if len(gaps) == 0 or gaps.min() <= 0:
         return False
     clock_jumps = times.fps and gaps.max() * float(times.unit) > MAX_GAP
@@ -72,7 +102,7 @@ def _can_resample(times: Times, gaps: np.ndarray) -> bool:
 
 
 def _estimate_step(gaps: np.ndarray, unit: Fraction) -> tuple[Fraction, Fraction]:
-    """The frame duration after resampling, in time units, and the frame rate, from the `gaps` between timestamps."""
+    """Return the step, in time units, and the frame rate that fit the `gaps` between a file's timestamps."""
     plausible = gaps[gaps * float(unit) * MAX_FPS >= 1]
     if len(plausible):
         gaps = plausible
@@ -107,13 +137,14 @@ def _guess_step(gaps: np.ndarray, short_gap: float, unit: Fraction) -> float:
 
 
 def _are_multiples(gaps: np.ndarray, step: float) -> bool:
-    """Whether the shorter gaps are whole multiples of `step`, within GAP_TOLERANCE."""
+    """Return whether the gaps are whole multiples of `step`, within GAP_TOLERANCE. Gaps of three times the shortest, or
+    more, are not checked."""
     steps = gaps[gaps < 3 * gaps.min()] / step
     return bool((np.abs(steps - steps.round()) <= GAP_TOLERANCE).all())
 
 
 def _simplest_fraction(low: Fraction, high: Fraction) -> Fraction:
-    """The fraction with the smallest denominator from `low` to `high`."""
+    """Return the fraction with the smallest denominator from `low` to `high`."""
     if high < 1:
         return 1 / _simplest_fraction(1 / high, 1 / low)
     denominator = 1

@@ -1,4 +1,8 @@
-"""Videos as a player shows them.
+"""Decodes videos with FFmpeg, as a player shows them: upright, with square pixels, in sRGB and on white.
+
+reading.py first calls `stated_times`, which reads the timestamps from a file's packets and checks that the file is
+whole. It then calls `video_frames` for the pixels. If the decoded frames turn out to have other timestamps, it starts
+again with `seen_times`.
 
 PyAV is slow to import, and images and saved results do not need it. So each function imports it itself.
 """
@@ -26,14 +30,16 @@ if TYPE_CHECKING:
     from av.video.reformatter import VideoReformatter
     from av.video.stream import VideoStream
 
-ASPECT_TOLERANCE = 0.05  # how far pixels may be from square: programs that resize videos round
-#: FFmpeg's own decoders of these codecs drop transparency.
+#: Pixels count as square if their aspect ratio is this close to 1, because programs that resize videos round the sizes.
+ASPECT_TOLERANCE = 0.05
+#: FFmpeg's own decoders of these codecs drop transparency, whereas libvpx keeps it.
 ALPHA_DECODERS = {"vp8": "libvpx", "vp9": "libvpx-vp9"}
 
 #: How many bytes FFmpeg reads to detect a format; more are slow for a large file that is no video. They are passed as
 #: `container_options`, because PyAV 17 crashes if they are passed as `options`.
 PROBE_OPTIONS = {"formatprobesize": "4096", "probesize": "4096"}
-HEIF_BRANDS = ("heic", "heix", "mif1")  # HEIF, as phones take them: FFmpeg sees the tiles of a picture as videos
+#: The brands that mark a HEIF photo, as phones take them. FFmpeg would see the tiles of such a photo as videos.
+HEIF_BRANDS = ("heic", "heix", "mif1")
 
 # For detecting truncated files:
 MAX_MISSING = Fraction(1, 50)  # the share of its stated length that a whole file may lack; it may always lack 2 frames
@@ -42,7 +48,7 @@ SEGMENT = b"\x18\x53\x80\x67"  # the element of Matroska and WebM that holds all
 MAX_ELEMENTS = 10**5  # Matroska elements that are inspected; a clip has fewer
 
 Kind = Literal["image", "video", "nothing", "unknown"]  # nothing: text, or sound
-Appearance = tuple[int | None, int]  # when a frame appears, and how long it stays
+Appearance = tuple[int | None, int]  # when a frame appears (None if unknown), and how long it stays, in time units
 
 
 class OtherTimesError(Exception):
@@ -50,10 +56,10 @@ class OtherTimesError(Exception):
 
 
 def stated_times(path: Path) -> Times:
-    """A video's presentation timestamps, read quickly from its packets without decoding. The decoded frames may have
-    other timestamps: an AVI stores decoding timestamps, and some packets hold no frame.
+    """Return a video's presentation timestamps, which are read quickly from its packets, without decoding.
 
-    Raises UserError if the file cannot be read, is damaged or cut short.
+    The decoded frames may have other timestamps: an AVI stores decoding timestamps, and some packets hold no frame.
+    Raises UserError if the file cannot be read, is damaged or is cut short.
     """
     appearances: list[Appearance] = []
     last_end = Fraction(0)
@@ -75,16 +81,22 @@ def stated_times(path: Path) -> Times:
 
 
 def seen_times(path: Path) -> Times:
-    """The timestamps of a video's decoded frames. Raises UserError if a frame is unreadable or damaged."""
+    """Decode a whole video, and return the timestamps of its frames.
+
+    Raises UserError if a frame is unreadable or damaged.
+    """
     with opened_video(path) as (container, stream):
         frames = _decoded(path, container, stream)
-        appearances = [(frame.pts, getattr(frame, "duration", 0) or 0) for frame in frames]  # none in PyAV 14
+        appearances = [(frame.pts, getattr(frame, "duration", 0) or 0) for frame in frames]  # PyAV 14 lacks it
         return _as_times(appearances, container, stream)
 
 
 def video_frames(path: Path, times: Times, wanted: Collection[int]) -> Iterator[np.ndarray]:
-    """The frames of a video that have the `wanted` indices. Raises UserError if any frame cannot be read or is damaged,
-    and OtherTimesError as soon as a frame's timestamp or the frame count differs from `times`."""
+    """Yield the frames of a video that have the `wanted` indices, as uint8 (H, W, 3).
+
+    All frames are decoded and checked. Raises UserError if any frame cannot be read or is damaged. Raises
+    OtherTimesError as soon as a frame's timestamp, or the number of frames, differs from `times`.
+    """
     import av
 
     converter = av.video.reformatter.VideoReformatter()
@@ -107,11 +119,17 @@ def video_frames(path: Path, times: Times, wanted: Collection[int]) -> Iterator[
 
 
 def _decoded(path: Path, container: InputContainer, stream: VideoStream) -> Iterator[VideoFrame]:
+    """Yield a stream's decoded frames.
+
+    Raises UserError if a frame is damaged, exceeds the limits or differs in size.
+    """
     decoder = _decoder(stream)
     number = 0
     size = None
     for packet in container.demux(stream):
-        if not packet.size and packet.pts is not None:  # the frame before it stays; the very last packet has no time
+        # An empty packet only says that the previous frame stays. The very last packet is empty too, but has no time,
+        # and must reach the decoder to flush it.
+        if not packet.size and packet.pts is not None:
             continue
         for frame in decoder.decode(packet):
             check_picture(path, frame.width, frame.height)
@@ -125,11 +143,15 @@ def _decoded(path: Path, container: InputContainer, stream: VideoStream) -> Iter
 
 
 def _exact_fraction(rate: Fraction | None) -> Fraction | None:
-    """A PyAV rational as a Fraction, since PyAV 19 has its own type. None if the value is missing or 0."""
+    """Convert a PyAV rational to a Fraction, since PyAV 19 has its own type. Returns None for a missing value or 0."""
     return Fraction(rate.numerator, rate.denominator) if rate else None
 
 
 def _as_times(appearances: Sequence[Appearance], container: InputContainer, stream: VideoStream) -> Times:
+    """Return the `Times` of a stream whose frames have these appearances.
+
+    The timestamps are left out unless every frame has one. The stated frame rate is left out if it is implausible.
+    """
     is_raw = lacks_timestamps(container)  # FFmpeg invents a rate for a raw stream
     unit = _exact_fraction(stream.time_base) or Fraction(1)
     fps = _exact_fraction(stream.average_rate)
@@ -151,7 +173,10 @@ def _open(path: Path, **options: Any) -> InputContainer:
 
 @contextmanager
 def opened_video(path: Path) -> Iterator[tuple[InputContainer, VideoStream]]:
-    """A video file and its first video stream. Raises UserError if opening or reading it fails."""
+    """Open a video for a `with` block, and yield the container and its first video stream.
+
+    Raises UserError if opening the file fails, or reading it in the block.
+    """
     import av
 
     try:
@@ -171,13 +196,15 @@ def opened_video(path: Path) -> Iterator[tuple[InputContainer, VideoStream]]:
 
 
 def _video_streams(container: InputContainer) -> list[VideoStream]:
-    """The video streams, without cover art."""
+    """Return the video streams, without cover art."""
     return [stream for stream in container.streams.video if not is_cover_art(stream)]
 
 
 def kind_by_ffmpeg(path: Path) -> Kind:
-    """What a file with an unusual ending holds. FFmpeg detects MP3 and raw streams in almost any bytes, so these count
-    only if the ending fits."""
+    """Return what FFmpeg finds in a file with an unusual ending.
+
+    FFmpeg detects MP3 and raw streams in almost any bytes, so these formats count only if the ending fits.
+    """
     import av
 
     try:
@@ -196,7 +223,7 @@ def kind_by_ffmpeg(path: Path) -> Kind:
 
 
 def _decoder(stream: VideoStream) -> VideoCodecContext:
-    """The stream's decoder, or a decoder that keeps the alpha channel if the stream has one."""
+    """Return the stream's decoder, or a decoder that keeps the alpha channel if the stream has one."""
     import av
 
     name = ALPHA_DECODERS.get(stream.codec_context.name)
@@ -206,7 +233,7 @@ def _decoder(stream: VideoStream) -> VideoCodecContext:
 
 
 def _is_truncated(path: Path, container: InputContainer, last_end: Fraction, fps: Fraction | None) -> bool:
-    """Whether a file ends before it should. `reached` is when its last packet ends, in seconds."""
+    """Return whether a file ends before it should. `last_end` is the time at which its last packet ends, in seconds."""
     import av
 
     size = path.stat().st_size
@@ -222,17 +249,20 @@ def _is_truncated(path: Path, container: InputContainer, last_end: Fraction, fps
 
 
 def _ends_in_zeros(path: Path, size: int) -> bool:
-    """Whether the last packet is empty: a download that reserved its space and broke off."""
+    """Return whether the last packet is all zeros, as after a download that reserved its space and then broke off."""
     with path.open("rb") as file:
         file.seek(max(size - TS_PACKETS[0], 0))
         return not any(file.read())
 
 
 def _matroska_end(path: Path, size: int) -> int:
-    """The byte offset at which the file's last element should end; beyond `size` if the file is cut short.
+    """Return the byte offset at which a Matroska file should end. It exceeds the file's `size` if the file is cut
+    short.
 
-    An element is an identifier, a length and the content. Identifier and length each take one byte, plus one for each
-    leading zero bit of their first byte. In a live stream, a parent element's length is all ones: "unknown".
+    The file consists of elements, and each element is an identifier, a length and the content. Identifier and length
+    each take one byte, plus one for each leading zero bit of their first byte. Usually the length of the SEGMENT gives
+    the answer. In a live stream, a parent element's length is all ones, which means "unknown", so the lengths of its
+    children are added up.
     """
     offset = 0
     with path.open("rb") as file:
@@ -268,7 +298,8 @@ def _truncation_error(path: Path, frames: int) -> UserError:
 
 
 def _with_square_pixels(path: Path, frame: VideoFrame, aspect: Fraction) -> VideoFrame:
-    """A frame with square pixels, enlarged."""
+    """Return a frame with square pixels, by enlarging one side if necessary. `aspect` is a stored pixel's width divided
+    by its height."""
     if abs(aspect - 1) <= ASPECT_TOLERANCE:
         return frame
     width = round(frame.width * aspect) if aspect > 1 else frame.width
@@ -278,8 +309,10 @@ def _with_square_pixels(path: Path, frame: VideoFrame, aspect: Fraction) -> Vide
 
 
 def _rgb_pixels(frame: VideoFrame, stream: VideoStream, converter: VideoReformatter) -> np.ndarray:
-    """The pixels of a frame, uint8 (H, W, 3), RGB, on white. Reusing one `converter` for all frames of a video is much
-    faster."""
+    """Return the pixels of a frame as uint8 (H, W, 3), RGB, on white.
+
+    Reusing one `converter` for all frames of a video is much faster.
+    """
 
     def converted(layout: str) -> np.ndarray:
         return converter.reformat(frame, format=layout, **colour_options(frame)).to_ndarray()
@@ -287,7 +320,7 @@ def _rgb_pixels(frame: VideoFrame, stream: VideoStream, converter: VideoReformat
     colours = stream.codec_context.color_trc, stream.codec_context.color_primaries
     if is_wide(*colours):
         return on_screen(converted("rgb48le"), *colours)
-    alpha_is_padding = stream.codec_context.name == "rawvideo"  # AVI fills up 32 bits
+    alpha_is_padding = stream.codec_context.name == "rawvideo"  # AVI pads its pixels to 32 bits
     if alpha_is_padding or not any(part.is_alpha for part in frame.format.components):
         return converted("rgb24")
     rgba = converted("rgba").astype(np.uint16)
@@ -296,9 +329,9 @@ def _rgb_pixels(frame: VideoFrame, stream: VideoStream, converter: VideoReformat
 
 
 def _display_matrix(frame: VideoFrame) -> np.ndarray | None:
-    """The matrix that rotates and mirrors a frame for display; None if there is none.
+    """Return the matrix that rotates and mirrors a frame for display, or None if there is none.
 
-    Call it for only one frame of a video. A frame and its side data refer to each other, so the frame stays in memory
+    Call this for only one frame of a video. A frame and its side data refer to each other, so the frame stays in memory
     until the next garbage collection.
     """
     matrix = cast(Any, frame.side_data).get("DISPLAYMATRIX")

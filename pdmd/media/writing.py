@@ -1,4 +1,8 @@
-"""Write arrays as video and image files."""
+"""Writes arrays as video and PNG files, and arranges frames into contact sheets.
+
+pdmd writes its videos with one of two codecs: CODEC is H.264 in MP4, and LOSSLESS is FFV1 in Matroska. Both are set up
+so that the same frames give the same bytes. Every file is written whole or not at all.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,10 @@ class Encoder:
 
 @dataclass(frozen=True)
 class Codec:
-    """How videos are written. The encoder uses one thread, because its bytes depend on the number of threads."""
+    """The settings with which pdmd writes videos, by FFmpeg's names. An option that is None is not passed on.
+
+    The encoder uses one thread, because its bytes depend on the number of threads.
+    """
 
     codec: str = "libx264"
     crf: int | None = 12
@@ -40,12 +47,12 @@ class Codec:
 
     @property
     def suffix(self) -> str:
-        """The ending of the file's name, which decides the container."""
+        """Return the ending of the file's name, which decides the container."""
         return CONTAINERS[self.codec]
 
     @property
     def options(self) -> dict[str, str]:
-        """FFmpeg's options for the encoder."""
+        """Return FFmpeg's options for the encoder."""
         options: dict[str, object] = {"crf": self.crf, "preset": self.preset, "threads": self.threads}
         if self.codec == "libx264" and cv2.checkHardwareSupport(AVX512):
             options["x264-params"] = "asm=AVX2"  # with AVX-512, x264 writes other bytes each time
@@ -63,7 +70,7 @@ LOSSLESS = Codec("ffv1", crf=None, pix_fmt="bgr0", preset=None)
 
 
 def as_fraction(fps: float | Fraction) -> Fraction:
-    """Frames per second as the fraction that containers store: 23.976 becomes 24000/1001."""
+    """Return a frame rate as the fraction that containers store. For example, 23.976 becomes 24000/1001."""
     exact = Fraction(fps).limit_denominator(1001)
     for base in (24, 30, 60):
         if abs(float(fps) - base * 1000 / 1001) < 1e-3:
@@ -72,10 +79,10 @@ def as_fraction(fps: float | Fraction) -> Fraction:
 
 
 def write_video(path: Path | str, frames: Iterable[np.ndarray], fps: float | Fraction, codec: Codec = CODEC) -> None:
-    """Write frames, uint8 (H, W, 3), RGB, at exactly `fps`: H.264 in MP4, or FFV1 in Matroska. They are an array
-    (F, H, W, 3), or come one by one.
+    """Write a clip at exactly `fps`, as H.264 in MP4 or as FFV1 in Matroska.
 
-    Raises UserError if the file cannot be written, and for H.264 if height or width is odd.
+    `frames` is an array, uint8 (F, H, W, 3), RGB, or an iterable of such frames. Raises UserError if the file cannot be
+    written, and for H.264 if the height or the width is odd.
     """
     if isinstance(frames, np.ndarray):
         _check_pixels(frames, 4)
@@ -83,7 +90,10 @@ def write_video(path: Path | str, frames: Iterable[np.ndarray], fps: float | Fra
 
 
 def encode_video(path: Path, frames: Iterable[np.ndarray], fps: float | Fraction, encoder: Encoder) -> None:
-    """As `write_video`, with any of FFmpeg's encoders. The ending of the file's name decides the container."""
+    """Write a clip as `write_video` does, but with any of FFmpeg's encoders.
+
+    The ending of the file's name decides the container.
+    """
     import av  # slow to import, and only needed here
 
     remaining = iter(frames)
@@ -128,9 +138,10 @@ def write_png(path: Path | str, image: np.ndarray) -> None:
 
 
 def contact_sheet(clips: Sequence[np.ndarray], columns: int, gap: int = 2, scale: int = 1) -> np.ndarray:
-    """One picture of clips, uint8 (F, H, W, 3) each: a row per clip, with `columns` evenly spaced frames.
+    """Return one picture, uint8 (H', W', 3), with a row of `columns` evenly spaced frames for each clip.
 
-    `gap` is the white space between frames in pixels, and `scale` enlarges them. Returns uint8 (H', W', 3)."""
+    Each clip is uint8 (F, H, W, 3). `gap` is the white space between frames in pixels, and `scale` enlarges the frames.
+    """
     end = -gap if gap else None  # cuts off the gap after the last frame, and below the last row
     rows = []
     for clip in clips:
@@ -142,7 +153,8 @@ def contact_sheet(clips: Sequence[np.ndarray], columns: int, gap: int = 2, scale
 
 
 def image_grid(images: Sequence[np.ndarray], columns: int, scale: int = 1) -> np.ndarray:
-    """One picture of images of one size, uint8 (H, W, 3), in rows of `columns`. The last row is filled with white."""
+    """Return one picture that shows images of one size, uint8 (H, W, 3), in rows of `columns`. The last row is filled
+    up with white."""
     white = np.full_like(images[0], 255)
     missing = -len(images) % columns
     filled = list(images) + [white] * missing
@@ -151,7 +163,7 @@ def image_grid(images: Sequence[np.ndarray], columns: int, scale: int = 1) -> np
 
 
 def codec_record(codec: Codec = CODEC) -> dict[str, object]:
-    """The codec's settings, for provenance."""
+    """Return the codec's settings as a dictionary, so that a result can record how its videos were written."""
     return {name: value for name, value in asdict(codec).items() if value is not None}
 
 

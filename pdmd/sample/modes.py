@@ -1,7 +1,10 @@
-"""How the samples of the teacher `mixture` and of its students spread over the 16 modes: a metric and two plots.
+"""Measures and plots how the samples of the toy teacher `mixture`, and of its students, spread over the 16 modes.
 
-The metric is the total variation of the modes' weights. The command line prints it as the share of samples "in the
-wrong group".
+The teacher is a mixture of Gaussians whose weights are known, so a loss of diversity can be measured exactly. The
+metric is the total variation between the modes' shares of the samples and their true weights. The command line calls
+the modes "groups", and prints the metric as the share of samples "in the wrong group".
+
+`pdmd train`, `pdmd sample` and `pdmd bench` use this module for models of that teacher.
 """
 
 from __future__ import annotations
@@ -29,14 +32,15 @@ from pdmd.teachers.sources.run_layout import STUDENT
 SAMPLES, DOTS = 8192, 3000
 #: A mode's circle is red if its share of the samples and its true weight differ by more than this factor.
 WRONG = 1.5
-AREA = 26_000  # of a circle that stands for all samples, in square points
+#: The area of a circle that stands for all samples, in square points.
+AREA = 26_000
 GREY, BLUE, RED = "#cfcfcf", "#2b6cc4", "#d1495b"
 
 
 def mixture_samples(model: Model) -> tuple[Mixture, Tensor]:
-    """A model's mixture, and SAMPLES of its samples (n, d). All models start from the same noise.
+    """Return the model's teacher, and SAMPLES samples (n, d) of the model. All models start from the same noise.
 
-    Raises UserError if the model has another teacher, or if a sample is not finite.
+    Raises UserError if the model has another teacher than `mixture`, or if a sample is not finite.
     """
     if not (isinstance(model, Sampler) and isinstance(model.teacher, Mixture)):
         raise UserError(f"{model.name} is not a model of the teacher mixture")
@@ -46,14 +50,13 @@ def mixture_samples(model: Model) -> tuple[Mixture, Tensor]:
 
 
 def measure(model: Model) -> Modes:
-    """How the model's samples spread over the modes. Raises UserError if the model has another teacher, or if a sample
-    is not finite."""
+    """Return how the model's samples spread over the modes. Raises UserError as `mixture_samples` does."""
     mixture, x = mixture_samples(model)
     return mixture.measure(x)
 
 
 def total_variation(modes: Modes) -> str:
-    """The total variation of the modes' weights as a percentage."""
+    """Return the total variation of the modes' weights as a percentage, such as "12 %"."""
     return f"{100 * modes.weights_tv:.0f} %"
 
 
@@ -87,6 +90,7 @@ def plot_mode_weights(measured: Sequence[tuple[str, Modes]], path: Path) -> None
 
 
 def _set_up_panel(axis: Axes, name: str, modes: Modes) -> Axes:
+    """Give a panel its limits, the model's name as a title and the metric as a caption. Returns the panel."""
     axis.set(xlim=(-1.8, 1.8), ylim=(-1.8, 1.8), xticks=[], yticks=[], aspect="equal")
     axis.spines[:].set_color(GREY)
     axis.set_title(name, fontsize=24)
@@ -95,7 +99,7 @@ def _set_up_panel(axis: Axes, name: str, modes: Modes) -> Axes:
 
 
 def _save_with_legend(figure: Figure, path: Path, title: str, colours: Mapping[str, tuple[str, str]]) -> None:
-    """Write a picture with a legend of dots; `colours` has each dot's fill and edge."""
+    """Add a legend of dots to a figure, and write it. `colours` maps each label to its dot's fill and edge."""
     dots = [Line2D([], [], ls="", marker="o", ms=14, mfc=fill, mec=edge, mew=2) for fill, edge in colours.values()]
     text = dict(title=title, fontsize=20, title_fontsize=20, handletextpad=0.1)
     figure.legend(dots, list(colours), loc="outside lower center", ncols=len(dots), frameon=False, **text)
@@ -103,16 +107,21 @@ def _save_with_legend(figure: Figure, path: Path, title: str, colours: Mapping[s
 
 
 def plot_run(run: Path) -> str:
-    """Plot the samples of a finished run's student into the run's folder. Returns the picture's path and what it
-    shows."""
+    """Plot the samples of a finished run's student into the run's folder.
+
+    Returns a line to print, such as "runs/phased/samples.png (3 % are in the wrong group)".
+    """
     picture = run / "samples.png"
     modes = plot_samples(load_model(str(run)), picture)
     return f"{picture} ({total_variation(modes)} are in the wrong group)"
 
 
 def next_commands(run: Path, method: str, recipe: Path | None) -> list[str]:
-    """The commands that compare a finished run with SGTS, or a run of SGTS with Phased DMD. The other run is trained
-    first with the same recipe, unless it exists."""
+    """Return the commands that `pdmd train` suggests for comparing a finished run with a run of another method.
+
+    A run of SGTS is compared with Phased DMD, and any other run with SGTS. If the other run has no student yet, the
+    first command trains it with the same recipe.
+    """
     other_method = "phased" if method == "sgts" else "sgts"
     other_run = run.parent / other_method
     recipe_option = f" --recipe {quote(str(recipe))}" if recipe else ""

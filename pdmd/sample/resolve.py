@@ -1,4 +1,19 @@
-"""Decides how a model is sampled, from its small files and the options.
+"""Decides how a model is sampled: with which sampler, steps, guidance, size and LoRAs.
+
+The loader and the benchmark call `resolve` with a `ModelSource`, before any weights are loaded. It returns a
+`SamplingRecord` with the value of each setting. The record also notes who stated what, so that pdmd can print "4 steps
+(your options)". For that purpose, the settings of each source are kept as a `Layer`.
+
+A few terms:
+
+- A pdmd.json is a file of settings. It lies in the model's folder, or it is the user's and names a model as its `base`.
+  Its key `call` holds further arguments for the pipeline's call.
+- A pdmd student has one or more experts, which are networks that each make some of its steps. Its `grid` lists its
+  noise levels, and its `boundaries` are the levels at which one expert hands over to the next.
+- If an expert is exported as a LoRA file, the file's header records how the student is sampled.
+- A public student is a few-step model or LoRA that others have published, and whose official settings pdmd knows.
+- `source.teacher_of` is set for a student's teacher, which --with-teacher adds. `source.alias_of` is the base, if the
+  source only adds settings or LoRAs to another model.
 
 The first source that states a setting wins:
 
@@ -47,7 +62,7 @@ from pdmd.teachers.sources.student_header import Header, by_transformer, read_he
 
 #: Settings by their keys in a pdmd.json.
 Values = dict[str, Any]
-#: The arguments in `call` that state a setting too.
+#: For each setting, the arguments in `call` that state it too.
 IN_CALL = {"steps": ("num_inference_steps", *LEVELS), "guidance": ("guidance_scale", "true_cfg_scale")}
 #: A LoRA that is sampled without guidance in at most this many steps is taken for a few-step LoRA.
 FEW_STEPS = 8
@@ -74,8 +89,10 @@ class _Gathered:
 
 
 def resolve(source: ModelSource, downloads: bool = True) -> SamplingRecord:
-    """How a model is sampled with its options. It loads no weights, but `downloads` LoRAs to read their headers. Raises
-    UserError if the settings do not fit."""
+    """Return the record of how a model is sampled. Raises UserError if the settings do not fit the model or each other.
+
+    No weights are loaded, but LoRA files are downloaded to read their headers, unless `downloads` is False.
+    """
     _check_options(source)
     if source.student and not source.teacher_of:
         return _resolve_student(source, source.student)
@@ -171,6 +188,11 @@ def _model_layer(model: ModelSource) -> Layer:
 
 
 def _record(values: Values, layers: Sequence[Layer], options: Values, overrides: Values) -> SamplingRecord:
+    """Build the record from the final `values`, and from the `layers` that say who stated what.
+
+    The setting `scheduler` may be a configuration or only a name. A name is also the sampler, unless `values` has one.
+    The record keeps `options` and `overrides` apart, because a teacher's identity stores them separately.
+    """
     scheduler = values.pop("scheduler", None)
     if isinstance(scheduler, str):
         values.setdefault("sampler", scheduler)
@@ -184,7 +206,10 @@ def _record(values: Values, layers: Sequence[Layer], options: Values, overrides:
 
 
 def _read_headers(loras: Sequence[str], downloads: bool) -> list[Header]:
-    """The headers of those LoRAs that are pdmd's students. Without `downloads`, none unless all files are here."""
+    """Return the headers of those LoRA files that pdmd wrote.
+
+    Without `downloads`, the list is empty as soon as any of the files is not on the disk.
+    """
     headers = []
     for name in loras:
         file = lora_file(name) if downloads else local_lora_file(name)
@@ -196,18 +221,19 @@ def _read_headers(loras: Sequence[str], downloads: bool) -> list[Header]:
 
 
 def _typed_options(source: ModelSource) -> Values:
-    """The options of the command, without the keys of a pdmd.json that count as options."""
+    """Return the options of the command itself. `source.options` also has some keys of the pdmd.json files."""
     return merged([layer for layer in source.layers if layer.origin == Origin.OPTIONS])
 
 
 def _has_levels_in_users_file(source: ModelSource) -> bool:
-    """Whether a pdmd.json that names a base states timesteps or sigmas, which replace the steps of that base."""
+    """Return whether the user's pdmd.json states timesteps or sigmas, which replace the steps of its base."""
     keys = merged([layer for layer in source.layers if layer.origin == Origin.YOUR_FILE])
     call = source.overrides.get("call") or {}
     return bool(keys.get("timesteps") or call.keys() & LEVELS)
 
 
 def _without_steps(settings: Values) -> Values:
+    """Return a copy of the settings without a number of steps, also in their `call`."""
     settings = {key: value for key, value in settings.items() if key != "steps"}
     if call := settings.get("call"):
         settings["call"] = {name: value for name, value in call.items() if name != "num_inference_steps"}
@@ -215,6 +241,7 @@ def _without_steps(settings: Values) -> Values:
 
 
 def _check_options(source: ModelSource) -> None:
+    """Raise UserError if an option is malformed, or does not apply to this kind of model."""
     name, options = source.name, source.options
     pipeline_options = " or ".join(key for key in ("shift", *SAMPLING_KEYS) if key in options)
     is_student = source.student and not source.teacher_of
@@ -233,7 +260,7 @@ def _check_options(source: ModelSource) -> None:
 
 
 def _check_shift(source: ModelSource, record: SamplingRecord, public: PublicStudent | None) -> None:
-    """Raises UserError if the option --shift would have no effect."""
+    """Raise UserError if the option --shift would have no effect."""
     if source.pipeline.predicts_noise:
         raise OptionError(f"{source.name} is not a flow model, so it has no time shift; leave out --shift")
     if record.effective_shift != record.shift or (public is FASTWAN and not record.scheduler):
@@ -241,7 +268,11 @@ def _check_shift(source: ModelSource, record: SamplingRecord, public: PublicStud
 
 
 def _warn_of_base_schedule(source: ModelSource, record: SamplingRecord) -> None:
-    """Warn if an unknown LoRA seems to be made for few steps, and nobody has said at which timesteps."""
+    """Warn if an unknown LoRA seems to be made for few steps, but would be sampled at the timesteps of its base.
+
+    The LoRA seems so if its name says so, or if it is sampled in few steps without guidance. There is no warning for a
+    single step, nor if the user has chosen how the steps are spaced.
+    """
     is_unguided = record.guidance is not None and not guides(record.guidance)
     takes_few_steps = is_unguided and record.steps is not None and record.steps <= FEW_STEPS
     few_step_names = [name for name in source.loras if needs_few_steps(name)]
@@ -263,23 +294,34 @@ def _warn_of_base_schedule(source: ModelSource, record: SamplingRecord) -> None:
 
 
 def _as_trained(grid: Sequence[float], origin: str) -> Layer:
+    """Return the settings of a pdmd student with these noise levels: Euler steps, without guidance."""
     return Layer(origin, {"scheduler": EULER, "steps": len(grid) - 1, "guidance": 1.0, "grid": grid})
 
 
 def _user_settings(source: ModelSource) -> Values:
-    """The settings in a base's own folder are for that base, and not for a LoRA on it."""
+    """Return the keys of the pdmd.json that count as the user's choice.
+
+    With LoRAs, these are only the keys of the user's file. The settings in a base's own folder are meant for that base,
+    and not for a LoRA on it.
+    """
     return dict(source.overrides if source.loras else source.pipeline.settings)
 
 
 def _user_states(source: ModelSource, key: str) -> bool:
-    """Whether a pdmd.json of the user's states a setting, also through `call` or `timesteps`."""
+    """Return whether a pdmd.json of the user's states a setting. An argument in `call` counts too, and timesteps count
+    as stating the steps."""
     settings = _user_settings(source)
     in_call = any(name in (settings.get("call") or {}) for name in IN_CALL.get(key, ()))
     return key in settings or in_call or (key == "steps" and bool(source.options.get("timesteps")))
 
 
 def _with_header(source: ModelSource, headers: Sequence[Header], trained: Layer) -> Values:
-    """The options for a pdmd student's LoRA files, with its `grid` if that applies. Warns of other samples."""
+    """Return the options for sampling LoRA files that pdmd wrote, whose `headers` say how they were `trained`.
+
+    Usually the files are all the experts of one student, and the user has changed nothing. The options then have the
+    student's `grid` and `boundaries`, so that each expert makes its own steps. In any other case, a warning says that
+    the model is not sampled as the student was trained.
+    """
     options = _trained_options(source, trained)
     values = {**source.overrides, **options}
     steps = trained.values["steps"]
@@ -328,7 +370,11 @@ def _cover_all_steps(headers: Sequence[Header], steps: int) -> bool:
 
 
 def _can_copy_denoiser(source: ModelSource, headers: Sequence[Header]) -> bool:
-    """Whether the LoRAs are only a student's experts, and change only the model's single denoiser."""
+    """Return whether each expert can get a copy of the model's denoiser.
+
+    The model must have a single denoiser, and must not be a student itself. The LoRAs must be just the experts of one
+    student, and must leave the text encoders alone.
+    """
     from pdmd.teachers.fine_tune import changes_encoders  # loads diffusers
 
     has_one_denoiser = not (source.alias_of or source).student and "transformer_2" not in source.pipeline.files.parts
@@ -337,7 +383,10 @@ def _can_copy_denoiser(source: ModelSource, headers: Sequence[Header]) -> bool:
 
 
 def _public_student(source: ModelSource, options: Values) -> PublicStudent | None:
-    """Warns if an unknown model's name says that it needs few steps, and nobody says how many."""
+    """Return the public student that the model or one of its LoRAs is, or None if pdmd knows none of them.
+
+    Warns if an unknown model seems to be made for few steps, and nobody says how many.
+    """
     model = source.alias_of or source
     if model.student:
         return None
@@ -349,7 +398,10 @@ def _public_student(source: ModelSource, options: Values) -> PublicStudent | Non
 
 
 def _with_official_defaults(source: ModelSource, options: Values, official: Values) -> tuple[Values, Values]:
-    """The overrides and the options, with the `official` settings that the user has not replaced."""
+    """Return the overrides and the options, completed by the `official` settings that the user has not replaced.
+
+    The official timesteps are dropped if the user has chosen another number of steps, or other noise levels.
+    """
     user_settings = _user_settings(source)
     user_call = user_settings.get("call") or {}
     user_steps = options.get("steps") or user_settings.get("steps")

@@ -1,4 +1,16 @@
-"""Sampling: a teacher with guidance in many steps, a student in a few."""
+"""Generates samples with pdmd's own loops: a teacher with guidance in many steps, and a student in a few.
+
+`Model` is what the benchmark needs from anything that makes samples. `Sampler` implements it on top of a loaded
+`Teacher`, which encodes the prompts and decodes the latents. Its subclasses supply `flow`, the way from noise to
+latents:
+
+Guided              the teacher, with CFG and Euler steps
+PredictorCorrector  the teacher, with CFG and a second-order solver
+Student             a distilled student, without guidance
+
+A model's `identity` is a dictionary that describes its weights and how it is sampled. Results record it, and samples
+are reused only for the same identity. A grid is a list of noise levels, with one level more than there are steps.
+"""
 
 from __future__ import annotations
 
@@ -37,10 +49,10 @@ OFFLOADED = "{name} does not fit on {device}, so its idle parts are offloaded, w
 
 
 class Model(Protocol):
-    """What makes samples: a teacher, a student, or anything else with these attributes."""
+    """Anything that makes samples: a teacher, a student, or any other object with these attributes."""
 
     name: str
-    domain: str
+    domain: str  # the kind of prompts that it understands, such as "open" or "sprites"
     first_frames: bool  # whether each prompt needs an image, the first frame of its clip
     fps: int
     frames: int  # the default length of a clip; 1 for images; 0 if only its samples show it
@@ -51,11 +63,11 @@ class Model(Protocol):
     def generate(
         self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
     ) -> np.ndarray:
-        """One clip or image per prompt and seed: pixels, uint8 (n, frames, H, W, 3)."""
+        """Return one clip or image for each prompt and seed, as uint8 (n, frames, H, W, 3)."""
 
 
 def check_finite(x: Tensor, name: str, seeds: Sequence[int]) -> None:
-    """Raises UserError if a latent of x (n, ...) is not finite. It would decode to black."""
+    """Raise UserError if any latent in x (n, ...) is not finite, because it would decode to a black picture."""
     is_finite = torch.isfinite(x).flatten(1).all(1).tolist()
     if not all(is_finite):
         raise UserError(
@@ -65,7 +77,10 @@ def check_finite(x: Tensor, name: str, seeds: Sequence[int]) -> None:
 
 
 def warn_of_shape(model: Any, references: References, size: tuple[int, int]) -> None:
-    """Warn once for a model if a prompt's image lacks the shape of its samples. `size` has 0 for an unknown side."""
+    """Warn, once for each model, if the image that comes with a prompt has another aspect ratio than the samples.
+
+    `size` is the height and width of the samples. A side of 0 is unknown, and then there is no warning.
+    """
     if not model.first_frames or not all(size) or model.has_warned_of_shape:
         return
     height, width = np.shape(each_image(references)[0])[:2]  # it may be a PIL image
@@ -76,8 +91,11 @@ def warn_of_shape(model: Any, references: References, size: tuple[int, int]) -> 
 
 @ordinary_modes()
 def speed_up_decoder(teacher: Teacher) -> None:
-    """On a CPU, give Wan's decoder the channels-last layout, which is 1.5 times as fast. It rounds a few values in
-    100,000 to the next level, so training keeps the usual layout, and with it the validation's exact figures."""
+    """On a CPU, give Wan's decoder the channels-last layout, which is 1.5 times as fast.
+
+    This layout rounds a few values in 100,000 to the next level. So training keeps the usual layout, which leaves the
+    validation metrics exactly as they are.
+    """
     vae: Any = getattr(getattr(teacher, "pipeline", None), "vae", None)
     if type(vae).__name__ != "AutoencoderKLWan" or teacher.device.type != "cpu":  # diffusers may not be installed
         return
@@ -87,8 +105,15 @@ def speed_up_decoder(teacher: Teacher) -> None:
 
 
 class Sampler(ABC):
-    """What the guided teacher and its students have in common: from prompts and seeds to pixels. `progress` is called
-    at each sampling step. A `stopwatch` times the text encoder, the denoising and the decoder."""
+    """What a guided teacher and a student share: the way from prompts and seeds to pixels.
+
+    `generate` draws each seed's noise, encodes the prompts, denoises with the subclass's `flow`, and decodes. The
+    caller may set these attributes:
+
+    progress   is called at each sampling step
+    stopwatch  times the text encoder, the denoising and the decoder
+    resolved   the settings as `resolve` decided them, in which None stands for the teacher's default
+    """
 
     progress: Update | None = None
     stopwatch: Stopwatch | None = None
@@ -112,22 +137,23 @@ class Sampler(ABC):
     @property
     @abstractmethod
     def identity(self) -> dict[str, Any]:
-        """What identifies the weights and the way of sampling."""
+        """Return what identifies the weights and the way of sampling."""
 
     @property
     def record(self) -> SamplingRecord:
-        """What was `resolved`, completed by the loaded teacher."""
+        """Return the `resolved` settings, completed by what only the loaded teacher knows."""
         noise_order = self.noise_order if self.teacher.kind == PIPELINE else None
         return replace(self.resolved, height=self.size[0], width=self.size[1], noise=noise_order)
 
     @property
     def is_from_pdmd(self) -> bool:
-        """Whether it is a student or a built-in teacher. No library can ignore their settings, so one line of
-        settings is enough."""
+        """Return whether the model is a student or a built-in teacher. No library can ignore the settings of these
+        models, so a brief description is enough."""
         return self.identity.get("kind") == "student" or self.teacher.name in BUILT_IN
 
     @property
     def sampling(self) -> str:
+        """Return the settings in words, such as "Euler, 4 steps, no guidance, 64 x 64"."""
         return self._in_words(self.record)
 
     def _in_words(self, record: SamplingRecord) -> str:
@@ -135,38 +161,39 @@ class Sampler(ABC):
 
     @property
     def size(self) -> tuple[int, int]:
-        """The height and width of its samples."""
+        """Return the height and width of the samples, in pixels."""
         return self.teacher.size
 
     def token_limits(self) -> list[TokenLimit]:
         return self.teacher.token_limits()
 
     def earlier_identities(self) -> Iterable[dict[str, Any]]:
-        """The keys of `identity` that earlier versions computed otherwise, as in `Teacher.earlier_identities`."""
+        """Return the entries of `identity` as earlier versions of pdmd computed them, so that their samples are still
+        recognised. There is one dictionary for each earlier way."""
         return self.teacher.earlier_identities()
 
     @abstractmethod
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
-        """Latents (n, ...) from noise x (n, ...)."""
+        """Denoise the noise x (n, ...) under the encoded prompts `cond`, and return the finished latents (n, ...)."""
 
     @property
     @abstractmethod
     def network_calls(self) -> int:
-        """How many network calls one sample takes."""
+        """Return how many network calls one sample takes (its NFE)."""
 
     @property
     @abstractmethod
     def noise_levels(self) -> Sequence[float]:
-        """The noise level at which each step starts."""
+        """Return the noise level at which each step starts."""
 
     @property
     def schedule(self) -> Schedule:
-        """The timesteps and the guidance that its networks get."""
+        """Return the timesteps and the kind of guidance that the networks get."""
         timesteps = self.teacher.timesteps_at(torch.tensor(self.noise_levels, dtype=torch.float32, device="cpu"))
         return Schedule.of(timesteps.tolist(), self.network_calls, self.teacher.experts)
 
     def short_flow(self, x: Tensor, cond: Cond) -> Tensor:
-        """Latents (n, ...) from noise x (n, ...), with no more steps than a warm-up needs."""
+        """Denoise as `flow` does, but with no more steps than a warm-up needs."""
         return self.flow(x, cond)
 
     @sampling_modes()
@@ -188,7 +215,8 @@ class Sampler(ABC):
     def _checked_arguments(
         self, prompts: object, seeds: object, frames: object, images: Images
     ) -> tuple[list[str], list[int], int | None, Images]:
-        """The converted arguments of `generate`. A model that ignores its prompts gets an empty one."""
+        """Check and convert the arguments of `generate`. A model that ignores its prompts gets an empty prompt, and
+        only a user's module may get prompts that are not text."""
         kind = self.teacher.kind
         if kind not in (PIPELINE, MODULE):
             prompts = [""]
@@ -199,7 +227,7 @@ class Sampler(ABC):
     def latents(
         self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
     ) -> Tensor:
-        """The samples before they are decoded, float32 (n, ...)."""
+        """Return the samples before they are decoded, as float32 (n, ...)."""
         prompts, seeds, frames, images = self._checked_arguments(prompts, seeds, frames, images)
         x, _ = self._denoise(self.flow, prompts, seeds, frames, images)
         return x
@@ -212,7 +240,7 @@ class Sampler(ABC):
         frames: int | None,
         images: Images,
     ) -> tuple[Tensor, Cond]:
-        """The finished latents, and their conditions."""
+        """Draw the noise, encode the prompts and run `flow`. Returns the finished latents and the encoded prompts."""
         x = noise(self.teacher, seeds, frames or self.teacher.frames)
         with during("encoding the prompts"), self._timing(TEXT_ENCODER, len(x)):
             cond = self.teacher.encode(self._with_suffix(prompts), images)
@@ -224,7 +252,8 @@ class Sampler(ABC):
             return self._offloading_if_needed(flow, x, cond.to(self.teacher.device)), cond
 
     def _offloading_if_needed(self, flow: Callable[[Tensor, Cond], Tensor], x: Tensor, cond: Cond) -> Tensor:
-        """Return flow(x, cond). If the experts leave it too little memory, offload the idle ones from now on."""
+        """Return flow(x, cond). If the GPU runs out of memory while it holds several of the teacher's networks, try
+        again, and offload the idle networks from now on."""
         try:
             return flow(x, cond)
         except torch.OutOfMemoryError:
@@ -237,14 +266,14 @@ class Sampler(ABC):
     @sampling_modes()
     @torch.no_grad()
     def encode_ahead(self, batches: Sequence[Sequence[str]]) -> None:
-        """Encode the prompts of several calls of `generate` together, and drop those that were encoded before. A text
-        encoder can fill a GPU, so it should not be loaded for each call."""
+        """Encode the prompts of several coming calls of `generate` together, and forget the prompts that were encoded
+        before. A text encoder can fill a GPU, so it should not be loaded for each call."""
         with during("encoding the prompts"), self._timing(TEXT_ENCODER, 0):  # `generate` counts the samples
             self.teacher.encode_ahead([self._with_suffix(batch) for batch in batches])
 
     @property
     def prompt_suffix(self) -> str:
-        """The text that is added to each prompt."""
+        """Return the text that is appended to each prompt."""
         return self.resolved.prompt_suffix or ""
 
     @prompt_suffix.setter
@@ -259,7 +288,11 @@ class Sampler(ABC):
     def generate(
         self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
     ) -> np.ndarray:
-        """Pixels, uint8 (n, frames, H, W, 3). Raises UserError if a sample is not finite."""
+        """Return one sample for each prompt and seed, as uint8 (n, frames, H, W, 3).
+
+        `frames` replaces the default length. `images` has each prompt's image, for a model that needs one. Raises
+        UserError if a sample is not finite.
+        """
         prompts, seeds, frames, images = self._checked_arguments(prompts, seeds, frames, images)
         x, cond = self._denoise(self.flow, prompts, seeds, frames, images)
         return self._decode(x, cond, seeds)
@@ -271,8 +304,10 @@ class Sampler(ABC):
 
 
 class Guided(Sampler):
-    """The guided teacher at its own number of steps. A benchmark sets `untrained` if it measures the teacher with fewer
-    steps, as the rival of a student."""
+    """The teacher, sampled with guidance in Euler steps. By default it takes its own number of steps.
+
+    The benchmark sets `untrained` if it samples the teacher in fewer steps, as the undistilled baseline of a student.
+    """
 
     untrained = False
 
@@ -289,6 +324,10 @@ class Guided(Sampler):
 
     @property
     def identity(self) -> dict[str, Any]:
+        """Return what identifies the weights and the way of sampling.
+
+        The optional entries appear only if they are set.
+        """
         weights, record = self.teacher.identity(), self.record
         sampler = record.values("sampler", "steps", "shift", "guidance")
         optional = {"untrained": self.untrained, "first_sample": self.teacher.first_sample}
@@ -298,25 +337,26 @@ class Guided(Sampler):
 
     @property
     def sampling(self) -> str:
-        """The line leaves out a shift that does not describe the noise levels, as under a scheduler that stretches
-        them."""
+        """Return the settings in words. The shift is left out if it does not describe the noise levels, as under a
+        scheduler that stretches them."""
         shift = self.resolved.shift or self.teacher.shift
         return self._in_words(replace(self.record, shift=shift if self.follows_shift(shift) else None))
 
     @property
     def noise_levels(self) -> Sequence[float]:
-        with sampling_modes():  # as in `network_calls`
+        with sampling_modes():  # for the same reason as in `network_calls`
             return self._grid(self.steps)[:-1]
 
     def follows_shift(self, shift: float) -> bool:
-        """Whether its noise levels are those of this time shift."""
+        """Return whether the noise levels are those that this time shift gives."""
         return follows_shift([TRAINING_TIMESTEPS * t for t in self.noise_levels], self.steps, shift)
 
     def _grid(self, steps: int) -> Sequence[float]:
         return self._student_grid(steps) or self.teacher.grid(steps)
 
     def _student_grid(self, steps: int) -> Sequence[float] | None:
-        """The noise levels of the student whose LoRA is merged into the teacher, if it has this many steps."""
+        """Return the grid of the pdmd student whose LoRA is merged into the teacher. Returns None if there is no such
+        student, or if it has another number of steps."""
         return self.resolved.grid if len(self.resolved.grid or ()) == steps + 1 else None
 
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
@@ -338,8 +378,12 @@ class Guided(Sampler):
 
 
 class PredictorCorrector(Guided):
-    """The guided teacher with a second-order solver that evaluates one velocity per step: an Adams-Bashforth predictor
-    and a trapezoidal corrector. Its steps shrink with the power `shrink`; with None they are the teacher's own."""
+    """The guided teacher with a second-order solver that evaluates one velocity per step.
+
+    The solver has an Adams-Bashforth predictor and a trapezoidal corrector. Step k of n starts at the noise level (1 -
+    k / n) ** shrink, so with the default `shrink` the steps get shorter towards the end. If `shrink` is None, the
+    solver uses the teacher's own grid.
+    """
 
     def __init__(
         self, teacher: Teacher, steps: int, compute: Compute | None = None, shrink: float | None = SHRINK
@@ -368,7 +412,11 @@ class PredictorCorrector(Guided):
 
 
 class Student(Sampler):
-    """A finished student: each of its few steps is made by one of its experts, without guidance."""
+    """A finished student, which takes a few steps without guidance.
+
+    Its networks are called experts. Step k goes from the noise level `grid[k]` to `grid[k + 1]`, and is made by
+    `experts[expert_of_step[k]]`.
+    """
 
     #: What its student.json records of its teacher.
     distilled_from: Mapping[str, Any] | None = None
@@ -392,7 +440,10 @@ class Student(Sampler):
 
     @property
     def experts(self) -> Sequence[nn.Module]:
-        """Its networks. If they are changed, such as by quantising them, the student's identity changes too."""
+        """Return the student's networks.
+
+        If a caller changes them, such as by quantising them, the student's identity changes too.
+        """
         self._note_loaded_state()
         return self._experts
 
@@ -402,11 +453,15 @@ class Student(Sampler):
         self._experts = experts
 
     def _note_loaded_state(self) -> None:
+        """Take the experts' checksum, the first time that a caller gets access to them."""
         self._loaded_sha256 = self._loaded_sha256 or self._experts_sha256()
 
     @ordinary_modes()
     def _experts_sha256(self) -> str:
-        """A checksum of the experts' layers and weights. For a user's module, it also covers what they compute."""
+        """Return a checksum of the experts' layers and weights.
+
+        For a user's module, it also covers what the experts compute.
+        """
         states = [[repr(net), weights_sha256(net)] for net in self._experts]
         if isinstance(self.teacher, ModuleTeacher):
             torch.default_generator.manual_seed(0)  # a random condition must not change the checksum
@@ -427,7 +482,8 @@ class Student(Sampler):
         return identity
 
     def earlier_identities(self) -> Iterable[dict[str, Any]]:
-        """Only the configuration can differ, because all weights in a student's folder are loaded."""
+        """Return the checksum of the configuration as earlier versions computed it, which is the first of the teacher's
+        earlier identities. Nothing else can differ, because all weights in a student's folder are loaded."""
         first = next(iter(self.teacher.earlier_identities()), {})
         return [first] if CONFIGURATION in first else []
 
@@ -445,8 +501,11 @@ class Student(Sampler):
 
 
 def unread_text(model: Model, prompts: Sequence[tuple[str, str]]) -> list[str]:
-    """Warnings about the prompts that a model cuts, or that have a web UI's weights. Each prompt comes after its place,
-    such as "prompt m003"."""
+    """Return warnings about text that the model will not read as it is meant.
+
+    These are prompts that exceed its token limit, and prompts with a web UI's weights. The negative prompt is checked
+    too. Each item of `prompts` is a label and a prompt, such as ("prompt m003", "a red fox").
+    """
     settings = getattr(model, "record", model)  # a model without a record may have the negative prompt itself
     limits = model.token_limits() if hasattr(model, "token_limits") else []
     negative_prompt = getattr(settings, "negative_prompt", None) or ""

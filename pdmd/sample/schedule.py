@@ -1,4 +1,9 @@
-"""What a network got for one sample: its timesteps and its guidance, and where they differ from the settings."""
+"""Describes what a network really got for one sample: its timesteps and its kind of guidance.
+
+A pipeline may accept a setting and then ignore it. So pdmd prints the observed `Schedule`, and uses the functions here
+to compare its timesteps with the stated settings. A flow's timestep is its noise level times 1000, and a time shift
+above 1 moves evenly spaced levels towards high noise.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +47,10 @@ class Schedule:
 
     @staticmethod
     def of(timesteps: Sequence[float], network_calls: int, denoisers: Sequence[nn.Module]) -> Schedule:
-        """The schedule of a sample that took `network_calls` passes of these networks."""
+        """Return the schedule of a sample that took `network_calls` passes of these `denoisers`.
+
+        The kind of guidance is inferred: more passes than timesteps mean CFG.
+        """
         if network_calls > len(timesteps):
             guidance = GuidanceKind.CFG
         elif any(map(_embeds_guidance, denoisers)):
@@ -57,37 +65,42 @@ class Schedule:
 
 
 def _embeds_guidance(net: nn.Module) -> bool:
+    """Return whether a network of diffusers takes the guidance scale as an input."""
     config: Any = getattr(net, "config", None)
     return isinstance(config, Mapping) and bool(config.get("guidance_embeds") or config.get("time_cond_proj_dim"))
 
 
 def listed(timesteps: Sequence[float]) -> str:
-    """Timesteps as text, such as "1000 937.5 833.3 625"."""
+    """Return timesteps as text, such as "1000 937.5 833.3 625". A long list loses its middle."""
     words = [f"{t:.4g}" for t in timesteps]
     return " ".join(words if len(words) <= MAX_PRINTED else [*words[:3], "...", *words[-2:]])
 
 
 def shifted_timesteps(steps: int, shift: float) -> list[float]:
-    """The timesteps of a flow that a time shift stands for."""
+    """Return the timesteps of a flow with this time shift. Four steps at a shift of 5 give 1000, 937.5, 833.3, 625."""
     evenly_spaced = torch.linspace(1, 0, steps + 1, dtype=torch.float32, device="cpu")[:-1]
     return (TRAINING_TIMESTEPS * shift_time(evenly_spaced, shift)).tolist()
 
 
 def follows_shift(timesteps: Sequence[float], steps: int, shift: float) -> bool:
-    """Whether a flow's timesteps are those of this time shift. diffusers' solvers are one timestep off before they
-    shift, which the shift magnifies, and then round down."""
+    """Return whether a flow's timesteps are those of this time shift.
+
+    The tolerance allows for diffusers' solvers. They are one timestep off before they shift, the shift magnifies that
+    error, and then they round down.
+    """
     return are_close(timesteps, shifted_timesteps(steps, shift), tolerance=1 + max(shift, 1 / shift))
 
 
 def are_close(timesteps: Sequence[float], expected: Sequence[float], tolerance: float = 1.0) -> bool:
-    """Whether two lists of timesteps agree. The default tolerance allows for a scheduler that takes integers."""
+    """Return whether two lists of timesteps agree. The default tolerance allows for a scheduler that takes integers."""
     if len(timesteps) != len(expected):
         return False
     return all(abs(t - wanted) <= tolerance for t, wanted in zip(timesteps, expected, strict=True))
 
 
 def missed_shift(timesteps: Sequence[float], steps: int, shift: float) -> str:
-    """Says that a flow's timesteps are not those of its time shift, for a warning that begins with the model's name."""
+    """Return the words for a flow whose timesteps are not those of its time shift. The caller puts the model's name in
+    front of them."""
     expected = listed(shifted_timesteps(steps, shift))
     return (
         f"states a shift of {shift:g}, which means the timesteps {expected}, but its network gets {listed(timesteps)}"

@@ -1,4 +1,8 @@
-"""Times the three parts of sampling: the text encoder, the denoising steps and the decoder."""
+"""Times the three parts of sampling: the text encoder, the denoising steps and the decoder.
+
+The benchmark gives a model a `Stopwatch`, and the model adds the time of each batch to it. Afterwards the benchmark
+reads the seconds per sample, and two measures of how far they can be trusted: `waiting_share` and `batch_spread`.
+"""
 
 from __future__ import annotations
 
@@ -21,12 +25,12 @@ DECODER = "decoder"
 PARTS = (TEXT_ENCODER, DENOISING, DECODER)
 #: If the parts cannot be told apart, as in a function, all the time counts as denoising.
 WHOLE_SAMPLE = DENOISING
-#: A batch that takes this many times as long as the median batch is a stall.
+#: A batch that takes more than this many times as long as the median batch is a stall.
 STALL = 3
 
 
 class Moment(NamedTuple):
-    """The seconds on the wall clock, and those in which this thread had a CPU."""
+    """A reading of two clocks, in seconds: the wall clock, and the time in which this thread had a CPU."""
 
     wall: float
     cpu: float
@@ -40,15 +44,15 @@ class Stopwatch:
         self.seconds: defaultdict[str, float] = defaultdict(float)
         self.samples: Counter[str] = Counter()
         self.cpu_seconds: defaultdict[str, float] = defaultdict(float)
-        self.batches: list[float] = []  # the denoising seconds of one sample, in each batch
+        self.batches: list[float] = []  # for each batch, the seconds of denoising per sample
 
     def now(self) -> Moment:
-        """The present moment. A GPU works asynchronously, so the clock waits for it."""
+        """Read the clocks. A GPU works asynchronously, so this first waits for it to finish."""
         self._synchronize()
         return Moment(time.perf_counter(), time.thread_time())
 
     def add(self, part: str, start: Moment, end: Moment, samples: int) -> None:
-        """Count the time between two moments for a part."""
+        """Add the time between two moments to a part, which has processed this many `samples` in that time."""
         self.seconds[part] += end.wall - start.wall
         self.cpu_seconds[part] += end.cpu - start.cpu
         self.samples[part] += samples
@@ -57,26 +61,32 @@ class Stopwatch:
 
     @contextmanager
     def timing(self, part: str, samples: int) -> Iterator[None]:
-        """Count the time inside for a part."""
+        """Add the time of a `with` block to a part, which processes this many `samples` in the block."""
         start = self.now()
         yield
         self.add(part, start, self.now(), samples)
 
     def seconds_a_sample(self) -> dict[str, float]:
-        """The mean seconds of one sample in each part that was timed. Denoising is without its stalls."""
+        """Return the mean seconds per sample for each part that was timed. The mean of denoising leaves out stalls."""
         means = {part: self.seconds[part] / self.samples[part] for part in PARTS if self.samples[part]}
         if self.batches:
             means[DENOISING] = statistics.mean(without_stalls(self.batches))
         return means
 
     def waiting_share(self) -> float | None:
-        """The share of the denoising time in which this thread had no CPU. None on a GPU, for which it has to wait."""
+        """Return the share of the denoising time in which this thread had no CPU, which is high on a busy machine.
+
+        Returns None on a GPU, because the thread then has to wait in any case.
+        """
         if self.device.type != "cpu":
             return None
         return max(0.0, 1 - self.cpu_seconds[DENOISING] / self.seconds[DENOISING])
 
     def batch_spread(self) -> float | None:
-        """The standard deviation of the counted batches' denoising times over their mean; None for a single batch."""
+        """Return the standard deviation of the batches' denoising times, divided by their mean. Stalls are left out.
+
+        Returns None if fewer than two batches remain.
+        """
         counted = without_stalls(self.batches) if self.batches else []
         return statistics.stdev(counted) / statistics.mean(counted) if len(counted) > 1 else None
 
@@ -87,16 +97,22 @@ class Stopwatch:
 
 
 def without_stalls(batches: Sequence[float]) -> list[float]:
-    """The batches' seconds without the stalls at the start, where a model may still compile, and without one later
-    stall. Further stalls are a part of the model's speed."""
+    """Return the batches' seconds in rising order, without the stalls that say nothing about the model's speed.
+
+    All stalls at the start are dropped, because a model may still be compiling then. Of the later stalls, only the
+    longest is dropped, and the others count as part of the model's speed. For example, [9, 1, 1, 8, 1, 7, 1] gives [1,
+    1, 1, 1, 7].
+    """
     limit = STALL * statistics.median_low(batches)
     steady = sorted(dropwhile(lambda seconds: seconds > limit, batches))
     return steady[:-1] if steady[-1] > limit else steady
 
 
 def hardware(device: torch.device) -> str:
-    """What a device is, such as "NVIDIA H100 80GB HBM3" or "AMD EPYC, 2 threads". Times on the same hardware can be
-    compared."""
+    """Describe a device, such as "NVIDIA H100 80GB HBM3" or "AMD EPYC, 2 threads".
+
+    Times on the same hardware can be compared.
+    """
     if device.type == "cuda":
         return torch.cuda.get_device_name(device)
     if device.type != "cpu":

@@ -1,13 +1,14 @@
-"""Samples third-party models, which pdmd did not train, like their official implementations.
+"""Samples the models that pdmd did not train, as their official implementations do. Start at pipeline_model.py.
 
-choice           whether a pipeline is called, and what its arguments mean
-pipeline_model   a diffusers pipeline, called unchanged
-function_model   the user's own function
-loading          reads a pipeline's parts; `modular` finds those of a modular pipeline
-noise            gives a pipeline the noise of its students
-schedulers       another scheduler, or another time shift
-levels           stated timesteps and sigmas
-fastwan          FastVideo's way to sample, which diffusers lacks
-meter            counts and times a pipeline's network calls, and notes their timesteps
-differences      the settings that a pipeline has not followed
+pipeline_model.py  a diffusers pipeline as a model, which is called unchanged
+function_model.py  the user's own function as a model
+choice.py          chooses between a pipeline's own loop and pdmd's Euler steps, and interprets the call's arguments
+loading.py         reads a pipeline's parts, and puts them on a device
+modular.py         builds a modular pipeline, and finds its parts
+noise.py           gives a pipeline the starting noise of its students
+schedulers.py      gives a pipeline another scheduler, or another time shift
+levels.py          makes a pipeline sample at stated timesteps or sigmas
+fastwan.py         FastVideo's way to sample FastWan, which diffusers lacks
+meter.py           counts and times a pipeline's network calls, and notes their timesteps
+differences.py     finds the settings that a pipeline has not followed
 """

@@ -1,4 +1,12 @@
-"""The decisions of `resolve` that need diffusers: whose loop samples a pipeline, and what its arguments mean."""
+"""Makes those decisions of `pdmd.sample.resolve` that need diffusers, which is slow to import.
+
+The first decision is whose loop samples a pipeline: pdmd's Euler steps (EULER), as in training, or the pipeline's own
+call. The second is what the arguments in `call` mean. `call` is the key of a pdmd.json that holds further arguments for
+the pipeline, and some of these stand for a setting: `num_inference_steps` is `steps`, for example.
+
+A `Layer` holds the settings that one source states, together with the name of that source. "Levels" are stated
+timesteps or sigmas. `public` is the published few-step model that pdmd has recognised the model as, if any.
+"""
 
 from __future__ import annotations
 
@@ -17,13 +25,13 @@ from pdmd.teachers.sources.model_source import SCHEDULER_CONFIG, ModelSource
 from pdmd.teachers.sources.public_students import FASTWAN, PublicStudent
 from pdmd.teachers.sources.sampling import EULER, LEVELS, Layer, Origin, split_keys
 
-#: The pipelines whose samples their families make too, and in batches. Wan's pipeline spaces its steps otherwise than
-#: its family.
+#: The pipelines for which pdmd's Euler steps give the same samples, and can make them in batches. Wan's pipeline is not
+#: among them, because it spaces its steps differently.
 SAME_AS_EULER = ("QwenImagePipeline", "ZImagePipeline")
 
 
 def class_of(source: ModelSource, public: PublicStudent | None) -> Any:
-    """The class of a model's pipeline; None if diffusers has none."""
+    """Return the class of a model's pipeline, or None if diffusers has no such class."""
     files = source.pipeline.files
     if files.is_modular:
         return type(modular.empty_pipeline(files))
@@ -31,8 +39,12 @@ def class_of(source: ModelSource, public: PublicStudent | None) -> Any:
 
 
 def sampler_of(source: ModelSource, values: Mapping[str, Any], public: PublicStudent | None) -> Layer:
-    """The sampler that these settings imply. EULER stands for pdmd's own steps, as in training; otherwise the pipeline
-    is called. Raises UserError if a student of pdmd is given another scheduler."""
+    """Choose the sampler for a pipeline with these settings, and return it as a layer.
+
+    The layer {"sampler": EULER} chooses pdmd's Euler steps. An empty layer leaves the choice to the setting
+    `scheduler`; without that setting, the pipeline is called with its own scheduler. Raises UserError if a student of
+    pdmd is given another scheduler or timesteps.
+    """
     files = source.pipeline.files
     scheduler = values.get("scheduler")
     has_levels = values.get("timesteps") or (values.get("call") or {}).keys() & LEVELS
@@ -77,8 +89,12 @@ def _defaults_to_euler(source: ModelSource, values: Mapping[str, Any]) -> bool:
 def unpack_settings(
     pipeline_type: Any, settings: dict[str, Any], options: dict[str, Any], predicts_noise: bool
 ) -> dict[str, Any]:
-    """The settings, with those that the arguments in `call` and the noise levels stand for, and then the options. If a
-    model `predicts_noise`, its last sigma only ends the last step. A flow's scheduler adds that sigma itself."""
+    """Return the `settings` with the `options` on top, after moving arguments out of `call` to their own keys.
+
+    For example, {"call": {"num_inference_steps": 4}} becomes {"steps": 4, "call": {}}. Timesteps and sigmas are moved
+    too, and give the number of steps unless that is stated. `predicts_noise` is True for a model that is not a flow,
+    such as Stable Diffusion. Raises UserError for an argument that does not fit the pipeline.
+    """
     call = dict(settings.get("call") or {})
     levels: dict[str, Any] = {}
     if options.get("timesteps"):
@@ -106,6 +122,7 @@ def _count_steps(key: str, numbers: object, predicts_noise: bool) -> int:
 
 
 def unpack_layer(pipeline_type: Any, layer: Layer, predicts_noise: bool) -> Layer:
+    """Apply `unpack_settings` to the settings of one source. If that fails, return the layer without its `call`."""
     try:
         settings, options = split_keys(layer.values)
         return Layer(layer.origin, unpack_settings(pipeline_type, settings, options, predicts_noise))
@@ -115,7 +132,7 @@ def unpack_layer(pipeline_type: Any, layer: Layer, predicts_noise: bool) -> Laye
 
 
 def explain_guidance(name: str, pipeline_type: Any, values: Mapping[str, Any]) -> None:
-    """Warn if a stated guidance means something else in the model's card."""
+    """Warn if pdmd's setting `guidance` is not the same thing as the guidance_scale in the model's card."""
     guidance = values.get("guidance")
     if not isinstance(guidance, int | float):
         return

@@ -1,4 +1,8 @@
-"""Finds the settings that a pipeline has accepted and then not followed."""
+"""Finds the settings that a diffusers pipeline has accepted and then not followed.
+
+After its first sample, `PipelineModel` passes in two things. The `SamplingRecord` has the settings that were asked for.
+The `Schedule` has the timesteps and the kind of guidance that the network really got.
+"""
 
 from __future__ import annotations
 
@@ -20,12 +24,20 @@ MAX_FINAL_SIGMA = 0.03
 
 
 def differences(record: SamplingRecord, schedule: Schedule, is_flow: bool) -> list[str]:
-    """How a sample's schedule differs from a pipeline's complete record, for warnings that begin with its name."""
+    """Return a message for each way in which the schedule differs from the record, whose defaults must be filled in.
+
+    The caller puts the model's name in front of each message, as in "states 4 steps, but its pipeline takes only 3".
+    """
     messages = [_timestep_difference(record, schedule, is_flow), _guidance_difference(record, schedule)]
     return [message for message in messages if message]
 
 
 def _timestep_difference(record: SamplingRecord, schedule: Schedule, is_flow: bool) -> str:
+    """Describe the first way in which the timesteps miss the settings, or return "" if there is none.
+
+    The checks are, in order: the stated timesteps or sigmas, noise that is left at the end, the number of steps, and
+    the time shift.
+    """
     assert record.steps
     stated, timesteps = record.timesteps, schedule.timesteps
     if not stated and record.sigmas and is_flow:
@@ -46,6 +58,7 @@ def _timestep_difference(record: SamplingRecord, schedule: Schedule, is_flow: bo
 
 
 def _guidance_difference(record: SamplingRecord, schedule: Schedule) -> str:
+    """Describe CFG that nobody asked for, or a stated guidance that has no effect. Returns "" if all is well."""
     assert record.guidance is not None
     has_cfg = schedule.guidance == GuidanceKind.CFG
     if not guides(record.guidance):

@@ -1,4 +1,8 @@
-"""FastWan as FastVideo samples it (`DmdDenoisingStage`): each step predicts x0, and adds fresh noise to it."""
+"""Samples FastWan, a few-step student of Wan, as its makers do in FastVideo's `DmdDenoisingStage`.
+
+Each step predicts the clean latents x0, and then adds fresh noise to reach the next noise level. diffusers lacks this
+sampler, so pdmd uses the scheduler and the pipeline below when it recognises a FastWan model.
+"""
 
 from __future__ import annotations
 
@@ -16,18 +20,25 @@ TABLE_SHIFT = 8.0
 
 
 def frames_first(noise: Tensor) -> Tensor:
-    """The noise (n, z, frames, h, w) that the same random numbers give if they fill (n, frames, z, h, w), as in
-    FastVideo."""
+    """Rearrange noise (n, z, frames, h, w) so that each random number lands where FastVideo puts it.
+
+    FastVideo draws its noise in the shape (n, frames, z, h, w), where z counts the channels. The result has the shape
+    of the input.
+    """
     n, z, frames, h, w = noise.shape
     return noise.reshape(n, frames, z, h, w).transpose(1, 2)
 
 
 class FastWanScheduler(FlowMatchEulerDiscreteScheduler):
-    """Its noise comes from `generator`, which the pipeline sets for each sample."""
+    """FastVideo's steps as a diffusers scheduler.
+
+    The fresh noise comes from `generator`, which the pipeline sets for each sample.
+    """
 
     generator: torch.Generator | None = None
 
     def set_timesteps(self, num_inference_steps: int | None = None, device: Any = None, timesteps: Any = None) -> None:
+        """Use the given `timesteps`, or else TIMESTEPS. Each gets the noise level of the nearest entry in the table."""
         if timesteps is None and num_inference_steps != len(TIMESTEPS):
             raise ValueError(
                 f"FastWan takes {len(TIMESTEPS)} steps, not {num_inference_steps}; give others as --timesteps"
@@ -43,6 +54,7 @@ class FastWanScheduler(FlowMatchEulerDiscreteScheduler):
         self._step_index = 0
 
     def step(self, model_output: Tensor, timestep: Tensor, sample: Tensor, return_dict: bool = False) -> tuple[Tensor]:
+        """Predict x0 from the velocity at the noise level t, and return it with fresh noise of the next level s."""
         t, s = self.sigmas[self._step_index : self._step_index + 2]
         self._step_index += 1
         x0 = sample - t * model_output.float()
@@ -56,5 +68,6 @@ class FastWanPipeline(WanPipeline):
     """Wan's pipeline with FastVideo's noise. It needs a FastWanScheduler, unless the user has chosen another."""
 
     def prepare_latents(self, *args: Any) -> Tensor:
+        """Return the starting noise in FastVideo's order, and hand the sample's generator to the scheduler."""
         self.scheduler.generator = next(argument for argument in args if isinstance(argument, torch.Generator))
         return frames_first(super().prepare_latents(*args))

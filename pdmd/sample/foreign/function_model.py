@@ -1,4 +1,8 @@
-"""The user's own function as a model: for caches, quantisation, and engines other than diffusers."""
+"""Wraps the user's own function `make(prompt, seed)` as a model that pdmd can sample and benchmark.
+
+This serves whatever pdmd cannot load itself, such as caching, quantisation, and engines other than diffusers.
+`pdmd.sample.load` calls `of_function` for a function object, and `of_file` for a name such as mine.py:make.
+"""
 
 from __future__ import annotations
 
@@ -30,11 +34,12 @@ DEFAULT_FPS = 16
 class FunctionModel:
     """A model that calls `make(prompt, seed)` for each sample.
 
-    The function also gets `frames` and `image` if it has such parameters; `frames` only if a certain length is wanted.
-    Its attributes `fps` and `domain` state the frame rate of its clips and the kind of prompts that it understands.
+    If the function has a parameter `image`, it gets the prompt's image. If it has a parameter `frames`, it gets the
+    length of the clip whenever a certain length is wanted. The function may also have two attributes: `fps` is the
+    frame rate of its clips, and `domain` is the kind of prompts that it understands.
     """
 
-    #: The length of its clips is not known before they are made.
+    #: 0 says that the length of the clips is not known before they are made.
     frames = 0
     one_at_a_time = True
     network_calls = None
@@ -43,8 +48,10 @@ class FunctionModel:
     directory: Path | None = None  # where its calls run, if its file has changed the working directory
 
     def __init__(self, make: Callable[..., Any], name: str, compute: Compute, file: Path | None = None) -> None:
-        """`compute` says where the function runs, and `file` has its code. Raises UserError unless the function takes a
-        prompt and a seed."""
+        """Wrap `make`. `compute` says where the function runs, and `file` is its source file, if it has one.
+
+        Raises UserError unless the function takes a prompt and a seed, or if its `fps` is not a frame rate.
+        """
         self.make = make
         self.name = name
         self.compute = compute
@@ -65,8 +72,11 @@ class FunctionModel:
 
     @property
     def identity(self) -> dict[str, Any]:
-        """The code does not show which weights it loads, so the pixels of the first sample are part of the identity.
-        The user's modules that the file imports count as its configuration."""
+        """Return what identifies the function in results, and decides whether its samples can be reused.
+
+        The code does not show which weights it loads, so the pixels of the first sample are part of the identity. The
+        user's modules that the file imports count as its configuration.
+        """
         identity = {"kind": FUNCTION, "sha256": self.code_sha256, "first_sample": self.first_sample}
         if self.sha256_with_imports != self.code_sha256:
             identity[CONFIGURATION] = self.sha256_with_imports
@@ -77,7 +87,7 @@ class FunctionModel:
     def warm_up(
         self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
     ) -> None:
-        """Make the first sample without timing it, unless that is done."""
+        """Make the first sample without timing it, and note its checksum and length. Later calls do nothing."""
         if self.first_sample is None:
             pixels = self._sample(prompts[0], seeds[0], frames, images[0] if images else None)
             self.first_sample = hashlib.sha256(pixels.tobytes()).hexdigest()
@@ -86,13 +96,17 @@ class FunctionModel:
     def generate(
         self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
     ) -> np.ndarray:
-        """Pixels, uint8 (n, frames, H, W, 3). Raises UserError if the function fails, or returns anything else."""
+        """Return one sample for each prompt and seed, as uint8 (n, frames, H, W, 3).
+
+        Raises UserError if the function fails, or returns anything other than an image or a clip.
+        """
         return np.array(self.generate_without_copy(prompts, seeds, frames, images))
 
     def generate_without_copy(
         self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
     ) -> np.ndarray:
-        """As `generate`, but a single sample may be the function's own array, which its next call may overwrite."""
+        """Do the same as `generate`, but spare the copy. A single sample may then be the function's own array, which
+        its next call may overwrite."""
         prompts, seeds, frames, images = as_request(prompts, seeds, frames, images, only_text=False)
         samples = []
         for i, (prompt, seed) in enumerate(zip(prompts, seeds, strict=True)):
@@ -103,6 +117,7 @@ class FunctionModel:
         return samples[0][None] if len(samples) == 1 else np.stack(samples)
 
     def _sample(self, prompt: str, seed: int, frames: int | None, image: References | None) -> np.ndarray:
+        """Call the function once, and return its sample as uint8 (frames, H, W, 3)."""
         arguments: dict[str, Any] = {"image": image} if self.first_frames else {}
         if frames and "frames" in self.parameters:
             arguments["frames"] = frames
@@ -116,12 +131,12 @@ class FunctionModel:
             )
         if len(pixels) > 1 and not self.states_fps:
             warn(f"{self.name} states no frame rate, so its clips get {self.fps} a second; set one as make.fps = 24")
-            self.states_fps = True
+            self.states_fps = True  # so that it warns only once
         return pixels
 
 
 def of_function(make: Callable[..., Any], compute: Compute) -> FunctionModel:
-    """The model of a function that a program hands in."""
+    """Return the model of a function that a program passes in."""
     name = getattr(make, "__name__", type(make).__name__).strip("<>")
     code = getattr(make, "__code__", None)
     file = Path(code.co_filename) if code and Path(code.co_filename).is_file() else None
@@ -129,8 +144,10 @@ def of_function(make: Callable[..., Any], compute: Compute) -> FunctionModel:
 
 
 def of_file(file: Path, function: str, compute: Compute) -> FunctionModel:
-    """Run a Python file, and return the model of one of its functions. Raises UserError if the file fails, or has no
-    such function."""
+    """Run a Python file, and return the model of one of its functions.
+
+    Raises UserError if the file fails, or has no such function.
+    """
     with keeping_directory(file):
         make = function_in(file, function)
         directory = Path.cwd()  # the file may have changed it
@@ -140,6 +157,7 @@ def of_file(file: Path, function: str, compute: Compute) -> FunctionModel:
 
 
 def _parameter_names(make: Callable[..., Any], name: str) -> set[str]:
+    """Return the names of the function's parameters. Raises UserError if pdmd could not call the function."""
     signature = inspect.signature(make)
     optional = {key: None for key in ("frames", "image") if key in signature.parameters}
     try:

@@ -1,4 +1,9 @@
-"""Makes a pipeline sample at stated timesteps or sigmas, and refuses steps that its scheduler cannot take."""
+"""Makes a diffusers pipeline sample at stated timesteps or sigmas, and refuses steps that its scheduler cannot take.
+
+`levels` is a dictionary such as {"timesteps": [999, 749, 499, 249]} or {"sigmas": [1.0, 0.5]}. There are two ways to
+make a pipeline follow it. If the pipeline's call takes the levels faithfully, they are passed as arguments. Otherwise
+its scheduler is changed, so that `set_timesteps` always uses them. pipeline_model.py is the caller.
+"""
 
 from __future__ import annotations
 
@@ -21,13 +26,16 @@ SPACING_ARGUMENTS = ("num_inference_steps", "mu", *LEVELS)
 
 
 def passes_levels(pipeline: Any, levels: Mapping[str, Any]) -> bool:
-    """Whether stated levels are arguments of the pipeline's call. A flow's levels never are, because its pipeline may
-    drop them, or add sigmas of its own."""
+    """Return whether the levels can be passed as arguments of the pipeline's call.
+
+    A flow's levels never can, because its pipeline may drop them, or add sigmas of its own.
+    """
     return levels.keys() <= call_parameters(type(pipeline)).keys() and not is_flow(pipeline.scheduler)
 
 
 def stops_at_last_sigma(scheduler: Any, sigmas: Sequence[float]) -> bool:
-    """Whether a scheduler takes the last of these sigmas as the end of its last step, as Euler does. Others add a 0."""
+    """Return whether a scheduler takes the last of these sigmas as the end of its last step, as Euler does. Other
+    schedulers append a 0."""
     scheduler = copy.deepcopy(scheduler)
     try:
         scheduler.set_timesteps(sigmas=list(sigmas))
@@ -37,8 +45,10 @@ def stops_at_last_sigma(scheduler: Any, sigmas: Sequence[float]) -> bool:
 
 
 def with_levels(pipeline: Any, levels: Mapping[str, Any]) -> Any:
-    """The scheduler with which a pipeline samples at these `timesteps` or `sigmas`, without shifting them. Raises
-    UserError if its scheduler cannot take them."""
+    """Return the scheduler with which a pipeline samples at exactly these levels, without shifting them.
+
+    Raises UserError if the pipeline's scheduler cannot take the levels.
+    """
     scheduler = pipeline.scheduler
     arguments = _arguments_for(scheduler, levels)
     if passes_levels(pipeline, levels):
@@ -71,7 +81,10 @@ def _with_fixed_levels(scheduler: Any, levels: Mapping[str, Any], arguments: Map
 
 
 def _arguments_for(scheduler: Any, levels: Mapping[str, Any]) -> dict[str, Any]:
-    """The levels as arguments of `set_timesteps`. A flow's solver that takes only sigmas gets its timesteps as such."""
+    """Return the levels as arguments of the scheduler's `set_timesteps`. Raises UserError if it has no such argument.
+
+    For a flow's solver that takes only sigmas, timesteps are converted to sigmas.
+    """
     parameters = signature(scheduler.set_timesteps).parameters
     arguments = dict(levels)
     if is_flow(scheduler) and "sigmas" in parameters and "timesteps" not in parameters:
@@ -87,6 +100,7 @@ def _arguments_for(scheduler: Any, levels: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _advice(scheduler: Any) -> str:
+    """Return what the user can do if this scheduler refuses the levels."""
     example = "FlowMatchEulerDiscreteScheduler" if is_flow(scheduler) else "EulerDiscreteScheduler"
     if type(scheduler).__name__ == example:
         return "correct or remove them"
@@ -94,7 +108,10 @@ def _advice(scheduler: Any) -> str:
 
 
 def moves_levels(scheduler: Any, fixed: Any, levels: Mapping[str, Any]) -> bool:
-    """Whether a flow's own `scheduler` would sample at other noise levels than the `fixed` one from `with_levels`."""
+    """Return whether a flow's unchanged `scheduler` would move the levels, such as by its time shift.
+
+    It is compared with `fixed`, the scheduler from `with_levels`, which samples at the levels as they are stated.
+    """
     if not is_flow(scheduler):
         return False
     scheduler, fixed = copy.deepcopy(scheduler), copy.deepcopy(fixed)
@@ -110,8 +127,10 @@ def moves_levels(scheduler: Any, fixed: Any, levels: Mapping[str, Any]) -> bool:
 
 
 def check_steps(pipeline: Any, steps: int, levels: Mapping[str, Any]) -> None:
-    """Raises UserError if a pipeline's scheduler refuses these steps, which the pipeline would show only in its first
-    sample. A scheduler is not tried if the pipeline may give it sigmas, or further arguments of its call."""
+    """Raise UserError if a pipeline's scheduler refuses these steps or levels.
+
+    The pipeline itself would show that only in its first sample, so a copy of the scheduler is tried here.
+    """
     if not _can_try_scheduler(pipeline):
         return
     arguments = levels or {"num_inference_steps": steps}

@@ -1,4 +1,9 @@
-"""Reads a diffusers pipeline with all of its parts, for calling it unchanged."""
+"""Reads a diffusers pipeline with all of its parts, and puts it on a device, so that it can be called unchanged.
+
+A part is a component of the pipeline, such as its transformer or its tokenizer. pipeline_model.py reads an ordinary
+pipeline with `whole_pipeline`, and a modular pipeline with `fill_modular_pipeline`. It then calls `move_to`, and calls
+`save_memory` whenever the GPU runs out of memory. Throughout, `name` is the model's name for messages.
+"""
 
 from __future__ import annotations
 
@@ -33,8 +38,11 @@ from pdmd.teachers.sources.pipeline_folder import (
 
 
 def whole_pipeline(files: PipelineFolder, pipeline_type: Any, dtype: torch.dtype, name: str) -> Any:
-    """The pipeline of the class `kind` in a downloaded folder, without its safety checker and its watermark, which
-    would distort measurements. Raises UserError if a part is missing or damaged."""
+    """Read the pipeline in a downloaded folder, and return it.
+
+    The safety checker and the watermark are left out, because they would distort measurements. Raises UserError if a
+    part is missing or damaged.
+    """
     ready_parts: dict[str, Any] = {}
     if SAFETY_CHECKER in files.parts and SAFETY_CHECKER in pipeline_type._optional_components:
         ready_parts[SAFETY_CHECKER] = None
@@ -52,8 +60,11 @@ def whole_pipeline(files: PipelineFolder, pipeline_type: Any, dtype: torch.dtype
 
 
 def fill_modular_pipeline(pipeline: Any, files: PipelineFolder, dtype: torch.dtype, name: str) -> str:
-    """Give a modular pipeline the parts and options that its folder names. Returns a hash of the weights that are in
-    other folders. Raises UserError if a part is missing or damaged, which diffusers would only log."""
+    """Load the parts and options that a modular pipeline's folder names into the empty `pipeline`.
+
+    Parts may lie in the folders of other models. Returns a checksum of the weights of those parts, for the model's
+    identity. Raises UserError if a part is missing or damaged, which diffusers would only log.
+    """
     parts = {}
     outside_checksums = []
     for part, (library, class_name) in files.parts.items():
@@ -77,6 +88,7 @@ def fill_modular_pipeline(pipeline: Any, files: PipelineFolder, dtype: torch.dty
 
 
 def _read_part(library: str, class_name: str, folder: Path, weights: list[str], dtype: torch.dtype) -> Any:
+    """Read one part of a modular pipeline. The names of the files of `weights` give its variant, such as fp16."""
     module_name = library if library in LIBRARIES else f"diffusers.pipelines.{library}"
     with todays_tokenizer_name():
         part_type = getattr(import_module(module_name), class_name)
@@ -88,8 +100,11 @@ def _read_part(library: str, class_name: str, folder: Path, weights: list[str], 
 
 
 def convert_for_autoencoder(pipeline: Any, dtype: torch.dtype) -> bool:
-    """Let a pipeline that computes in `dtype` use its autoencoder, which is in float32. Returns False if it needs no
-    help: Wan's pipelines are written for that."""
+    """Let a pipeline that computes in `dtype` use its autoencoder, which stays in float32.
+
+    `encode` and `decode` are wrapped so that they get float32, and the encoded latents are converted back to `dtype`.
+    Returns whether they were wrapped. Wan's pipelines need no wrapping, because they convert the tensors themselves.
+    """
     vae = getattr(pipeline, AUTOENCODER, None)
     if vae is None or dtype == torch.float32 or isinstance(vae, diffusers.AutoencoderKLWan):
         return False
@@ -113,7 +128,7 @@ def convert_for_autoencoder(pipeline: Any, dtype: torch.dtype) -> bool:
 
 
 def move_to(pipeline: Any, device: torch.device, name: str) -> None:
-    """Put a pipeline on a device. If its weights do not fit on a GPU, only the part that is running is there."""
+    """Put a pipeline on a device. If its weights do not fit on a GPU, only the running part is kept there."""
     nets = [part for part in pipeline.components.values() if isinstance(part, nn.Module)]
     if fit_on(device, nets):
         pipeline.to(device)
@@ -124,8 +139,10 @@ def move_to(pipeline: Any, device: torch.device, name: str) -> None:
 
 
 def save_memory(pipeline: Any, device: torch.device, name: str) -> bool:
-    """After a GPU has run out of memory: offload the pipeline's idle parts, or if that is done, decode in tiles.
-    Returns False if nothing is left to try."""
+    """Take the next measure after a GPU has run out of memory. Returns False if nothing is left to try.
+
+    The first measure is to offload the pipeline's idle parts, and the second is to decode in tiles.
+    """
     if device.type != "cuda":
         return False
     if offload(pipeline, device, name):
@@ -137,7 +154,7 @@ def save_memory(pipeline: Any, device: torch.device, name: str) -> bool:
 
 
 def offload(pipeline: Any, device: torch.device, name: str) -> bool:
-    """Keep only the running part of a pipeline on the GPU. Returns False if it already does that, or cannot."""
+    """Keep only the running part of a pipeline on the GPU. Returns False if the pipeline already does so, or cannot."""
     if not hasattr(pipeline, "enable_model_cpu_offload") or getattr(pipeline, "_all_hooks", None):
         return False
     warn(OFFLOADED.format(name=name, device=device))

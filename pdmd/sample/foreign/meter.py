@@ -1,4 +1,9 @@
-"""Counts and times the network calls of a pipeline that pdmd does not look into, and notes their timesteps."""
+"""Counts and times the network calls of a diffusers pipeline, and notes their timesteps.
+
+The pipeline runs its own loop, so pdmd watches it from outside, with hooks on its denoisers (its U-Nets or
+transformers) and on its scheduler. `PipelineModel` makes a new `Meter` for each sample, and calls the pipeline inside
+`one_sample`.
+"""
 
 from __future__ import annotations
 
@@ -17,8 +22,11 @@ from pdmd.sample.stopwatch import DECODER, DENOISING, TEXT_ENCODER, WHOLE_SAMPLE
 
 
 class Meter:
-    """Watches the denoisers and the scheduler while one sample is made. What comes before the first call of a denoiser
-    counts as the text encoder, and what follows the last call as the decoder."""
+    """Watches the denoisers and the scheduler while one sample is made.
+
+    The time before the first call of a denoiser counts as the text encoder's, and the time after the last call as the
+    decoder's.
+    """
 
     def __init__(self, denoisers: Sequence[nn.Module], scheduler: Any, stopwatch: Stopwatch | None) -> None:
         self.denoisers = denoisers
@@ -26,13 +34,14 @@ class Meter:
         self.stopwatch = stopwatch
         #: The timestep of each of the scheduler's steps. They stay tensors, because reading one waits for the GPU.
         self.timesteps: list[Any] = []
-        #: The latents that went through a denoiser. A guided step has two, in one batch or in two.
+        #: How many latents went through a denoiser. A step with CFG counts two, whether in one batch or in two.
         self.calls = 0
         self.first_call: Moment | None = None
         self.last_call: Moment | None = None
 
     @contextmanager
     def one_sample(self) -> Iterator[None]:
+        """Watch the sample that is made in this block, and then add its times to the stopwatch, if there is one."""
         start = self._now()
         with ExitStack() as hooks:
             hooks.enter_context(self._noting_timesteps())
@@ -52,7 +61,10 @@ class Meter:
 
     @property
     def schedule(self) -> Schedule | None:
-        """That of the finished sample; None if the pipeline has no denoiser, or steps without a scheduler."""
+        """Return the timesteps and the kind of guidance of the finished sample.
+
+        Returns None if the pipeline has no denoiser, or takes its steps without a scheduler.
+        """
         if not (self.calls and self.timesteps):
             return None
         timesteps = [float(torch.as_tensor(t, device="cpu").max()) for t in self.timesteps]
@@ -60,7 +72,8 @@ class Meter:
 
     @contextmanager
     def _noting_timesteps(self) -> Iterator[None]:
-        """A scheduler's own list may have timesteps that the pipeline skips, so its steps are watched."""
+        """Note the timestep of each `scheduler.step` in this block. The scheduler's own list will not do, because it
+        may have timesteps that the pipeline skips."""
         scheduler_type = type(self.scheduler)
         if not hasattr(scheduler_type, "step"):
             yield
@@ -85,7 +98,8 @@ class Meter:
 
     def _before_call(self, net: nn.Module, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:
         if self.first_call is None:
-            if offloading := getattr(net, "_hf_hook", None):  # loading the first denoiser is no part of denoising
+            # An offloaded denoiser is moved to the GPU before the clock is read, because that is no part of denoising.
+            if offloading := getattr(net, "_hf_hook", None):
                 offloading.pre_forward(net)
             self.first_call = self._now()
         self.calls += _batch_size(args, kwargs)

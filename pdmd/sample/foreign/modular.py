@@ -1,4 +1,9 @@
-"""Loads a modular pipeline of diffusers, and lets it be called like any other."""
+"""Builds one of diffusers' modular pipelines, and lets pdmd call it like an ordinary pipeline.
+
+A modular pipeline is assembled from blocks of code. Its index file lists its parts, such as the transformer, and these
+may lie in the folders of other models. `empty_pipeline` builds the pipeline without its parts, and `place_of` finds
+each part, which loading.py then reads.
+"""
 
 from __future__ import annotations
 
@@ -15,8 +20,10 @@ from pdmd.teachers.sources.pipeline_folder import PipelineFolder, chosen_weights
 
 
 def empty_pipeline(files: PipelineFolder) -> Any:
-    """The modular pipeline of a folder, still without its networks. Its `__call__` has a parameter for each input of
-    its blocks, and returns the images or clips first. Raises UserError if its code is not part of diffusers."""
+    """Return the modular pipeline of a folder, still without its networks.
+
+    Raises UserError if the pipeline's code is not part of diffusers.
+    """
     pipeline_type = _diffusers_class(files, files.class_name, diffusers.ModularPipeline)
     blocks_name = files.index.get("_blocks_class_name") or pipeline_type.default_blocks_name
     blocks = _diffusers_class(files, blocks_name, diffusers.ModularPipelineBlocks)
@@ -46,6 +53,7 @@ def _give_ordinary_call(pipeline: Any, pipeline_type: Any) -> None:
 
 
 def _diffusers_class(files: PipelineFolder, name: object, base: type) -> Any:
+    """Return diffusers' subclass of `base` with this name. Raises UserError if there is none."""
     candidate = getattr(diffusers, str(name), None)
     if not (isinstance(candidate, type) and issubclass(candidate, base)):
         raise UserError(
@@ -56,8 +64,11 @@ def _diffusers_class(files: PipelineFolder, name: object, base: type) -> Any:
 
 
 def place_of(files: PipelineFolder, part: str) -> tuple[PipelineFolder, str] | None:
-    """The folder that has a part, and the part's subfolder there; None if the pipeline does without that part. A part
-    of another model on the hub is downloaded. Raises UserError if it is not found."""
+    """Return the model folder that holds a part, and the part's subfolder in it.
+
+    A part of another model on the hub is downloaded. Returns None if the pipeline does without the part, and raises
+    UserError if the part is not found.
+    """
     if files.inside(part):
         return files, part
     options = files.index[part][2]  # an entry of the index is [library, class, options]

@@ -1,10 +1,15 @@
-"""Gives a pipeline the noise that its students get from the same seed.
+"""Gives a diffusers pipeline the same starting noise that its pdmd students get from the same seed.
 
-All draw the same random numbers. But a pipeline that packs its latents into tokens puts them in other places than
-pdmd's samplers do, and then a base and its student would show unrelated scenes.
+Both draw the same random numbers. But a pipeline that packs its latents into tokens puts the numbers in other places
+than pdmd's samplers do. A model and its student would then show unrelated scenes, which cannot be compared one by one.
+The "order" says how the numbers fill the latents:
 
-A pipeline keeps its own noise if it has "noise": "pipeline", if it is for image-to-video or img2img, or if the command
-line also names a function and no student of pdmd.
+AS_PIPELINE  as the pipeline does by itself, so nothing is changed
+AS_TOKENS    token by token, in the shape of the packed latents
+AS_PIXELS    pixel by pixel, before the latents are packed
+
+A pipeline keeps its own noise if it has the setting "noise": "pipeline", or if it is for image-to-video or img2img. The
+benchmark adds that setting if the command line also names a function and no student of pdmd.
 """
 
 from __future__ import annotations
@@ -26,8 +31,10 @@ from pdmd.teachers.sources.sampling_record import SamplingRecord
 
 
 def noise_order(source: ModelSource, pipeline_type: Any, record: SamplingRecord) -> str:
-    """The order of the noise that a pipeline of the class `kind` starts from: that of its students. It keeps its own if
-    the user says so, and if it mixes an image into its first latents."""
+    """Return the order of the noise that a pipeline starts from, which is usually the order of its students.
+
+    The pipeline keeps its own order if the record says so, or if it mixes an image into its first latents.
+    """
     mixes_image = record.image and (length_argument(pipeline_type) or "strength" in call_parameters(pipeline_type))
     if record.noise or mixes_image or not hasattr(pipeline_type, "prepare_latents"):
         return AS_PIPELINE
@@ -37,7 +44,7 @@ def noise_order(source: ModelSource, pipeline_type: Any, record: SamplingRecord)
 
 @contextmanager
 def starting_from(pipeline: Any, order: str, seed: int) -> Iterator[None]:
-    """Inside this block, the pipeline's first latents are the seed's noise in this order."""
+    """Make the pipeline start from the seed's noise in this order, for the duration of a `with` block."""
     if order == AS_PIPELINE:
         yield
         return
@@ -58,8 +65,11 @@ def starting_from(pipeline: Any, order: str, seed: int) -> Iterator[None]:
 
 
 def _noise_like(tokens: Tensor, order: str, seed: int, positions: Any = None) -> Tensor:
-    """Noise in the shape of packed latents (1, tokens, channels). AS_PIXELS needs FLUX.2's `positions` of the tokens,
-    (1, tokens, 4), of which the second and the third are the row and the column."""
+    """Return the seed's noise in this order, in the shape of the packed latents `tokens` (1, tokens, channels).
+
+    AS_PIXELS needs the height and width, which come from FLUX.2's `positions` (1, tokens, 4). A token's second
+    coordinate there is its row, and the third is its column.
+    """
     noise = torch.randn(tokens.shape, generator=torch.Generator().manual_seed(seed))
     if order == AS_TOKENS:
         return noise.to(tokens)

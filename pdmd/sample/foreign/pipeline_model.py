@@ -1,4 +1,11 @@
-"""A diffusers pipeline as a model. It is called unchanged, with its own scheduler, one sample at a time.
+"""Wraps a diffusers pipeline as a model. The pipeline runs its own loop, and makes one sample at a time.
+
+`pdmd.sample.load` calls `load_pipeline_model` with a `SamplingRecord`, which holds the settings that the user or the
+model's files have stated. The function loads the pipeline, applies these settings, and fills the gaps in the record
+with the pipeline's defaults. `PipelineModel` then turns the record into the arguments of each call.
+
+"Levels" are stated timesteps or sigmas. The setting `call` holds further arguments for the pipeline's call. A model's
+`identity` describes its weights and settings, and samples are reused only for the same identity.
 
 If the pipeline also makes audio, that is neither saved nor measured.
 """
@@ -60,22 +67,27 @@ DENOISER = re.compile(r"(.+_)?(unet|transformer)(_\d)?")
 #: Some pipelines give their scheduler no generator, so torch's global one is seeded too. With the sample's own seed it
 #: would repeat the starting noise, so these bits of the seed are flipped.
 GLOBAL_SEED_MASK = 0x5EED_5EED
-#: The steps that SANA-Sprint's default `intermediate_timesteps` is for.
+#: SANA-Sprint's default `intermediate_timesteps` fits only this number of steps.
 SPRINT_STEPS = 2
 #: Up to version 0.9.0, a flow's scheduler shifted stated timesteps and sigmas. Where that moved them, the identity now
 #: has this entry, so that the old samples are not reused.
 UNSHIFTED = {"levels": "as stated"}
-#: The fields of a record that a pipeline has defaults for.
+#: The fields of a SamplingRecord that a pipeline has defaults for.
 SETTINGS = tuple(field.name for field in fields(Settings) if field.name != "base")
 
 
 @dataclass
 class PipelineModel:
-    """A loaded pipeline with its complete `record`.
+    """A loaded pipeline that generates samples with fixed settings.
 
-    weights        what identifies its weights and its scheduler's options
-    network_calls  those of the last sample; None before it, and if the pipeline has no U-Net or transformer
-    schedule       that of the last sample; None likewise, and if the pipeline has no scheduler
+    source         the model's files, and where they came from
+    record         all settings, with the defaults filled in
+    compute        the dtype and the device
+    weights        the entries of the identity that describe the weights and the scheduler's options
+    network_calls  the NFE of the last sample; None before the first, or if the pipeline has no U-Net or transformer
+    schedule       the timesteps and guidance of the last sample; None likewise, or if the pipeline has no scheduler
+    progress       is called after each step
+    stopwatch      times the text encoder, the denoising and the decoder
     """
 
     pipeline: Any
@@ -88,7 +100,7 @@ class PipelineModel:
     schedule: Schedule | None = None
     progress: Update | None = None
     stopwatch: Stopwatch | None = None
-    #: In a batch, a sample's noise could depend on the other samples.
+    #: It takes no batches, because in a batch a sample's noise could depend on the other samples.
     one_at_a_time = True
     has_warned_of_shape = False
 
@@ -122,7 +134,7 @@ class PipelineModel:
 
     @property
     def prompt_suffix(self) -> str:
-        """The text that is added to each prompt."""
+        """Return the text that is appended to each prompt."""
         return self.record.prompt_suffix or ""
 
     @prompt_suffix.setter
@@ -147,7 +159,7 @@ class PipelineModel:
     def warm_up(
         self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
     ) -> None:
-        """Make the first sample without timing it. Not every pipeline can take fewer steps."""
+        """Make the first sample without timing it. It takes all steps, because not every pipeline can take fewer."""
         self._sample(prompts[0], seeds[0], frames, images[0] if images else None, stopwatch=None)
 
     @sampling_modes()
@@ -155,7 +167,10 @@ class PipelineModel:
     def generate(
         self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
     ) -> np.ndarray:
-        """Pixels, uint8 (n, frames, H, W, 3), without any sound. Raises UserError if the pipeline fails."""
+        """Return one sample for each prompt and seed, as uint8 (n, frames, H, W, 3), without any sound.
+
+        Raises UserError if the pipeline fails.
+        """
         prompts, seeds, frames, images = as_request(prompts, seeds, frames, images)
         samples = []
         for i, (prompt, seed) in enumerate(zip(prompts, seeds, strict=True)):
@@ -167,7 +182,7 @@ class PipelineModel:
     def latents(
         self, prompts: Sequence[str], seeds: Sequence[int], frames: int | None = None, images: Images = None
     ) -> Tensor:
-        """The latents (n, ...) that the pipeline returns if it does not decode them."""
+        """Return the latents (n, ...) that the pipeline gives if it does not decode them."""
         prompts, seeds, frames, images = as_request(prompts, seeds, frames, images)
         samples = []
         for i, (prompt, seed) in enumerate(zip(prompts, seeds, strict=True)):
@@ -178,7 +193,7 @@ class PipelineModel:
     def _sample(
         self, prompt: str, seed: int, frames: int | None, images: References | None, stopwatch: Stopwatch | None
     ) -> np.ndarray:
-        """The pixels of one sample. If the GPU runs out of memory, the sample is made again with less."""
+        """Return the pixels of one sample. If the GPU runs out of memory, save some memory and try again."""
         with during("sampling"):
             while True:
                 try:
@@ -199,7 +214,10 @@ class PipelineModel:
 
     @contextmanager
     def _metered(self, stopwatch: Stopwatch | None) -> Iterator[None]:
-        """Watch the sample that is made in this block. The first one warns of settings that were not followed."""
+        """Count and time the network calls of the sample that is made in this block.
+
+        After the first sample, warn of any settings that the pipeline has not followed.
+        """
         scheduler = getattr(self.pipeline, "scheduler", None)
         meter = Meter(denoisers(self.pipeline), scheduler, stopwatch)
         with meter.one_sample():
@@ -211,7 +229,7 @@ class PipelineModel:
                 warn(f"{self.name} {difference}")
 
     def _call(self, prompt: str, seed: int, frames: int | None, images: References | None, output_type: str) -> Any:
-        """The first of the pipeline's outputs for one sample."""
+        """Call the pipeline for one sample, and return its first output. `output_type` is "np" or "latent"."""
         if self.progress:
             self.progress(0, self.settings.steps)
         call = self._call_arguments(prompt, seed, frames, images, output_type)
@@ -239,20 +257,23 @@ class PipelineModel:
             optional["callback_on_step_end"] = self._report_step
         call = {name: value for name, value in optional.items() if name in parameters}
         call |= self._arguments_from_settings(frames) | {"prompt": prompt + self.prompt_suffix}
-        if self.levels and not passes_levels(self.pipeline, self.levels):  # its scheduler has them
+        if self.levels and not passes_levels(self.pipeline, self.levels):  # the scheduler has the levels already
             call = {name: value for name, value in call.items() if name not in LEVELS}
         if images is not None:
             call["image"] = self._as_pil(images)
         return call
 
     def _arguments_from_settings(self, frames: int | None) -> dict[str, Any]:
-        """The arguments of the call that its settings give, for samples of this length."""
+        """Return the arguments of the call that follow from the settings, and so do not depend on the prompt or the
+        seed. `frames` replaces the length in the settings, unless it is None."""
         pipeline_type = type(self.pipeline)
         parameters = call_parameters(pipeline_type)
         if frames not in (None, 1) and not length_argument(pipeline_type):
             raise UserError(f"frames {frames}: {self.name} makes single images")
         call = arguments.stock_arguments(pipeline_type, replace(self.settings, frames=frames or self.settings.frames))
-        if "use_kv_cache" not in (self.settings.call or {}):  # only a teacher has to do without that cache
+
+        # `stock_arguments` turns this cache off, but only a teacher has to do without it.
+        if "use_kv_cache" not in (self.settings.call or {}):
             call.pop("use_kv_cache", None)
         if "intermediate_timesteps" in parameters and (self.settings.steps != SPRINT_STEPS or self.levels):
             call.setdefault("intermediate_timesteps", None)
@@ -262,11 +283,14 @@ class PipelineModel:
         return call | {name: levels for name, levels in self.levels.items() if name in parameters}
 
     def _as_pil(self, images: References) -> Image.Image | list[Image.Image]:
+        """Convert a prompt's image for the pipeline. The result is a list if the prompt has several reference images
+        and the pipeline takes them."""
         if len(each_image(images)) > 1 and takes_several_references(type(self.pipeline)):
             return [Image.fromarray(image) for image in each_image(images)]
         return Image.fromarray(only_image(images, self.name))
 
     def _report_step(self, pipeline: Any, step: int, timestep: Any, tensors: dict[str, Any]) -> dict[str, Any]:
+        """Report progress. This is the pipeline's `callback_on_step_end`, which must return the tensors."""
         assert self.progress
         self.progress(min(step + 1, self.settings.steps), self.settings.steps)
         return tensors
@@ -287,7 +311,7 @@ class PipelineModel:
 
 
 def denoisers(pipeline: Any) -> list[nn.Module]:
-    """A pipeline's U-Nets and transformers, beginning with the expert for high noise."""
+    """Return a pipeline's U-Nets and transformers. If it has two, the first is the expert for high noise."""
     parts = sorted(pipeline.components.items())
     return [part for name, part in parts if DENOISER.fullmatch(name) and isinstance(part, nn.Module)]
 
@@ -305,10 +329,10 @@ def _has_scheduler(pipeline: Any) -> bool:
 
 
 def load_pipeline_model(source: ModelSource, stated: SamplingRecord, compute: Compute) -> PipelineModel:
-    """Load a pipeline, and complete the `stated` record with its defaults.
+    """Load a pipeline, apply the `stated` settings, and return it as a model with a complete record.
 
-    Raises UserError if it cannot be loaded, or if it cannot follow a setting. What the small files can show is refused
-    before the weights are downloaded.
+    Raises UserError if the pipeline cannot be loaded, or cannot follow a setting. A mistake that shows without the
+    weights is refused before they are downloaded.
     """
     check_device(compute.device)
     hide_bars()
@@ -362,7 +386,7 @@ def _read_pipeline(
 
 
 def _check_arguments(pipeline_type: Any, name: str, stated: SamplingRecord) -> None:
-    """Raises UserError for a setting that the pipeline has no argument for, and for an unknown scheduler."""
+    """Raise UserError for a setting that the pipeline has no argument for, and for an unknown scheduler."""
     if "prompt" not in call_parameters(pipeline_type):
         advice = "sample it with a function: --model mine.py:make"
         raise UserError(f"{name}, a {pipeline_type.__name__}, takes no prompt; {advice}")
@@ -380,8 +404,10 @@ def _check_arguments(pipeline_type: Any, name: str, stated: SamplingRecord) -> N
 def _set_scheduler(
     pipeline: Any, name: str, stated: SamplingRecord, settings: Settings
 ) -> tuple[SamplingRecord, dict[str, str]]:
-    """Give a pipeline its scheduler. Returns the record with the noise levels that it gets, and what the scheduler adds
-    to the pipeline's identity. Raises UserError if the scheduler cannot follow the settings."""
+    """Give a pipeline the stated scheduler, time shift and levels. Raises UserError if it cannot follow them.
+
+    Returns the record, whose sigmas may have gained a final 0, and any entry that the model's identity needs.
+    """
     levels = stated.values(*LEVELS)
     if not _has_scheduler(pipeline):
         if stated.scheduler or settings.shift or levels:
@@ -404,7 +430,11 @@ def _set_scheduler(
 
 
 def _with_final_zero(stated: SamplingRecord, scheduler: Any, name: str, steps: int) -> SamplingRecord:
-    """With one sigma for each step, Euler would leave out the last step, and noise would remain."""
+    """Return the record with a 0 appended to its sigmas, if the scheduler needs that.
+
+    Euler, for a model that is not a flow, takes the last sigma as the end of the last step. With only one sigma for
+    each step, it would leave out the last step, and noise would remain.
+    """
     sigmas = stated.sigmas or ()
     if not sigmas or len(sigmas) != steps or sigmas[-1] <= MAX_FINAL_SIGMA or is_flow(scheduler):
         return stated
@@ -415,7 +445,11 @@ def _with_final_zero(stated: SamplingRecord, scheduler: Any, name: str, steps: i
 
 
 def _set_guidance(pipeline: Any, name: str, stated: SamplingRecord, settings: Settings) -> Settings:
-    """Give a pipeline's guider its weight. Without guidance, the returned settings have no negative prompt."""
+    """Check that a pipeline can follow the stated guidance. Raises UserError if it cannot.
+
+    Most pipelines get their guidance as an argument of the call. Some have a guider component instead, which gets its
+    weight here. Returns the settings, which lose their negative prompt if guidance is off.
+    """
     if problem := arguments.lora_scale_problem(settings):
         raise OptionError(f"{name}: {problem}")
     if stated.guidance is not None and not isinstance(settings.guidance, Sequence):
@@ -434,8 +468,11 @@ def _set_guidance(pipeline: Any, name: str, stated: SamplingRecord, settings: Se
 
 
 def _warn_of_ignored_scale(pipeline: Any, name: str, settings: Settings) -> None:
-    """Beside `true_cfg_scale`, a call's `guidance_scale` only reaches a guidance-distilled network, which Qwen-Image's
-    is not. A scale that turns guidance off is harmless if there is no CFG either."""
+    """Warn if `call` has a `guidance_scale` that the network ignores.
+
+    In a pipeline that also has `true_cfg_scale`, the `guidance_scale` only reaches a guidance-distilled network, and
+    Qwen-Image's is not one. A scale that turns guidance off is harmless if there is no CFG either.
+    """
     scale = (settings.call or {}).get("guidance_scale")
     if scale is None:
         return

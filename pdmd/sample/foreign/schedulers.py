@@ -1,4 +1,9 @@
-"""Gives a pipeline another scheduler, or another time shift."""
+"""Gives a diffusers pipeline another scheduler, or another time shift, and tells which kind a scheduler is.
+
+The user names a scheduler with --scheduler or in a pdmd.json. It arrives here as `stated`, a configuration such as
+{"_class_name": "LCMScheduler"} with any further options. A "flow" is a flow-matching model, such as Wan. Only flows
+have a time shift; models such as Stable Diffusion have none.
+"""
 
 from __future__ import annotations
 
@@ -22,8 +27,10 @@ EULER_VARIATIONS = (
 
 
 def scheduler_class(stated: Mapping[str, Any]) -> Any:
-    """The class that the key `scheduler` names. Raises UserError if diffusers has no such scheduler, or if it has no
-    such options."""
+    """Return the class that a stated configuration names.
+
+    Raises UserError if diffusers has no such scheduler, or if the scheduler lacks one of the options.
+    """
     known = [name for name in dir(diffusers) if name.endswith("Scheduler") and not name.startswith("Flax")]
     name = stated["_class_name"]
     if name not in known:
@@ -37,8 +44,11 @@ def scheduler_class(stated: Mapping[str, Any]) -> Any:
 
 
 def chosen_scheduler(original: Any, stated: Mapping[str, Any] | None, shift: float) -> Any:
-    """The scheduler that the key `scheduler` states, or else the pipeline's `own`, with a time `shift` unless that is
-    0. Options that are not stated stay those of its own scheduler. Raises UserError if the two do not fit."""
+    """Return the scheduler that replaces a pipeline's `original` scheduler.
+
+    It has the `stated` class and the time `shift`. Whatever is not stated stays as in the original, and a shift of 0
+    counts as not stated. Raises UserError if the scheduler or the shift does not fit the model.
+    """
     if not stated and not shift:
         return original
     scheduler_type = scheduler_class(stated) if stated else type(original)
@@ -77,8 +87,11 @@ def _flow_options(scheduler_type: Any, shift: float) -> dict[str, Any]:
 
 
 def subclass_with(scheduler_type: type, method: Callable[..., Any]) -> type:
-    """A scheduler's class with one method replaced, under the same name. A method that is set on the scheduler itself
-    would also serve its copies, which some pipelines make."""
+    """Return a subclass of a scheduler's class that has the same name, and one method replaced.
+
+    Setting the method on the scheduler itself would not do. Some pipelines copy their scheduler, and the copies would
+    then call the method of the original.
+    """
     attributes = {method.__name__: method, "__module__": scheduler_type.__module__}
     return type(scheduler_type.__name__, (scheduler_type,), attributes)
 
@@ -88,17 +101,21 @@ def is_flow(scheduler: Any) -> bool:
 
 
 def is_plain_euler(config: Mapping[str, Any]) -> bool:
-    """Whether a scheduler's configuration takes a flow's Euler steps at shifted, evenly spaced noise levels."""
+    """Return whether a scheduler's configuration takes a flow's Euler steps at shifted, evenly spaced noise levels."""
     is_euler = config.get("_class_name") == "FlowMatchEulerDiscreteScheduler"
     return is_euler and not any(config.get(option) for option in EULER_VARIATIONS)
 
 
 def _options(stated: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the options in a configuration, without diffusers' own keys such as `_class_name`."""
     return {name: value for name, value in stated.items() if not name.startswith("_")}
 
 
 def _flow_shift(scheduler: Any) -> float | None:
-    """A flow's time shift; None for another kind of model. A configuration may carry keys that its class ignores."""
+    """Return the time shift of a flow's scheduler, or None for another kind of model.
+
+    The parameters of the class decide, because a configuration may carry keys that its class ignores.
+    """
     parameters = signature(type(scheduler)).parameters
     config = getattr(scheduler, "config", {})
     if "use_flow_sigmas" in parameters:
