@@ -32,12 +32,12 @@ def main() -> None:
     config = on_teachers_experts(config, size.bounds)
     tokens = f", {size.tokens} tokens a sample" if size.tokens else ""
     print(f"{args.teacher}: {size.parameters / GB:.2f} billion parameters{tokens}")
+
     columns = []
-    for n in args.processes:
-        on_device = step_memory(size, config, n)
-        columns.append(
-            on_device | {"all": sum(on_device.values()), "on the CPU": sum(host_memory(size, config, n).values())}
-        )
+    for processes in args.processes:
+        on_device = step_memory(size, config, processes)
+        on_host = host_memory(size, config, processes)
+        columns.append(on_device | {"all": sum(on_device.values()), "on the CPU": sum(on_host.values())})
     print(f"{'GB on each device, of':48}", *(f"{n:>8}" for n in args.processes))
     for name in columns[0]:
         print(f"{name:48}", *(f"{column[name] / GB:8.2f}" for column in columns))

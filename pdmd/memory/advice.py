@@ -82,16 +82,18 @@ def check(size: Size, config: Config, resumed: bool = False) -> str | None:
 
     Raises UserError if the run cannot fit, because its weights, gradients and optimiser states alone need more.
     """
-    processes, local = distributed.processes.world_size(), int(os.environ.get("LOCAL_WORLD_SIZE", "1"))
-    least = estimate.least_needs(size, config, processes)
+    processes = distributed.processes.world_size()
+    local_processes = int(os.environ.get("LOCAL_WORLD_SIZE", "1"))
+    lower_bounds = estimate.least_needs(size, config, processes)
     for device, needed in estimate.needs(size, config, processes).items():
-        free_bytes = room(device, local)
+        free_bytes = room(device, local_processes)
         if needed > free_bytes:
+            remedy = what_would_fit(size, config, processes, local_processes, resumed)
             message = (
                 f"{config.teacher} needs about {needed / GB:.3g} GB on device {device}, where {free_bytes / GB:.3g} GB "
-                f"are free; {what_would_fit(size, config, processes, local, resumed)} (docs/teachers.md)"
+                f"are free; {remedy} (docs/teachers.md)"
             )
-            if least[device] > free_bytes:
+            if lower_bounds[device] > free_bytes:
                 raise UserError(message)
             return message
     return None
@@ -120,11 +122,13 @@ def check_embeddings(size: Size, config: Config, folder: Path) -> str | None:
     """A warning if the encoded prompts may not fit into their cache, beside the run if its `folder` is on that disk."""
     cache, needed = config.embeddings_folder, estimate.embedding_bytes(size, config)
     free = disk_room(cache)
-    beside_run = disk_needs(size, config) if disk_of(cache) == disk_of(folder) else 0
-    if beside_run > free or needed + beside_run <= free:  # check_disk reports the first case
+    run_bytes = disk_needs(size, config) if disk_of(cache) == disk_of(folder) else 0
+    if needed + run_bytes <= free:
+        return None
+    if run_bytes > free:  # check_disk reports this
         return None
     return (
-        f"the encoded prompts take up to {needed / GB:.3g} GB in {cache}, where {(free - beside_run) / GB:.3g} GB are "
+        f"the encoded prompts take up to {needed / GB:.3g} GB in {cache}, where {(free - run_bytes) / GB:.3g} GB are "
         "left for them; make room, or name another disk with --set embeddings=DIR"
     )
 
@@ -132,25 +136,28 @@ def check_embeddings(size: Size, config: Config, folder: Path) -> str | None:
 def disk_needs(size: Size, config: Config) -> float:
     """A run's peak bytes on disk. A new checkpoint is written before the oldest is deleted, and a run with validation
     also keeps its best student."""
-    checkpoint, student = estimate.on_disk(size, config)
-    return (config.keep + 1) * checkpoint + (2 if config.probe_every else 1) * student
+    checkpoint_bytes, student_bytes = estimate.on_disk(size, config)
+    checkpoints = config.keep + 1  # a new checkpoint is written before the oldest is deleted
+    students = 2 if config.probe_every else 1  # a run with validation also keeps its best student
+    return checkpoints * checkpoint_bytes + students * student_bytes
 
 
 def fits_all_experts(size: Size, config: Config) -> bool:
     """Whether a GPU has room for all experts of the teacher at once, beside what a step takes."""
     if not size.bounds or not config.device.startswith("cuda"):
         return False
-    others = len(size.bounds) + 1 - estimate.experts_on_device(size, config)
-    return estimate.total(size, config) + others * estimate.expert_bytes(size, config) <= room(config.device, 1)
+    offloaded_experts = len(size.bounds) + 1 - estimate.experts_on_device(size, config)
+    needed = estimate.total(size, config) + offloaded_experts * estimate.expert_bytes(size, config)
+    return needed <= room(config.device, 1)
 
 
 def should_keep_attention(size: Size, config: Config) -> bool:
     """Whether `keep_attention` saves enough work, and leaves enough of this machine's memory free."""
     keeping = replace(config, keep_attention=True)
-    local = int(os.environ.get("LOCAL_WORLD_SIZE", "1"))
+    local_processes = int(os.environ.get("LOCAL_WORLD_SIZE", "1"))
     needed = estimate.needs(size, keeping, distributed.processes.world_size())[config.device]
     saving = 1 - estimate.step_flops(size, keeping) / estimate.step_flops(size, config)
-    return saving >= MIN_SAVING and needed <= SAFE_SHARE * room(config.device, local)
+    return saving >= MIN_SAVING and needed <= SAFE_SHARE * room(config.device, local_processes)
 
 
 def long_run_seconds(size: Size, config: Config) -> float | None:
@@ -158,11 +165,12 @@ def long_run_seconds(size: Size, config: Config) -> float | None:
     flops = config.generator_steps * estimate.step_flops(size, config)
     if flops < SHORT_RUN_FLOPS:
         return None
-    seconds = flops / (speed(config.device, config.dtype) * _busy(config, distributed.processes.world_size()))
+    processes = distributed.processes.world_size()
+    seconds = flops / (speed(config.device, config.dtype) * _busy_processes(config, processes))
     return seconds if seconds >= HOUR else None
 
 
-def _busy(config: Config, processes: int) -> int:
+def _busy_processes(config: Config, processes: int) -> int:
     """How many of the processes share a step's work. Any further ones repeat it."""
     return min(processes, config.batch * config.context)
 
@@ -186,8 +194,9 @@ def check_download(source: ModelSource, size: Size) -> str | None:
     if not (source.snapshot and source.needs_download):
         return None
     cache = hub.cache_of(source.snapshot.repository)
-    blobs = cache.glob("blobs/*")
-    missing, free = download_bytes(size) - sum(blob.stat().st_size for blob in blobs), disk_room(cache / "blobs")
+    downloaded = sum(blob.stat().st_size for blob in cache.glob("blobs/*"))
+    missing = download_bytes(size) - downloaded
+    free = disk_room(cache / "blobs")
     if missing <= free:
         return None
     return (
@@ -203,29 +212,32 @@ def outlook(size: Size, config: Config) -> list[str]:
     if seconds is None:
         return []
     disk = disk_needs(size, config) + estimate.embedding_bytes(size, config)
-    memory = estimate.needs(size, config, distributed.processes.world_size()) | {"the disk": disk}
+    bytes_by_place = estimate.needs(size, config, distributed.processes.world_size()) | {"the disk": disk}
+    needs = ", ".join(f"{bytes_ / GB:.3g} GB on {place}" for place, bytes_ in bytes_by_place.items())
     validation = "; validation comes on top, first before step 1: hours for a large model" if config.probe_every else ""
     return [
-        f"trains: a {config.method} student of {visible(config.teacher)} on {_prompts(size, config)}",
+        f"trains: a {config.method} student of {visible(config.teacher)} on {_describe_prompts(size, config)}",
         f"takes:  about {duration(seconds)} on {config.device}, after loading and encoding prompts{validation}",
-        f"needs:  about {', '.join(f'{bytes_ / GB:.3g} GB on {place}' for place, bytes_ in memory.items())}",
+        f"needs:  about {needs}",
     ]
 
 
-def _prompts(size: Size, config: Config) -> str:
+def _describe_prompts(size: Size, config: Config) -> str:
     """A run's prompts in words: how many, how long, and how often each is used. For a file it quotes the first few."""
-    draws = config.generator_steps * (1 + config.plan().fits) * config.batch
+    updates_per_step = 1 + config.plan().fits  # the student's and the critic's
+    draws = config.generator_steps * updates_per_step * config.batch
     if config.prompts:
         prompts = estimate.read_prompts(config.prompts)
-        first = map(_shortened, prompts[:SHOWN_PROMPTS])
-        return visible(f"{summary(prompts, draws)}; first ones in {config.prompts}: {' | '.join(first)}")
+        examples = map(_shortened, prompts[:SHOWN_PROMPTS])
+        return visible(f"{summary(prompts, draws)}; first ones in {config.prompts}: {' | '.join(examples)}")
 
-    def fits(caption: str) -> bool:
+    def fits_encoders(caption: str) -> bool:
         return not any(limit.cuts(caption) for limit in size.token_limits)
 
     description = "prompts"
-    if size.domain == "open":
-        description = summary(captions.compose(config.prompt_count, config.seed, size.frames > 1, fits), draws)
+    if size.domain == "open":  # not one of pdmd's toy worlds
+        built_in_prompts = captions.compose(config.prompt_count, config.seed, size.frames > 1, fits_encoders)
+        description = summary(built_in_prompts, draws)
     return f"pdmd's own {description} (for yours: --set prompts=FILE)"
 
 
@@ -241,35 +253,41 @@ def share_of_memory(size: Size, config: Config, processes: int, room: Room) -> f
 
 def settings_that_save(size: Size, config: Config, processes: int, room: Room, resumed: bool = False) -> dict[str, Any]:
     """Settings that lower a run's share of the memory, added one by one until it fits or no setting is left."""
-    changed: dict[str, Any] = {}
+    savings = SAVINGS | {"accumulate": max(1, config.batch * config.context // processes)}
+    changes: dict[str, Any] = {}
     share = share_of_memory(size, config, processes, room)
-    for key, value in (SAVINGS | {"accumulate": max(1, config.batch * config.context // processes)}).items():
-        candidate = replace(config, **changed, **{key: value})
-        if share <= 1 or (resumed and key not in ON_RESUME):
+    for key, value in savings.items():
+        if share <= 1:
+            break
+        if resumed and key not in ON_RESUME:
             continue
+        candidate = replace(config, **changes, **{key: value})
         new_share = share_of_memory(size, candidate, processes, room)
         if new_share < share:
             share = new_share
-            changed |= {key: value} | ({"fake_lr": ADAPTER_RATE * config.fake_lr} if key == "fake" else {})
-    return changed
+            changes[key] = value
+            if key == "fake":  # the critic becomes an adapter, which needs a higher learning rate
+                changes["fake_lr"] = ADAPTER_RATE * config.fake_lr
+    return changes
 
 
 def largest_micro_batch(size: Size, config: Config, processes: int, usable: float) -> int:
     """The largest micro-batch that divides a process's share of the batch, and with which training steps and sampling
     take at most `usable` bytes. 1 if no larger one does."""
     rows = replace(config, accumulate=1).rows_at_once(processes)
-    for parts in range(1, rows):
-        needed = estimate.memory_by_stage(size, replace(config, accumulate=parts), processes)
-        if rows % parts == 0 and max(needed[estimate.STEP], needed[estimate.SAMPLING]) <= usable:
-            return rows // parts
+    for accumulate in range(1, rows):
+        needed = estimate.memory_by_activity(size, replace(config, accumulate=accumulate), processes)
+        if rows % accumulate == 0 and max(needed[estimate.STEP], needed[estimate.SAMPLING]) <= usable:
+            return rows // accumulate
     return 1
 
 
 def processes_that_fit(size: Size, config: Config, processes: int, room: Room) -> int | None:
     """The smallest number of processes on which a run fits: `processes` or a larger power of two. None if none does."""
-    for count in (processes, *(2**k for k in range(1, 11) if 2**k > processes)):
-        divides = count % config.context == 0 and config.batch % (count // config.context) == 0
-        if divides and share_of_memory(size, config, count, room) <= 1:
+    powers_of_two = [2**k for k in range(1, 11) if 2**k > processes]
+    for count in (processes, *powers_of_two):
+        splits_evenly = count % config.context == 0 and config.batch % (count // config.context) == 0
+        if splits_evenly and share_of_memory(size, config, count, room) <= 1:
             return count
     return None
 
@@ -279,25 +297,33 @@ def as_options(settings: Mapping[str, Any]) -> str:
     return " ".join(f"--set {key}={str(value).lower()}" for key, value in settings.items())
 
 
-def what_would_fit(size: Size, config: Config, processes: int, local: int, resumed: bool = False) -> str:
+def what_would_fit(size: Size, config: Config, processes: int, local_processes: int, resumed: bool = False) -> str:
     """What to set so that a run fits this machine: settings first, then more processes."""
+    on_gpu = config.device.startswith("cuda")
 
     def room_here(device: str, count: int) -> float:
-        gpus = max(1, torch.cuda.device_count()) if config.device.startswith("cuda") else count
-        return room(device, local if count == processes else min(count, gpus))
+        """Return the bytes that each process would have here, if the run had `count` processes."""
+        if count == processes:
+            return room(device, local_processes)
+        most_on_this_machine = max(1, torch.cuda.device_count()) if on_gpu else count
+        return room(device, min(count, most_on_this_machine))
 
-    changed = settings_that_save(size, config, processes, room_here, resumed)
-    config = replace(config, **changed)
+    changes = settings_that_save(size, config, processes, room_here, resumed)
+    config = replace(config, **changes)
     count = processes_that_fit(size, config, processes, room_here)
     if count is None:
         return "no settings and no number of processes would make it fit"
-    if count > processes:
-        where = f"on {count} GPUs" if config.device.startswith("cuda") else f"over {count} processes"
-        if "TORCHELASTIC_RUN_ID" in os.environ:  # under torchrun, --processes has no effect
-            return f"it would fit {where}, with {as_options(changed) or 'these settings'}: let torchrun start {count}"
-        return f"it would fit {where}, with {as_options(changed)}{' ' * bool(changed)}--processes {count}"
-    needed = estimate.needs(size, config, processes)[config.device]
-    return f"it would fit, at {needed / GB:.3g} GB, with {as_options(changed)}"
+    options = as_options(changes)
+    if count == processes:
+        needed = estimate.needs(size, config, processes)[config.device]
+        return f"it would fit, at {needed / GB:.3g} GB, with {options}"
+
+    where = f"on {count} GPUs" if on_gpu else f"over {count} processes"
+    if "TORCHELASTIC_RUN_ID" in os.environ:  # under torchrun, --processes has no effect
+        return f"it would fit {where}, with {options or 'these settings'}: let torchrun start {count}"
+    if options:
+        return f"it would fit {where}, with {options} --processes {count}"
+    return f"it would fit {where}, with --processes {count}"
 
 
 def requirements(size: Size, config: Config, processes: int) -> dict[str, Any]:
@@ -309,13 +335,13 @@ def requirements(size: Size, config: Config, processes: int) -> dict[str, Any]:
     flops, peak = estimate.step_flops(size, config), estimate.peak(size, config, processes)
     by_gpu = {}
     for gpu in gpus:
-        step = flops / (gpu.speed(config.dtype, utilisation) * _busy(config, processes))
-        hours = config.generator_steps * step * processes / HOUR
+        step_seconds = flops / (gpu.speed(config.dtype, utilisation) * _busy_processes(config, processes))
+        hours = config.generator_steps * step_seconds * processes / HOUR
         dollars = None if gpu.price is None else hours * gpu.price
         by_gpu[gpu.name] = {
             "enough_memory": peak <= gpu.room,
             "micro_batch": largest_micro_batch(size, config, processes, SAFE_SHARE * gpu.room),
-            "step_seconds": step,
+            "step_seconds": step_seconds,
             "gpu_hours": hours,
             "dollars": dollars,
         }
@@ -324,7 +350,7 @@ def requirements(size: Size, config: Config, processes: int) -> dict[str, Any]:
         "gpus": processes,
         "memory_bytes": peak,
         "host_memory_bytes": estimate.needs(size, config, processes)["cpu"],
-        "moments": estimate.memory_by_stage(size, config, processes),
+        "moments": estimate.memory_by_activity(size, config, processes),
         "disk_bytes": disk_needs(size, config),
         "embedding_bytes": estimate.embedding_bytes(size, config),
         "download_bytes": download_bytes(size) if size.needs_download else 0,
@@ -339,59 +365,96 @@ def dry_run(size: Size, config: Config, processes: int, resumed: bool = False) -
     config = replace(config, device="cuda")
     gpus, utilisation = read_gpus()
     needed = requirements(size, config, processes)
-    flops, peak = needed["step_flops"], needed["memory_bytes"]
-    where, plan = "the GPU" if processes == 1 else f"each of {processes} GPUs", config.plan()
-    updates = (
-        f"{plan.fits} critic updates (fits={plan.fits}) and one student update, each" if plan.has_fake else "one update"
-    )
-    shares = updates_in_words(config)
-    lines = [f"{f'GB of memory on {where}, at most':56}{peak / GB:7.1f}"]
-    for activity, bytes_ in _largest_first(needed["moments"]):
-        lines.append(f"  {ACTIVITY_LABELS.get(activity, activity):54}{bytes_ / GB:7.1f}")
-        if activity == estimate.STEP:
-            step_parts = _largest_first(estimate.step_memory(size, config, processes))
-            lines += [f"    {what:52}{x / GB:7.1f}" for what, x in step_parts]
-    lines.append(f"{'GB of host memory for each GPU, about':56}{needed['host_memory_bytes'] / GB:7.1f}")
-    on_disk = {label: needed[key] for key, label in DISK_LABELS.items()}
-    lines.append(f"{'GB on the disk, at most':56}{sum(on_disk.values()) / GB:7.1f}")
-    lines += [f"  {label:54}{bytes_ / GB:7.1f}" for label, bytes_ in _largest_first(on_disk)]
-    lines += [
+    lines = [
+        *_memory_and_disk_table(size, config, processes, needed),
         "",
-        f"A training step has {updates} on {config.batch} samples (batch={config.batch}): {flops / 1e12:,.0f} TFLOP",
-        *([f"That is the mean over the updates: {shares}"] if shares else []),
+        *_describe_step(config, needed["step_flops"]),
         "",
-        f"{'':9}{'enough memory':>15}{'a step':>10}{f'{config.generator_steps:,} steps':>14}"
-        f"{'GPU hours':>12}{'dollars':>10}",
+        *_gpu_table(config, gpus, utilisation, needed),
+        *_suggestions(size, config, processes, typical_gpu(gpus), needed, resumed),
     ]
-    hours = dict[GPU, float]()
-    for gpu in gpus:
-        step, hours[gpu], dollars = (needed["on"][gpu.name][key] for key in ("step_seconds", "gpu_hours", "dollars"))
-        seconds, cost = config.generator_steps * step, "-" if dollars is None else f"{dollars:,.0f}"
-        enough_memory = "yes" if peak <= gpu.room else "no"
-        lines.append(
-            f"{gpu.name:9}{enough_memory:>15}{duration(step):>10}{duration(seconds):>14}{hours[gpu]:>12,.0f}{cost:>10}"
-        )
-    source = relative_path(GPUS)
-    lines.append(
-        f"This assumes {100 * utilisation:.0f} % of each GPU's peak speed. To edit speeds and prices: {source}"
-    )
-    typical = typical_gpu(gpus)
-    if peak > typical.room:
-        options = _to_fit(size, config, processes, typical, resumed)
-        lines += _section(f"To fit GPUs of {typical.memory:.0f} GB, add one of these lines:", options)
-    if options := _larger_micro_batches(size, config, processes, needed["on"]):
-        title = f"Samples run {config.rows_at_once(processes)} at a time. To keep a GPU busier, add its line:"
-        lines += _section(title, options)
-    options = _cheaper(size, config, processes, typical, hours[typical], resumed)
-    if options and hours[typical] > CHEAP_GPU_HOURS:
-        which = "All but bfloat16" if config.dtype == "float32" else "Each"
-        title = f"To make it cheaper on {typical.name}s, add any of these. {which} may cost quality:"
-        lines += _section(title, options)
     if processes > 1:
         lines += ["", many_gpus(processes)]
     if config.teacher in HUB_IDS:
         lines += ["", f"To train, leave out --dry-run and set --teacher {HUB_IDS[config.teacher]} --device cuda"]
     return "\n".join(lines)
+
+
+def _memory_and_disk_table(size: Size, config: Config, processes: int, needed: Mapping[str, Any]) -> list[str]:
+    """Return the lines on GPU memory, host memory and disk space. `needed` is the result of `requirements`."""
+    where = "the GPU" if processes == 1 else f"each of {processes} GPUs"
+    lines = [f"{f'GB of memory on {where}, at most':56}{needed['memory_bytes'] / GB:7.1f}"]
+    for activity, bytes_ in _largest_first(needed["moments"]):
+        lines.append(f"  {ACTIVITY_LABELS.get(activity, activity):54}{bytes_ / GB:7.1f}")
+        if activity == estimate.STEP:
+            for part, part_bytes in _largest_first(estimate.step_memory(size, config, processes)):
+                lines.append(f"    {part:52}{part_bytes / GB:7.1f}")
+
+    lines.append(f"{'GB of host memory for each GPU, about':56}{needed['host_memory_bytes'] / GB:7.1f}")
+
+    on_disk = {label: needed[key] for key, label in DISK_LABELS.items()}
+    lines.append(f"{'GB on the disk, at most':56}{sum(on_disk.values()) / GB:7.1f}")
+    lines += [f"  {label:54}{bytes_ / GB:7.1f}" for label, bytes_ in _largest_first(on_disk)]
+    return lines
+
+
+def _describe_step(config: Config, flops: float) -> list[str]:
+    """Return the lines that say which updates a training step has, and how much work they are."""
+    plan = config.plan()
+    if plan.has_fake:
+        updates = f"{plan.fits} critic updates (fits={plan.fits}) and one student update, each"
+    else:
+        updates = "one update"
+    lines = [
+        f"A training step has {updates} on {config.batch} samples (batch={config.batch}): {flops / 1e12:,.0f} TFLOP"
+    ]
+    if updates_by_stage := updates_in_words(config):
+        lines.append(f"That is the mean over the updates: {updates_by_stage}")
+    return lines
+
+
+def _gpu_table(config: Config, gpus: list[GPU], utilisation: float, needed: Mapping[str, Any]) -> list[str]:
+    """Return the lines on the run's time and cost on each kind of GPU. `needed` is the result of `requirements`."""
+    all_steps = f"{config.generator_steps:,} steps"
+    lines = [f"{'':9}{'enough memory':>15}{'a step':>10}{all_steps:>14}{'GPU hours':>12}{'dollars':>10}"]
+    for gpu in gpus:
+        on_gpu = needed["on"][gpu.name]
+        enough_memory = "yes" if needed["memory_bytes"] <= gpu.room else "no"
+        step_time = duration(on_gpu["step_seconds"])
+        run_time = duration(config.generator_steps * on_gpu["step_seconds"])
+        hours = on_gpu["gpu_hours"]
+        cost = "-" if on_gpu["dollars"] is None else f"{on_gpu['dollars']:,.0f}"
+        lines.append(f"{gpu.name:9}{enough_memory:>15}{step_time:>10}{run_time:>14}{hours:>12,.0f}{cost:>10}")
+    source = relative_path(GPUS)
+    lines.append(
+        f"This assumes {100 * utilisation:.0f} % of each GPU's peak speed. To edit speeds and prices: {source}"
+    )
+    return lines
+
+
+def _suggestions(
+    size: Size, config: Config, processes: int, typical: GPU, needed: Mapping[str, Any], resumed: bool
+) -> list[str]:
+    """Return up to three sections of options: to fit the `typical` GPU, to keep a GPU busier, and to save money.
+
+    `needed` is the result of `requirements`.
+    """
+    lines = []
+    if needed["memory_bytes"] > typical.room:
+        options = _options_that_fit(size, config, processes, typical, resumed)
+        lines += _section(f"To fit GPUs of {typical.memory:.0f} GB, add one of these lines:", options)
+
+    if options := _larger_micro_batches(size, config, processes, needed["on"]):
+        title = f"Samples run {config.rows_at_once(processes)} at a time. To keep a GPU busier, add its line:"
+        lines += _section(title, options)
+
+    hours = needed["on"][typical.name]["gpu_hours"]
+    options = _cheaper_options(size, config, processes, typical, hours, resumed)
+    if options and hours > CHEAP_GPU_HOURS:
+        which = "All but bfloat16" if config.dtype == "float32" else "Each"
+        title = f"To make it cheaper on {typical.name}s, add any of these. {which} may cost quality:"
+        lines += _section(title, options)
+    return lines
 
 
 def many_gpus(processes: int) -> str:
@@ -408,24 +471,30 @@ def _section(title: str, options: dict[str, str]) -> list[str]:
     return ["", title, *(f"  {option:{width}}  {effect}" for option, effect in options.items())]
 
 
-def _to_fit(size: Size, config: Config, processes: int, gpu: GPU, resumed: bool) -> dict[str, str]:
+def _options_that_fit(size: Size, config: Config, processes: int, gpu: GPU, resumed: bool) -> dict[str, str]:
     """Options that make a run fit a GPU that is too small for it, each with the memory that the run then takes. One
     option adds GPUs, and the other changes settings."""
 
     def room_on_gpu(device: str, count: int) -> float:
         return gpu.room if device == "cuda" else math.inf
 
-    settings = settings_that_save(size, config, processes, room_on_gpu, resumed)
-    options = {}
     attempts: list[tuple[dict[str, Any], int]] = [({}, 2 * processes)]
-    if settings:
+    if settings := settings_that_save(size, config, processes, room_on_gpu, resumed):
         attempts.append((settings, processes))
-    for changed, min_processes in attempts:
-        candidate = replace(config, **changed)
-        if count := processes_that_fit(size, candidate, min_processes, room_on_gpu):
-            option = [f"--gpus {count}"] * (count > processes) + [as_options(changed)] * bool(changed)
-            peak = estimate.peak(size, candidate, count)
-            options[" ".join(option)] = f"{peak / GB:.0f} GB{' on each GPU' * (count > 1)}"
+
+    options = {}
+    for changes, min_processes in attempts:
+        candidate = replace(config, **changes)
+        count = processes_that_fit(size, candidate, min_processes, room_on_gpu)
+        if not count:
+            continue
+        words = []
+        if count > processes:
+            words.append(f"--gpus {count}")
+        if changes:
+            words.append(as_options(changes))
+        memory = f"{estimate.peak(size, candidate, count) / GB:.0f} GB"
+        options[" ".join(words)] = f"{memory} on each GPU" if count > 1 else memory
     return options
 
 
@@ -437,16 +506,20 @@ def _larger_micro_batches(size: Size, config: Config, processes: int, by_gpu: Ma
     for name, on_gpu in by_gpu.items():
         if on_gpu["enough_memory"] and on_gpu["micro_batch"] > config.rows_at_once(processes):
             gpus_by_micro_batch.setdefault(on_gpu["micro_batch"], []).append(name)
-    rows, options = replace(config, accumulate=1).rows_at_once(processes), {}
+    rows = replace(config, accumulate=1).rows_at_once(processes)
+    options = {}
     for micro_batch, names in sorted(gpus_by_micro_batch.items()):
         options[as_options({"accumulate": rows // micro_batch})] = f"{micro_batch} at a time on {', '.join(names)}"
     return options
 
 
-def _cheaper(size: Size, config: Config, processes: int, gpu: GPU, hours: float, resumed: bool) -> dict[str, str]:
+def _cheaper_options(
+    size: Size, config: Config, processes: int, gpu: GPU, hours: float, resumed: bool
+) -> dict[str, str]:
     """Options that make a run of `hours` GPU hours cheaper, each with the GPU hours that the run then takes."""
 
     def cost(config: Config) -> float:
+        """Return a number that is proportional to a step's time: its FLOPs over the GPU's peak in its dtype."""
         return estimate.step_flops(size, config) / float(getattr(gpu, config.dtype))
 
     settings: dict[str, Any] = {

@@ -29,7 +29,7 @@ from pdmd.teachers.runtime.embeddings import empty_encoder
 from pdmd.teachers.sources.model_files import Settings
 
 #: A new tensor with up to this many elements gets real values, even if it is asked for on the meta device.
-SMALL = 2**20
+MOST_REAL_ELEMENTS = 2**20
 #: A sample that takes more bytes to decode is counted in tiles, as a GPU of 24 GB would have to decode it.
 MOST_UNTILED_BYTES = 20 * GB
 aten = torch.ops.aten
@@ -75,22 +75,30 @@ class Weightless(TorchDispatchMode):
     def __init__(self) -> None:
         super().__init__()
         self.flops = self.attention_flops = self.live = self.peak = 0
-        self._storages: set[int] = set()
-        self._layouts: dict[str, Layout] = {}
+        self._live_storage_ids: set[int] = set()
+        self._layout_by_call: dict[str, Layout] = {}
 
     def __torch_dispatch__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
+        """Run and count one operation of torch."""
         kwargs = dict(kwargs or {})
         inputs = [x for x in tree_leaves((args, kwargs)) if isinstance(x, Tensor)]
         if not any(x.is_meta for x in inputs):
             return self._with_values(func, args, kwargs)
-        if func is aten._local_scalar_dense.default:
+
+        # Two kinds of operation need values that a meta tensor does not have.
+        if func is aten._local_scalar_dense.default:  # `.item()`
             return 0
-        if func._schema.is_mutable and isinstance(args[0], Tensor) and not args[0].is_meta:
+        writes_into_real_tensor = func._schema.is_mutable and isinstance(args[0], Tensor) and not args[0].is_meta
+        if writes_into_real_tensor:
             return args[0]
-        if func is not aten.index.Tensor or not args[0].is_meta:  # a mask's values decide the shape of what it selects
+
+        # Move all arguments to the meta device. An index stays real: a mask's values decide the shape of the result.
+        indexes_meta_tensor = func is aten.index.Tensor and args[0].is_meta
+        if not indexes_meta_tensor:
             args, kwargs = tree_map_only(Tensor, lambda x: x.to("meta"), (args, kwargs))
         if "device" in kwargs:
             kwargs["device"] = torch.device("meta")
+
         result = self._without_values(func, args, kwargs)
         if formula := flop_registry.get(func._overloadpacket):
             self.flops += formula(*args, **kwargs, out_val=result)
@@ -100,43 +108,47 @@ class Weightless(TorchDispatchMode):
     def _with_values(self, func: Any, args: Any, kwargs: dict[str, Any]) -> Any:
         """An operation on real tensors, or on none. It stays on the CPU if its result is small."""
         result = func(*args, **kwargs)
-        if isinstance(result, Tensor) and result.is_meta and result.numel() <= SMALL:
+        if isinstance(result, Tensor) and result.is_meta and result.numel() <= MOST_REAL_ELEMENTS:
             return func(*args, **kwargs | {"device": torch.device("cpu")})
         return result
 
     def _without_values(self, func: Any, args: Any, kwargs: dict[str, Any]) -> Any:
         """An operation on the meta device. torch takes a millisecond to work out a result's shape, and a network
         repeats its blocks, so the layouts of new tensors are cached."""
-        makes_new_tensor = [str(output.type) for output in func._schema.returns] == ["Tensor"]
-        if not makes_new_tensor or func._schema.returns[0].alias_info or func in UNCACHED:
+        returns_one_tensor = [str(output.type) for output in func._schema.returns] == ["Tensor"]
+        makes_new_tensor = returns_one_tensor and not func._schema.returns[0].alias_info
+        if not makes_new_tensor or func in UNCACHED:
             return func(*args, **kwargs)
-        key = f"{func} {tree_map_only(Tensor, _layout, (args, kwargs))}"
-        if key not in self._layouts:
-            self._layouts[key] = _layout(func(*args, **kwargs))
-        shape, stride, dtype = self._layouts[key]
+        call = f"{func} {tree_map_only(Tensor, _layout, (args, kwargs))}"
+        if call not in self._layout_by_call:
+            self._layout_by_call[call] = _layout(func(*args, **kwargs))
+        shape, stride, dtype = self._layout_by_call[call]
         return torch.empty_strided(shape, stride, dtype=dtype, device="meta")
 
     def _track(self, result: Any, inputs: list[Tensor]) -> None:
         """Count the memory of new tensors until it is freed."""
-        viewed = {id(x.untyped_storage()) for x in inputs}
+        input_storage_ids = {id(x.untyped_storage()) for x in inputs}
         for x in tree_leaves(result):
-            storage = x.untyped_storage() if isinstance(x, Tensor) else None
-            if storage is not None and id(storage) not in viewed and id(storage) not in self._storages:
-                self._storages.add(id(storage))
+            if not isinstance(x, Tensor):
+                continue
+            storage = x.untyped_storage()
+            if id(storage) not in input_storage_ids and id(storage) not in self._live_storage_ids:
+                self._live_storage_ids.add(id(storage))
                 self.live += storage.nbytes()
                 weakref.finalize(storage, self._free, id(storage), storage.nbytes())
         self.peak = max(self.peak, self.live)
 
-    def _free(self, storage: int, size: int) -> None:
-        self._storages.remove(storage)
+    def _free(self, storage_id: int, size: int) -> None:
+        self._live_storage_ids.remove(storage_id)
         self.live -= size
 
     def peak_of(self, run: Callable[[], object]) -> int:
         """The most bytes that a function takes at a time."""
-        earlier_peak = self.peak
-        before = self.peak = self.live
+        earlier_peak, live_before = self.peak, self.live
+        self.peak = live_before
         run()
-        taken, self.peak = self.peak - before, max(earlier_peak, self.peak)
+        taken = self.peak - live_before
+        self.peak = max(earlier_peak, self.peak)
         return taken
 
 
@@ -177,7 +189,7 @@ def weightless() -> Iterator[Weightless]:
 
 
 @dataclass(frozen=True)
-class _Blank:
+class _TensorSpec:
     """What is remembered of a tensor."""
 
     shape: torch.Size
@@ -195,29 +207,33 @@ class _CountedOnce:
 
     def __call__(self, x: Tensor, *args: Any, **kwargs: Any) -> Any:
         if not x.is_meta:  # CogVideoX would enlarge a latent with values to the size of the clip
-            x = self._new(_blank(x))
-        key = str(tree_map_only(Tensor, _blank, (x, args, kwargs)))
+            x = self._empty_tensor(_spec_of(x))
+        key = str(tree_map_only(Tensor, _spec_of, (x, args, kwargs)))
         lists = [argument for argument in (*args, *kwargs.values()) if isinstance(argument, list)]
-        if key not in self.calls:
-            results = []
-            peak = self.counter.peak_of(lambda: results.append(self.forward(x, *args, **kwargs)))
-            self.calls[key] = peak, tree_map_only(Tensor, _blank, (results[0], lists))
-            return results[0]
-        peak, outcome = self.calls[key]
+        if key in self.calls:
+            return self._replay(key, lists)
+        results = []
+        peak = self.counter.peak_of(lambda: results.append(self.forward(x, *args, **kwargs)))
+        self.calls[key] = peak, tree_map_only(Tensor, _spec_of, (results[0], lists))
+        return results[0]
+
+    def _replay(self, key: str, lists: list[list[Any]]) -> Any:
+        """Count the peak of an earlier call again, refill the `lists` as it did, and return a result like its own."""
+        peak, specs = self.calls[key]
         self.counter.peak = max(self.counter.peak, self.counter.live + peak)
         for argument in lists:
             argument.clear()  # first, because the network frees each entry when it replaces it
-        result, contents = tree_map_only(_Blank, self._new, outcome)
+        result, contents = tree_map_only(_TensorSpec, self._empty_tensor, specs)
         for argument, content in zip(lists, contents, strict=True):
             argument.extend(content)
         return result
 
-    def _new(self, blank: _Blank) -> Tensor:
-        return self.weight.new_empty(blank.shape, dtype=blank.dtype)
+    def _empty_tensor(self, spec: _TensorSpec) -> Tensor:
+        return self.weight.new_empty(spec.shape, dtype=spec.dtype)
 
 
-def _blank(x: Tensor) -> _Blank:
-    return _Blank(x.shape, x.dtype)
+def _spec_of(x: Tensor) -> _TensorSpec:
+    return _TensorSpec(x.shape, x.dtype)
 
 
 def _skip_repeated_work(vae: nn.Module, counter: Weightless) -> None:
@@ -248,16 +264,17 @@ def count(teacher: PipelineTeacher) -> Counts:
 def _count_stock(teacher: StockTeacher, counter: Weightless) -> Counts:
     """Count in the pipeline's own loop."""
     net: Any = teacher.experts[0]
-    known = survey(teacher.loop(), teacher.settings, net)
-    loop, example = known.unguided, known.example
+    surveyed = survey(teacher.loop(), teacher.settings, net)  # trial runs that find out what the pipeline does
+    loop, example = surveyed.unguided, surveyed.example
     latent = torch.zeros(1, *loop.latent)
     encoding = counter.peak_of(lambda: loop.record(example.prompt, example.image))
     decoding = counter.peak_of(lambda: loop.decode(latent, example))
     if decoding > MOST_UNTILED_BYTES and enable_tiles(teacher.pipeline.vae):
         decoding = counter.peak_of(lambda: loop.decode(latent, example))
     forward = _count_forward(counter, net, lambda: loop.model_output(net, latent, torch.tensor([0.5]), example))
-    prompt, guided = _elements(example.recordings[loop.name]), known.guided
-    return Counts(known.settings, math.prod(guided.latent), guided.passes > 1, *forward, encoding, decoding, prompt)
+    prompt = _elements(example.recordings[loop.name])
+    is_guided = surveyed.guided.passes > 1
+    return Counts(surveyed.settings, math.prod(surveyed.guided.latent), is_guided, *forward, encoding, decoding, prompt)
 
 
 def _count_family(teacher: PipelineTeacher, counter: Weightless) -> Counts:
@@ -283,19 +300,20 @@ def _elements(tree: Any) -> int:
 def _count_forward(counter: Weightless, net: Any, forward: Callable[[], Tensor]) -> tuple[int, int, int, int, int]:
     """The fields of Counts from `linear_flops` to `between_blocks`. Blocks are the parts of the network that gradient
     checkpointing would recompute."""
-    saved_by_block, outputs = list[int](), list[int]()
+    saved_by_block: list[int] = []
+    output_elements: list[int] = []
 
     def run_block(block: nn.Module, *args: Any, **kwargs: Any) -> Any:
         before = counter.live
         output = block(*args, **kwargs)
         saved_by_block.append(counter.live - before)
-        outputs.extend(x.numel() for x in tree_leaves(output) if isinstance(x, Tensor))
+        output_elements.extend(x.numel() for x in tree_leaves(output) if isinstance(x, Tensor))
         return output
 
     if net._supports_gradient_checkpointing:
-        net.enable_gradient_checkpointing(run_block)
+        net.enable_gradient_checkpointing(run_block)  # diffusers then calls `run_block` for each block
     net.requires_grad_(True)
     counter.flops = counter.attention_flops = 0
     with torch.enable_grad():
         saved = counter.peak_of(forward)
-    return counter.flops, counter.attention_flops, saved, max(saved_by_block, default=saved), sum(outputs)
+    return counter.flops, counter.attention_flops, saved, max(saved_by_block, default=saved), sum(output_elements)

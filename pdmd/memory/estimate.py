@@ -25,8 +25,8 @@ from pdmd.teachers.sources.sampling import local_lora_file
 CLIP_BYTES_PER_PIXEL = 6
 #: Bytes of a trained parameter: its float32 value, its gradient, and AdamW's two moments.
 TRAINED_BYTES = 16
-#: AdamW's temporaries in bytes a parameter: on a single GPU (True), and sharded. Measured by tests/support/simulation.
-OPTIMIZER_TEMPORARIES = {True: 4, False: 10}
+#: AdamW's temporaries in bytes for each parameter: on a single GPU, and sharded. Measured by tests/support/simulation.
+ADAMW_TEMPORARIES, SHARDED_ADAMW_TEMPORARIES = 4, 10
 #: The float32 latents for each sample of a micro-batch: x_s, x0, x_t, the teacher's and the critic's output, and so on.
 LATENTS_PER_SAMPLE = 4
 #: The labels of the parts of a step's memory.
@@ -44,12 +44,14 @@ FACTOR_A, DENSE_CHANGE = re.compile(r"lora[._](A|down)\."), re.compile(r"dora_sc
 def experts_on_device(size: Size, config: Config) -> int:
     """How many of the teacher's experts one process keeps on its device; the others are offloaded. A stage needs the
     expert under each adapter that the student trains, and the expert for the critic's noise levels."""
-    plan, counts = config.plan(), []
+    plan = config.plan()
+    counts = []
     for stage in range(len(plan.stages)):
-        levels = [plan.fake_level(stage)]
+        noise_levels = [plan.fake_level(stage)]
         if config.student == "lora":
-            levels += map(plan.level, plan.trained_experts(stage))
-        counts.append(len({expert_at(level, size.bounds) for level in levels}))
+            noise_levels += map(plan.level, plan.trained_experts(stage))
+        needed_experts = {expert_at(level, size.bounds) for level in noise_levels}
+        counts.append(len(needed_experts))
     return max(counts)
 
 
@@ -63,7 +65,7 @@ def trained_parameters(size: Size, config: Config) -> dict[str, int]:
     }
 
 
-def student_counts(config: Config) -> tuple[int, int]:
+def student_expert_counts(config: Config) -> tuple[int, int]:
     """The most experts of the student that a stage trains, and how many others are frozen meanwhile."""
     plan = config.plan()
     trained = max(len(plan.trained_experts(stage)) for stage in range(len(plan.stages)))
@@ -72,58 +74,98 @@ def student_counts(config: Config) -> tuple[int, int]:
 
 def critic_count(size: Size, config: Config) -> int:
     """The most critics that a stage has: one for each of the teacher's experts that covers the stage's noise levels."""
-    plan, bounds = config.plan(), size.bounds if config.fake_experts else ()
+    plan = config.plan()
+    bounds = size.bounds if config.fake_experts else ()
     return max(len(plan.fake_levels(stage, bounds)) for stage in range(len(plan.stages)))
 
 
 def step_memory(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
     """Bytes on each device at the peak of a training step, by what they hold."""
-    plan, single, weight_bytes = config.plan(), processes == 1, bytes_per_weight(config)
-    trained_experts, frozen_experts = student_counts(config)
+    parameters = trained_parameters(size, config)
+    trained_experts, frozen_experts = student_expert_counts(config)
+    student = TRAINED_BYTES * trained_experts * parameters["student"]
+    if processes != 1:  # a single process offloads the student's frozen experts
+        student += 4 * frozen_experts * parameters["student"]
+    return {
+        FROZEN: _teacher_experts_per_device(size, config, processes) * expert_bytes(size, config),
+        STUDENT: student / processes,
+        EMA: 4 * trained_experts * parameters["student"] / processes if config.plan().ema else 0,
+        CRITIC: TRAINED_BYTES * critic_count(size, config) * parameters["fake"] / processes,
+        GATHERED: _gathered_bytes(size, config, processes),
+        POOL: pool_bytes(size, config),
+        ACTIVATIONS: 4 * size.autoencoder + _temporary_bytes(size, config, processes),
+    }
+
+
+def _teacher_experts_per_device(size: Size, config: Config, processes: int) -> float:
+    """Return how many of the teacher's experts each device holds during a step. With sharding it is a fraction."""
+    if processes != 1:
+        return (len(size.bounds) + 1) / processes
+    if size.bounds and not (config.checkpointing or config.offload):
+        return 2  # autograd keeps the weights of both until the backward pass
+    return experts_on_device(size, config)
+
+
+def _fully_fine_tuned(config: Config) -> dict[str, bool]:
+    """Return whether the run trains all weights of the "student", and whether it trains all of a critic ("fake")."""
+    return {"student": config.student == "full", "fake": config.fake == "full" and config.plan().has_fake}
+
+
+def _gathered_bytes(size: Size, config: Config, processes: int) -> int:
+    """Return the bytes of the weights that a process gathers from the shards in order to run them.
+
+    These are two blocks of the teacher and of each fully fine-tuned network, and the whole of an adapter.
+    """
+    if processes == 1:
+        return 0
+    parameters = trained_parameters(size, config)
+    trained = 0
+    for network, is_full in _fully_fine_tuned(config).items():
+        trained += 2 * size.block if is_full else parameters[network]
+    return 8 * trained + 2 * bytes_per_weight(config) * size.block
+
+
+def _temporary_bytes(size: Size, config: Config, processes: int) -> float:
+    """Return the bytes that a step takes only for a while: in its passes or in AdamW's update, whichever is more."""
     rows = config.rows_at_once(processes)
-    samples, activations = rows / config.context, size.activations[config.dtype]  # ranks may share a sample's tokens
-    count = trained_parameters(size, config)
-    is_full = {"student": config.student == "full", "fake": config.fake == "full" and plan.has_fake}
-    # Several processes shard the networks, and gather the weights that run: two blocks, or an adapter.
-    gathered_trained = sum(8 * (2 * size.block if is_full[role] else count[role]) for role in is_full)
-    idle_experts = 0 if single else 4 * frozen_experts * count["student"]  # a single process offloads them
-    running_block = samples * activations.block_backward
-    steps = max(phase.steps if phase.full_graph else 1 for phase in plan.phases)
-    if config.checkpointing:  # the inputs of all blocks; one block at a time is recomputed
-        inputs = steps * samples * size.block_inputs * weight_bytes
-        attention = inputs if keeps_attention(config) else 0  # as large as a block's input, and never offloaded
-        graph, cast = running_block + attention + (0 if config.offload else inputs), size.block
-    else:
-        graph = (
-            0 if config.offload else steps * (running_block + samples * (activations.saved - activations.block_saved))
-        )
-        cast = size.parameters
-    casts = 2 * cast if any(is_full.values()) and weight_bytes == 2 else 0  # bfloat16 copies of trained weights
-    if not single:
-        experts = (len(size.bounds) + 1) / processes
-    elif size.bounds and not (config.checkpointing or config.offload):
-        experts = 2  # autograd keeps the weights of both until the backward pass
-    else:
-        experts = experts_on_device(size, config)
+    samples = rows / config.context  # ranks may share a sample's tokens
+    graph = _graph_bytes(size, config, samples)
     latents = 4 * size.latent * (2 * config.batch + LATENTS_PER_SAMPLE * rows)
     embeddings = 4 * size.prompt * (config.batch + 3 * rows)
-    gathered = 0 if single else gathered_trained + 2 * weight_bytes * size.block
-    temporaries = OPTIMIZER_TEMPORARIES[single] * max(count.values()) / processes
-    return {
-        FROZEN: experts * expert_bytes(size, config),
-        STUDENT: (TRAINED_BYTES * trained_experts * count["student"] + idle_experts) / processes,
-        EMA: 4 * trained_experts * count["student"] / processes if plan.ema else 0,
-        CRITIC: TRAINED_BYTES * critic_count(size, config) * count["fake"] / processes,
-        GATHERED: gathered,
-        POOL: pool_bytes(size, config),
-        ACTIVATIONS: 4 * size.autoencoder
-        + max(graph + casts + latents + embeddings + samples * size.level_bytes, temporaries - gathered),
-    }
+    in_passes = graph + _cast_bytes(size, config) + latents + embeddings + samples * size.level_bytes
+
+    per_parameter = ADAMW_TEMPORARIES if processes == 1 else SHARDED_ADAMW_TEMPORARIES
+    in_update = per_parameter * max(trained_parameters(size, config).values()) / processes
+    # `step_memory` adds the gathered weights in any case, although they are needed only in the passes.
+    return max(in_passes, in_update - _gathered_bytes(size, config, processes))
+
+
+def _graph_bytes(size: Size, config: Config, samples: float) -> float:
+    """Return the bytes of activations on the device during the backward pass of this many samples."""
+    activations = size.activations[config.dtype]
+    running_block = samples * activations.block_backward
+    steps_in_graph = max(phase.steps if phase.full_graph else 1 for phase in config.plan().phases)
+    if config.checkpointing:  # the inputs of all blocks are kept, and one block at a time is recomputed
+        inputs = steps_in_graph * samples * size.block_inputs * bytes_per_weight(config)
+        attention = inputs if keeps_attention(config) else 0  # as large as a block's input, and never offloaded
+        inputs_on_device = 0 if config.offload else inputs
+        return running_block + attention + inputs_on_device
+    if config.offload:
+        return 0
+    other_blocks = samples * (activations.saved - activations.block_saved)
+    return steps_in_graph * (running_block + other_blocks)
+
+
+def _cast_bytes(size: Size, config: Config) -> int:
+    """Return the bytes of the bfloat16 copies that the passes make of fully fine-tuned float32 weights."""
+    if config.dtype != "bfloat16" or not any(_fully_fine_tuned(config).values()):
+        return 0
+    return 2 * (size.block if config.checkpointing else size.parameters)
 
 
 def pool_bytes(size: Size, config: Config) -> int:
     """Bytes of the samples that a later phase starts from. Each size has its own pool."""
-    _, frozen_experts = student_counts(config)
+    _, frozen_experts = student_expert_counts(config)
     latents = size.latent + sum(other.latent for other in size.smaller)
     return 4 * latents * config.pool if frozen_experts else 0
 
@@ -138,50 +180,58 @@ def total(size: Size, config: Config, processes: int = 1) -> float:
     return sum(step_memory(size, config, processes).values())
 
 
-def memory_by_stage(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
+def memory_by_activity(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
     """Bytes on each device during each activity of a run. While prompts are encoded and samples decoded, the
     transformers are offloaded to the CPU."""
-    step, autoencoder = step_memory(size, config, processes), 4.0 * size.autoencoder
+    step = step_memory(size, config, processes)
+    weights = sum(step.values()) - step[ACTIVATIONS]
+    autoencoder = 4.0 * size.autoencoder
+    text_encoder = size.encoder * (4.0 if config.device == "cpu" else 2.0)
     samples = config.rows_at_once(processes) / config.context
     forward = samples * (2 * size.activations[config.dtype].block_forward + size.level_bytes)  # 2: with guidance
-    weights = sum(step.values()) - step[ACTIVATIONS]
-    stages = {
+    memory = {
         STEP: sum(step.values()),
         SAMPLING: weights + forward + autoencoder,
         SAVING: weights - step[GATHERED],
-        ENCODING: size.encoder * (4.0 if config.device == "cpu" else 2.0) + autoencoder,
+        ENCODING: text_encoder + autoencoder,
     }
-    if config.probe_every:
-        stages[DECODING] = size.decoding + autoencoder + step[STUDENT] + step[EMA] + step[CRITIC] + step[POOL]
+    if config.probe_every:  # the run has validation
+        memory[DECODING] = size.decoding + autoencoder + step[STUDENT] + step[EMA] + step[CRITIC] + step[POOL]
     if size.first_frame:
-        stages[FIRST_FRAMES] = size.first_frame + autoencoder
-    return stages
+        memory[FIRST_FRAMES] = size.first_frame + autoencoder
+    return memory
 
 
 def peak(size: Size, config: Config, processes: int = 1) -> float:
     """Bytes on each device at the peak of the whole run."""
-    return max(memory_by_stage(size, config, processes).values())
+    return max(memory_by_activity(size, config, processes).values())
 
 
 def host_memory(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
     """Bytes of host memory that each process takes, by what they hold."""
-    single, expert, resident = processes == 1, expert_bytes(size, config), experts_on_device(size, config)
-    offloaded = len(size.bounds) + 1 - resident
-    _, frozen_experts = student_counts(config)
-    frozen = 4 * frozen_experts * trained_parameters(size, config)["student"]
+    offloaded_networks = swapped_experts = 0
+    if processes == 1:  # several processes shard the networks, and do not offload them
+        resident = experts_on_device(size, config)
+        offloaded = len(size.bounds) + 1 - resident
+        _, frozen_experts = student_expert_counts(config)
+        frozen_student = 4 * frozen_experts * trained_parameters(size, config)["student"]
+        offloaded_networks = offloaded * expert_bytes(size, config) + frozen_student
+        if offloaded > 0:
+            swapped_experts = resident * expert_bytes(size, config)
+
     all_activations = step_memory(size, dataclasses.replace(config, offload=False), processes)[ACTIVATIONS]
     device_activations = step_memory(size, config, processes)[ACTIVATIONS]
     return {
-        "offloaded networks": single * (offloaded * expert + frozen),
-        "the weights of start_from": start_bytes(size, config),
+        "offloaded networks": offloaded_networks,
+        "the weights of start_from": start_from_bytes(size, config),
         "offloaded activations": all_activations - device_activations,
-        "copies of swapped experts": single * (offloaded > 0) * resident * expert,
+        "copies of swapped experts": swapped_experts,
         "embeddings": min(IN_MEMORY, 4 * size.prompt * count_prompts(config)) + 4 * size.prompt * config.batch,
         "a validation clip": CLIP_BYTES_PER_PIXEL * size.pixels if config.probe_every else 0.0,
     }
 
 
-def start_bytes(size: Size, config: Config) -> int:
+def start_from_bytes(size: Size, config: Config) -> int:
     """Bytes of host memory that `start_from` takes until the first step: each expert's weights in float32, and those
     that are being read."""
     experts = 1 + max(config.plan().experts)
@@ -217,49 +267,68 @@ def read_prompts(file: str) -> tuple[str, ...]:
 def needs(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
     """The peak bytes of each process, by device. With a GPU, "cpu" is the host memory, into which the whole teacher is
     loaded first, with its text encoder in bfloat16."""
-    device, host = peak(size, config, processes), sum(host_memory(size, config, processes).values())
+    on_device = peak(size, config, processes)
+    on_host = sum(host_memory(size, config, processes).values())
+    teacher = teacher_bytes(size, config)
     if config.device.startswith("cuda"):
-        return {config.device: device, "cpu": max(host, loading(size, config) + 2 * size.encoder)}
-    return {config.device: max(device + host, loading(size, config))}
+        return {config.device: on_device, "cpu": max(on_host, teacher + 2 * size.encoder)}
+    return {config.device: max(on_device + on_host, teacher)}
 
 
-def loading(size: Size, config: Config) -> float:
-    """Bytes of all experts of a teacher, which are in host memory while it is loaded."""
+def teacher_bytes(size: Size, config: Config) -> float:
+    """Return the bytes of all experts of a teacher, which are in host memory together while it is loaded."""
     return expert_bytes(size, config) * (len(size.bounds) + 1)
 
 
 def least_needs(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
     """A lower bound on each process's bytes, by device: the whole teacher in host memory while it is loaded, and
     weights, gradients and optimiser states on the training device."""
-    on_device = step_memory(size, config, processes)
-    least = sum(on_device[name] for name in (FROZEN, STUDENT, EMA, CRITIC))
-    teacher = loading(size, config)
-    return {config.device: least, "cpu": teacher} if config.device != "cpu" else {"cpu": max(least, teacher)}
+    step = step_memory(size, config, processes)
+    on_device = sum(step[name] for name in (FROZEN, STUDENT, EMA, CRITIC))
+    teacher = teacher_bytes(size, config)
+    if config.device == "cpu":
+        return {"cpu": max(on_device, teacher)}
+    return {config.device: on_device, "cpu": teacher}
 
 
 def on_disk(size: Size, config: Config) -> tuple[float, float]:
     """Bytes of a checkpoint, and of the student's folder."""
-    plan, count = config.plan(), trained_parameters(size, config)
-    expert_count, lora = 1 + max(plan.experts), config.student == "lora"
-    experts, merged = 4 * expert_count * count["student"], 4 * expert_count * teacher_lora_parameters(size, config)
-    trained_experts, _ = student_counts(config)
-    adam_state = 8 * trained_experts * count["student"] + 12 * critic_count(size, config) * count["fake"]
-    ema = 4 * trained_experts * count["student"] if plan.ema else 0
-    # Adapters are saved in two formats; a fully fine-tuned student is saved with the other parts of its pipeline.
-    student = 2 * (experts + merged) if lora else experts + 2 * size.encoder + 4 * size.autoencoder
-    return experts + adam_state + ema + pool_bytes(size, config), student
+    plan, parameters = config.plan(), trained_parameters(size, config)
+    expert_count = 1 + max(plan.experts)
+    trained_experts, _ = student_expert_counts(config)
+
+    student_weights = 4 * expert_count * parameters["student"]
+    student_moments = 8 * trained_experts * parameters["student"]  # AdamW has two
+    critic_weights_and_moments = 12 * critic_count(size, config) * parameters["fake"]
+    ema = 4 * trained_experts * parameters["student"] if plan.ema else 0
+    checkpoint = student_weights + student_moments + critic_weights_and_moments + ema + pool_bytes(size, config)
+
+    teacher_lora = 4 * expert_count * teacher_lora_parameters(size, config)
+    if config.student == "lora":  # adapters are saved in two formats
+        student_folder = 2 * (student_weights + teacher_lora)
+    else:  # a fully fine-tuned student is saved with the other parts of its pipeline
+        student_folder = student_weights + 2 * size.encoder + 4 * size.autoencoder
+    return checkpoint, student_folder
 
 
 def teacher_lora_parameters(size: Size, config: Config) -> float:
     """The parameters that the teacher's own LoRA adds to each LoRA file of a student, if it is on the disk already."""
     count = 0
-    for name in config.lora_files:  # the run reports an unreadable file when it merges it
-        with suppress(UserError, OSError, SafetensorError), safe_open(local_lora_file(name) or name, "pt") as opened:
-            shapes = {key: opened.get_slice(key).get_shape() for key in opened.keys()}  # noqa: SIM118
-            rank = max((shape[0] for key, shape in shapes.items() if shape and FACTOR_A.search(key)), default=0)
-            dense = size.parameters if any(map(DENSE_CHANGE.search, shapes)) else 0
-            count += max(sum(map(math.prod, shapes.values())), rank * size.per_rank, dense)  # ranks are padded
+    for name in config.lora_files:
+        with suppress(UserError, OSError, SafetensorError):  # the run reports an unreadable file when it merges it
+            count += _saved_parameters(name, size)
     return count / (len(size.bounds) + 1)  # the teacher's experts take the files in turn
+
+
+def _saved_parameters(lora_name: str, size: Size) -> int:
+    """Return the parameters that a LoRA file takes as part of a student's file, which may be more than it has."""
+    with safe_open(local_lora_file(lora_name) or lora_name, "pt") as opened:
+        shapes = {key: opened.get_slice(key).get_shape() for key in opened.keys()}  # noqa: SIM118
+    as_stored: int = sum(math.prod(shape) for shape in shapes.values())
+    ranks = [shape[0] for key, shape in shapes.items() if shape and FACTOR_A.search(key)]
+    padded: int = max(ranks, default=0) * size.per_rank  # all layers are padded to the highest rank
+    dense = size.parameters if any(DENSE_CHANGE.search(key) for key in shapes) else 0
+    return max(as_stored, padded, dense)
 
 
 def embedding_bytes(size: Size, config: Config) -> int:
@@ -279,10 +348,16 @@ def step_flops(size: Size, config: Config) -> float:
     per_sample = passes(config, size.guided)
     linear, attention = size.linear_flops, size.attention_flops
     forward = linear + attention
-    recomputed = linear if keeps_attention(config) else config.checkpointing * forward
+    if keeps_attention(config):
+        recomputed = linear
+    elif config.checkpointing:
+        recomputed = forward
+    else:
+        recomputed = 0
 
     def backward(is_full: bool) -> float:
-        return linear * (1 + is_full) + 2 * attention + recomputed
+        linear_gradients = 2 * linear if is_full else linear  # under an adapter, the weights need no gradient
+        return linear_gradients + 2 * attention + recomputed
 
     student, critic = backward(config.student == "full"), backward(config.fake == "full")
     flops = per_sample.forward * forward + per_sample.student_backward * student + per_sample.critic_backward * critic

@@ -66,9 +66,13 @@ def read_gpus() -> tuple[list[GPU], float]:
         content = parse_toml(GPUS.read_bytes())
     except ValueError as error:
         raise UserError(f"{GPUS} is not TOML: {first_line(error)}") from error
-    tables = {name: content.pop(name) for name in list(content) if isinstance(content[name], dict)}
-    gpus = [read(GPU, {"name": name} | values, f"{GPUS}, [{name}]") for name, values in tables.items()]
-    return gpus, read(_Training, content, str(GPUS)).utilisation
+    gpus, top_level = [], {}
+    for name, value in content.items():
+        if isinstance(value, dict):
+            gpus.append(read(GPU, {"name": name} | value, f"{GPUS}, [{name}]"))
+        else:
+            top_level[name] = value
+    return gpus, read(_Training, top_level, str(GPUS)).utilisation
 
 
 def typical_gpu(gpus: Sequence[GPU]) -> GPU:
@@ -80,7 +84,11 @@ def peak_flops(name: str, dtype: str = "bfloat16") -> float | None:
     """The operations per second of a GPU, by the name that its driver gives it; None if it is not known."""
     if "MIG" in name:  # a slice of a GPU, which is slower
         return None
-    return next((1e12 * float(getattr(gpu, dtype)) for gpu in read_gpus()[0] if gpu.name in name), None)
+    gpus, _ = read_gpus()
+    for gpu in gpus:
+        if gpu.name in name:
+            return 1e12 * float(getattr(gpu, dtype))
+    return None
 
 
 def speed(device: str, dtype: str) -> float:
@@ -89,13 +97,15 @@ def speed(device: str, dtype: str) -> float:
 
     peak = peak_flops(torch.cuda.get_device_name(device), dtype) if device.startswith("cuda") else None
     if peak:
-        return read_gpus()[1] * peak
+        _, utilisation = read_gpus()
+        return utilisation * peak
+
     side = CPU_MATRIX_SIDE if device == "cpu" else GPU_MATRIX_SIDE
     x = torch.ones(side, side, device=device, dtype=getattr(torch, dtype))
     seconds = []
     for _ in range(3):  # the first time takes longer
         start = time.perf_counter()
-        float((x @ x)[0, 0])
+        float((x @ x)[0, 0])  # reading a value waits for a GPU
         seconds.append(time.perf_counter() - start)
     return 2 * side**3 / min(seconds)
 
@@ -120,20 +130,27 @@ def disk_room(folder: Path) -> float:
     return float(usage.free) if usage.total else math.inf
 
 
-def room(device: str, local: int) -> float:
+def room(device: str, local_processes: int) -> float:
     """Bytes that each of this machine's `local` processes can use: a GPU's free memory less MARGIN, or an equal share
     of the free host memory."""
-    return free(device) * (1 - MARGIN) if device.startswith("cuda") else free(device) / local
+    if device.startswith("cuda"):
+        return free(device) * (1 - MARGIN)
+    return free(device) / local_processes
 
 
 def available() -> float:
     """Free bytes of host memory, within the limit of a container or a cluster's job. Infinite if the system reports
     neither."""
-    unused = math.inf
-    with suppress(OSError, StopIteration, ValueError):
-        lines = SYSTEM.read_text().splitlines()
-        unused = 1024.0 * next(int(line.split()[1]) for line in lines if line.startswith("MemAvailable"))
-    return min([unused, *cgroup_headroom()])
+    return min([_system_available(), *cgroup_headroom()])
+
+
+def _system_available() -> float:
+    """Return the bytes that Linux reports as available on the whole machine, or infinity on other systems."""
+    with suppress(OSError, ValueError):
+        for line in SYSTEM.read_text().splitlines():
+            if line.startswith("MemAvailable"):
+                return 1024.0 * int(line.split()[1])
+    return math.inf
 
 
 def cgroup_headroom() -> Iterator[float]:
@@ -141,23 +158,35 @@ def cgroup_headroom() -> Iterator[float]:
     with suppress(OSError, ValueError):
         for line in OWN_GROUPS.read_text().splitlines():
             _, controllers, path = line.split(":", 2)
-            if controllers and "memory" not in controllers.split(","):
+            if not controllers:  # as in "0::/user.slice"
+                version, root = 2, GROUPS
+            elif "memory" in controllers.split(","):  # as in "4:memory:/docker/abc"
+                version, root = 1, GROUPS / "memory"
+            else:
                 continue
-            limit_file, usage_file, reclaimable = CGROUP_FILES[1 if controllers else 2]
-            root = GROUPS / "memory" if controllers else GROUPS
             leaf = root / path.strip("/")
             for group in (leaf, *leaf.parents):
-                with suppress(OSError, ValueError):  # "max": no limit
-                    limit = int((group / limit_file).read_text())
-                    rows = dict(row.split() for row in (group / "memory.stat").read_text().splitlines())
-                    yield max(0.0, limit - int((group / usage_file).read_text()) + int(rows.get(reclaimable, 0)))
+                with suppress(OSError, ValueError):  # a group without a limit has "max" in place of a number
+                    yield _headroom_of(group, version)
                 if group == root:
                     break
 
 
+def _headroom_of(group: Path, version: int) -> float:
+    """Return the bytes left below a cgroup's memory limit. Cached files that can be reclaimed count as free."""
+    limit_file, usage_file, reclaimable_row = CGROUP_FILES[version]
+    limit = int((group / limit_file).read_text())
+    statistics = dict(row.split() for row in (group / "memory.stat").read_text().splitlines())
+    usage = int((group / usage_file).read_text())
+    return max(0.0, limit - usage + int(statistics.get(reclaimable_row, 0)))
+
+
 def duration(seconds: float) -> str:
     """A time in the largest unit that fits: "25 min", "2.3 h", "17 days"."""
-    for unit, length in (("days", DAY), ("h", HOUR)):
-        if seconds >= 1.5 * length:
-            return f"{seconds / length:,.{0 if seconds >= 10 * length else 1}f} {unit}"
-    return f"{seconds / 60:.0f} min" if seconds >= 90 else f"{seconds:.2g} s"
+    for unit, unit_seconds in (("days", DAY), ("h", HOUR)):
+        if seconds >= 1.5 * unit_seconds:
+            decimals = 0 if seconds >= 10 * unit_seconds else 1
+            return f"{seconds / unit_seconds:,.{decimals}f} {unit}"
+    if seconds >= 90:
+        return f"{seconds / 60:.0f} min"
+    return f"{seconds:.2g} s"

@@ -27,42 +27,55 @@ class Passes:
 
 def passes(config: Config, guided: bool = True) -> Passes:
     """A run's mean passes for each sample of a step. Evaluating a `guided` teacher takes two forward passes."""
-    plan, teacher_passes = config.plan(), 2 if guided else 1
-    updates: list[float] = []
-    passes_per_update = []
+    plan = config.plan()
+    teacher_passes = 2 if guided else 1
+    updates_by_phase: list[float] = []
+    passes_by_phase = []
     if plan.warm_start:
         regression = warm_start_plan(plan)
-        updates.append(plan.warm_start.updates)
-        passes_per_update.append(astuple(_passes_of(config, regression, regression.phases[0], teacher_passes)))
-    for phases, length in zip(plan.stages, config.stage_lengths, strict=True):
+        updates_by_phase.append(plan.warm_start.updates)
+        passes_by_phase.append(_passes_of(config, regression, regression.phases[0], teacher_passes))
+    for phases, stage_length in zip(plan.stages, config.stage_lengths, strict=True):
         for phase in phases:
-            updates.append(length / len(phases))
-            passes_per_update.append(astuple(_passes_of(config, plan, phase, teacher_passes)))
-    means = np.average(passes_per_update, axis=0, weights=updates)
+            updates_by_phase.append(stage_length / len(phases))
+            passes_by_phase.append(_passes_of(config, plan, phase, teacher_passes))
+    means = np.average([astuple(counts) for counts in passes_by_phase], axis=0, weights=updates_by_phase)
     return Passes(*means.tolist())
 
 
 def _passes_of(config: Config, plan: Plan, phase: Phase, teacher_passes: int) -> Passes:
     """The passes of one update in a phase of the run's plan or of its warm start. One evaluation of the teacher takes
     `teacher_passes`."""
-    forward, earlier_steps = 0.0, sum(earlier.steps for earlier in plan.before(phase))
+    forward = 0.0
+
+    # Each rollout first takes the steps of the earlier phases, unless it starts from the pool.
+    earlier_steps = sum(earlier.steps for earlier in plan.before(phase))
     if earlier_steps and has_pool(config, phase):
-        forward += earlier_steps * (config.pool_refresh is None)  # then each step adds a batch to the pool
+        if config.pool_refresh is None:  # each update adds a batch to the pool
+            forward += earlier_steps
         earlier_steps = 0
+
     if plan.has_fake:
-        fresh_rollouts = plan.fits - plan.reuses_sample(phase)
-        forward += plan.fits + fresh_rollouts * (earlier_steps + plan.rollout_steps(phase, of_fake=True))
+        # Each of the critic's `fits` updates runs the critic once, on a new rollout or on the student update's.
+        new_rollouts = plan.fits - 1 if plan.reuses_sample(phase) else plan.fits
+        forward += plan.fits + new_rollouts * (earlier_steps + plan.rollout_steps(phase, of_fake=True))
+        # The student's update takes a rollout, the teacher, and the critic.
         forward += earlier_steps + plan.rollout_steps(phase) + teacher_passes + 1
     else:
+        # Without a critic, each step runs the student once, and the teacher at several points.
         forward += earlier_steps + phase.steps * (1 + teacher_passes * plan.points)
+
     student_backward = phase.steps if phase.full_graph or phase.each_step else 1
-    return Passes(forward, student_backward, plan.fits if plan.has_fake else 0)
+    critic_backward = plan.fits if plan.has_fake else 0
+    return Passes(forward, student_backward, critic_backward)
 
 
 def first_pools(config: Config) -> int:
     """The forward passes that fill each later phase's pool before its first step."""
-    plan, total = config.plan(), 0
-    for (phase, *_), updates in zip(plan.stages, config.stage_lengths, strict=True):
+    plan = config.plan()
+    total = 0
+    for phases, updates in zip(plan.stages, config.stage_lengths, strict=True):
+        phase = phases[0]
         if updates and has_pool(config, phase):
             total += config.pool * sum(earlier.steps for earlier in plan.before(phase))
     return total

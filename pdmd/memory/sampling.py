@@ -36,7 +36,8 @@ def outlook(model: Any, samples: int, frames: int | None) -> str:
         return ""
     identity = model.identity
     calls = network_calls(identity["steps"], identity["guidance"], size.guided)
-    flops, device = samples * sample_flops(size, calls, frames), identity.get("device", "cpu")
+    flops = samples * sample_flops(size, calls, frames)
+    device = identity.get("device", "cpu")
     if flops < SHORT_RUN_FLOPS:
         return ""
     seconds = flops / speed(device, identity.get("dtype", "float32"))
@@ -46,11 +47,15 @@ def outlook(model: Any, samples: int, frames: int | None) -> str:
 
 
 def _size_of(model: Any) -> Size | None:
-    if source := getattr(getattr(model, "teacher", None), "source", None):
-        resized = getattr(model.teacher, "resized", {})
+    """Return the sizes of a model's networks at the settings that it samples with, or None if they are not known."""
+    # pdmd's own samplers run the networks of a teacher.
+    teacher = getattr(model, "teacher", None)
+    if source := getattr(teacher, "source", None):
+        resized = getattr(teacher, "resized", {})
         return read_size(source, warn, {**model.identity.get("settings", {}), **resized})
+
+    # Other models are sampled by their pipeline. Some run fine although their cost is unknown, so there is no warning.
     if source := getattr(model, "source", None):
         options = model.record.options("guidance", "height", "width")
-        # Some pipelines run fine, although their cost cannot be estimated.
         return read_size(source, lambda reason: None, {**model.record.overrides, **options})
     return None

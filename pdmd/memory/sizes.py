@@ -28,7 +28,7 @@ if TYPE_CHECKING:  # they load diffusers
     from pdmd.teachers.families.pipeline import PipelineTeacher
 
 #: The tokens of a prompt.
-PROMPT = 512
+PROMPT_TOKENS = 512
 #: An autoencoder's memory while it decodes, in bytes for each pixel of a frame and each channel of its widest layer.
 #: Measured on the simulated GPU.
 DECODER_BYTES = {"AutoencoderKLWan": 213, "AutoencoderKLQwenImage": 72}
@@ -97,70 +97,95 @@ def block_activations(dtype: str, hidden: float, feed_forward: float, blocks: fl
     return Activations(blocks * saved, saved, backward, forward)
 
 
-def size_in(blueprint: Blueprint, overrides: Mapping[str, Any] | None = None) -> Size:
+def size_by_formulas(blueprint: Blueprint, overrides: Mapping[str, Any] | None = None) -> Size:
     """The sizes of a teacher that is built from a blueprint, by its family's formulas. `overrides` are keys as in a
     pdmd.json. Raises KeyError if it has no family, or if the blueprint lacks a value."""
     from diffusers.configuration_utils import FrozenDict
 
     from pdmd.teachers.load_pipeline import FAMILIES, WITH_FORMULAS
 
+    # Build the networks without weights. The family reads its default settings from a stand-in for the pipeline.
     family, vae = FAMILIES[blueprint.pipeline], blueprint.vae
     with torch.device("meta"):
         net, autoencoder = build_part(blueprint.transformer), build_part(vae)
         encoder = build_encoder(blueprint)
     scheduler = SimpleNamespace(config=FrozenDict(blueprint.scheduler))
     defaults = family.defaults(SimpleNamespace(config=blueprint.options, transformer=net, scheduler=scheduler))
-    settings, config = replace(defaults, **overrides or {}), net.config
+    settings = replace(defaults, **overrides or {})
+
+    # The shapes of the transformer and of a sample.
+    config = net.config
     blocks = blocks_of(net) or [net]
-    layers = {name: m for name, m in net.named_modules() if isinstance(m, nn.Linear)}
-    adapted = {name: m for name, m in layers.items() if re.fullmatch(family.adapted_layers, name)}
     width = config.get("dim") or config.num_attention_heads * config.attention_head_dim
-    latent, prompt = family.latent(vae, settings), PROMPT * config[family.text_width]
-    decoding = math.prod(latent[-2:]) * (vae.get("scale_factor_spatial") or 8) ** 2 * decoder_bytes_per_pixel(vae)
-    level_per_token = family.first_frames and bool(blueprint.options.get("expand_timesteps"))
-    first_frame_channels = config.in_channels - config.out_channels if family.first_frames else 0
-    first_frame_latent = first_frame_channels * math.prod(latent[1:])
-    if level_per_token:  # the first frame replaces a frame of the latent
-        first_frame_latent = math.prod(latent) // latent[1]
-    tokens, feed_forward = math.prod(latent[1:]) // 4, getattr(config, "ffn_dim", 4 * width)
-    block_layers = WITH_FORMULAS.get(blueprint.pipeline, family).adapted_layers  # a user's family may adapt fewer
-    in_blocks = {name: m for name, m in layers.items() if re.fullmatch(block_layers, name)}
-    per_token = sum(m.weight.numel() for name, m in in_blocks.items() if not PROMPT_LAYERS.search(name))
+    feed_forward = getattr(config, "ffn_dim", 4 * width)
+    latent_shape = family.latent(vae, settings)
+    tokens = math.prod(latent_shape[1:]) // 4  # a token is a patch of 2 x 2
+    text_elements = PROMPT_TOKENS * config[family.text_width]
+    frame_pixels = math.prod(latent_shape[-2:]) * (vae.get("scale_factor_spatial") or 8) ** 2
+    decoding = frame_pixels * decoder_bytes_per_pixel(vae)
+
+    # The first frame of an image-to-video model.
+    first_frame_latent, first_frame_bytes, level_bytes = 0, 0.0, 0
+    if family.first_frames:
+        extra_channels = config.in_channels - config.out_channels
+        if blueprint.options.get("expand_timesteps"):
+            # The first frame replaces a frame of the latent, and each token has its own noise level.
+            first_frame_latent = math.prod(latent_shape) // latent_shape[1]
+            first_frame_bytes = ENCODER_SHARE_ONE_FRAME * decoding
+            level_bytes = LEVEL_BYTES * tokens * width
+        else:
+            first_frame_latent = extra_channels * math.prod(latent_shape[1:])
+            first_frame_bytes = ENCODER_SHARE * decoding
+
+    # The layers that a built-in family adapts are the blocks' linear layers. A user's family may adapt fewer.
+    adapted_layers = _linear_layers(net, family.adapted_layers)
+    block_layers = _linear_layers(net, WITH_FORMULAS.get(blueprint.pipeline, family).adapted_layers)
+    weights_per_token = sum(
+        layer.weight.numel() for name, layer in block_layers.items() if not PROMPT_LAYERS.search(name)
+    )
     return Size(
         bounds=() if blueprint.boundary is None else (blueprint.boundary,),
         parameters=count_parameters(net),
-        per_rank=sum(m.in_features + m.out_features for m in adapted.values()),
+        per_rank=sum(layer.in_features + layer.out_features for layer in adapted_layers.values()),
         block=max(map(count_parameters, blocks)),
         activations={
             dtype: block_activations(dtype, tokens * width, tokens * feed_forward, len(blocks)) for dtype in DTYPES
         },
         block_inputs=tokens * width * len(blocks),
-        level_bytes=LEVEL_BYTES * tokens * width if level_per_token else 0,
-        linear_flops=2.0 * per_token * tokens,
+        level_bytes=level_bytes,
+        linear_flops=2.0 * weights_per_token * tokens,
         attention_flops=4.0 * tokens**2 * width * len(blocks),
         tokens=tokens,
-        latent=math.prod(latent),
-        prompt=prompt + first_frame_latent,
+        latent=math.prod(latent_shape),
+        prompt=text_elements + first_frame_latent,
         first_frame_latent=first_frame_latent,
         encoder=count_parameters(encoder),
         autoencoder=count_parameters(autoencoder),
         decoding=decoding,
-        first_frame=(ENCODER_SHARE_ONE_FRAME if level_per_token else ENCODER_SHARE) * decoding
-        if family.first_frames
-        else 0.0,
+        first_frame=first_frame_bytes,
         pixels=settings.frames * settings.height * settings.width,
         domain=settings.domain,
         frames=settings.frames,
     )
 
 
+def _linear_layers(net: nn.Module, pattern: str) -> dict[str, nn.Linear]:
+    """Return the linear layers of a network whose whole names match a regular expression, by name."""
+    return {
+        name: layer
+        for name, layer in net.named_modules()
+        if isinstance(layer, nn.Linear) and re.fullmatch(pattern, name)
+    }
+
+
 def build_encoder(blueprint: Blueprint) -> nn.Module:
     """A pipeline's text encoder, in bfloat16. Raises UserError if its class is not a model of transformers."""
     config = dict(blueprint.text_encoder, attn_implementation=None)  # it may name a kernel on the hub
-    kind = model_class(config.pop("_class_name"))
-    if kind is None:
+    encoder_class = model_class(config.pop("_class_name"))
+    if encoder_class is None:
         raise UserError("its text encoder is not a model of transformers")
-    net: nn.Module = kind._from_config(kind.config_class(**config), **dtype_option("transformers", torch.bfloat16))
+    encoder_config = encoder_class.config_class(**config)
+    net: nn.Module = encoder_class._from_config(encoder_config, **dtype_option("transformers", torch.bfloat16))
     return net
 
 
@@ -190,11 +215,12 @@ def size_of(source: ModelSource, overrides: Mapping[str, Any] | None = None) -> 
         raise UserError(f"{source.name} takes no prompts and is small; pdmd train --dry-run says what it needs")
     from pdmd.teachers.load_pipeline import FAMILIES, WITH_FORMULAS, family_of
 
-    model, overrides = source.pipeline.unpacked(), overrides or {}
+    model = source.pipeline.unpacked()
+    overrides = overrides or {}
     family = family_of(model, overrides)
     with explained(f"cannot read the size of {source.name}"):
         if family in FAMILIES.values() and model.files.class_name in WITH_FORMULAS:
-            size = size_in(model.blueprint, {**model.settings, **overrides})
+            size = size_by_formulas(model.blueprint, {**model.settings, **overrides})
         else:
             size = _counted_or_guessed(model, family, overrides)
     size = replace(size, needs_download=model.needs_download)
@@ -214,7 +240,7 @@ def _counted_or_guessed(model: ModelSource, family: type[PipelineTeacher], overr
         if family not in FAMILIES.values():
             raise
         warn_once(f"{error}; so its estimate assumes 2 x 2 patches, and can be many times too low")
-    return size_in(model.blueprint, {**model.settings, **overrides})
+    return size_by_formulas(model.blueprint, {**model.settings, **overrides})
 
 
 def size_of_run(source: ModelSource, config: Config) -> Size:
@@ -238,15 +264,19 @@ def counted_size(teacher: PipelineTeacher, counts: Counts) -> Size:
     from pdmd.teachers.families.stock.teacher import StockTeacher
 
     net, settings, latent = teacher.experts[0], counts.settings, counts.latent
-    is_stock = isinstance(teacher, StockTeacher)
+    is_stock = isinstance(teacher, StockTeacher)  # it runs its pipeline's own loop
     takes_image = settings.image if is_stock else teacher.first_frames
-    hidden = counts.block_saved / block_activations("float32", 1, 4, 1).saved
+
+    # Find the usual transformer that would save as much. Its feed-forward size is four times its hidden size.
+    saved_per_hidden_element = block_activations("float32", hidden=1, feed_forward=4, blocks=1).saved
+    hidden = counts.block_saved / saved_per_hidden_element
     blocks = counts.saved / counts.block_saved
+
     adapted = [layer.weight for name, layer in net.named_modules() if re.fullmatch(teacher.adapted_layers, name)]
     return Size(
         bounds=tuple(teacher.bounds),
         parameters=count_parameters(net),
-        per_rank=sum(len(weight) + weight[0].numel() for weight in adapted),
+        per_rank=sum(len(weight) + weight[0].numel() for weight in adapted),  # outputs + inputs
         block=max(map(count_parameters, blocks_of(net) or [net])),
         activations={dtype: block_activations(dtype, hidden, 4 * hidden, blocks) for dtype in DTYPES},
         block_inputs=counts.between_blocks,
@@ -254,7 +284,7 @@ def counted_size(teacher: PipelineTeacher, counts: Counts) -> Size:
         attention_flops=counts.attention_flops,
         latent=latent,
         prompt=counts.prompt,
-        first_frame_latent=counts.prompt if takes_image else 0,  # any of its tensors may be the image's
+        first_frame_latent=counts.prompt if takes_image else 0,  # any tensor of the encoded prompt may be the image's
         encoder=sum(count_parameters(getattr(teacher.pipeline, part)) for part in teacher.encoders),
         autoencoder=count_parameters(teacher.pipeline.vae),
         decoding=counts.decoding,

@@ -32,27 +32,35 @@ def requirements(source: ModelSource, config: Config) -> dict[str, Any]:
     """Time, memory and disk of a run on its device. Downloads no weights. Raises UserError if the teacher's
     configuration cannot be read, or if it cannot have this student."""
     teacher = ddpm.blank(source, replace(config.compute, compile=False))
-    plan, counts = config.plan(), passes(config, guided=False)
+    plan, per_sample = config.plan(), passes(config, guided=False)
     teacher.check_student(plan.grid, lora="lora" in (config.student, config.fake))
-    _, height, width = shape = teacher.shape(1)
+
+    # Make a small batch to measure with.
+    shape = teacher.shape(1)
+    _, height, width = shape
     rows = max(1, min(config.rows_at_once(1), TIMED_PIXELS // (height * width)))
-    x, t = torch.zeros(rows, *shape, device=teacher.device), torch.full((rows,), 0.5, device=teacher.device)
+    x = torch.zeros(rows, *shape, device=teacher.device)
+    t = torch.full((rows,), 0.5, device=teacher.device)
     net = teacher.network()
 
-    def train() -> Tensor:
+    def forward_and_backward() -> Tensor:
         teacher.velocity(net, x, t, None).mean().backward()
         gradient = next(net.parameters()).grad
         assert gradient is not None
         return gradient
 
-    forward = _seconds(lambda: teacher.guided(x, t, None)) / rows
-    backward = _seconds(train) / rows - forward
-    step = config.batch * (counts.forward * forward + (counts.student_backward + counts.critic_backward) * backward)
-    validations = sum(config.stage_lengths) // config.probe_every + 1 if config.probe_every else 0
-    validation_passes = PROMPTS * SEEDS * (teacher.steps + validations * config.steps) if validations else 0
+    # Time the passes of one image, and scale them up to the run.
+    forward_seconds = _seconds(lambda: teacher.guided(x, t, None)) / rows
+    backward_seconds = _seconds(forward_and_backward) / rows - forward_seconds
+    backward_passes = per_sample.student_backward + per_sample.critic_backward
+    step_seconds = config.batch * (per_sample.forward * forward_seconds + backward_passes * backward_seconds)
+    passes_outside_steps = _validation_passes(config, teacher.steps) + first_pools(config)
 
-    parameters, saved = count_parameters(net), _activations(net, lambda: teacher.velocity(net, x, t, None)) / rows
-    size = Size(parameters, parameters, math.prod(shape), {config.compute.dtype: Activations(saved, saved, saved, 0)})
+    # Measure the activations of one image. The whole network counts as a single block.
+    parameters = count_parameters(net)
+    saved = _saved_activation_bytes(net, lambda: teacher.velocity(net, x, t, None)) / rows
+    activations = Activations(saved=saved, block_saved=saved, block_backward=saved, block_forward=0)
+    size = Size(parameters, block=parameters, latent=math.prod(shape), activations={config.compute.dtype: activations})
     checkpoint, _ = estimate.on_disk(size, config)  # it is assembled in memory, beside the float32 teacher
     memory = estimate.needs(size, config)[config.device] + checkpoint + 4 * parameters
     return {
@@ -60,11 +68,19 @@ def requirements(source: ModelSource, config: Config) -> dict[str, Any]:
         "device": config.device,
         "dtype": config.dtype,
         "network_calls": network_calls(config),
-        "step_seconds": step,
-        "seconds": config.generator_steps * step + (validation_passes + first_pools(config)) * forward,
+        "step_seconds": step_seconds,
+        "seconds": config.generator_steps * step_seconds + passes_outside_steps * forward_seconds,
         "memory_bytes": LIBRARIES + memory,
         "disk_bytes": disk_needs(size, config),
     }
+
+
+def _validation_passes(config: Config, teacher_steps: int) -> int:
+    """Return the forward passes of a run's validation, which samples the teacher once and the student every time."""
+    if not config.probe_every:
+        return 0
+    validations = sum(config.stage_lengths) // config.probe_every + 1
+    return PROMPTS * SEEDS * (teacher_steps + validations * config.steps)
 
 
 def _seconds(run: Callable[[], Tensor]) -> float:
@@ -75,31 +91,30 @@ def _seconds(run: Callable[[], Tensor]) -> float:
     return time.perf_counter() - start
 
 
-def _activations(net: nn.Module, run: Callable[[], Tensor]) -> int:
+def _saved_activation_bytes(net: nn.Module, run: Callable[[], Tensor]) -> int:
     """The bytes that a forward pass keeps for its backward pass, apart from the network's parameters."""
-    sizes = {}
+    bytes_by_address = {}
 
     def record(tensor: Tensor) -> Tensor:
-        sizes[tensor.untyped_storage().data_ptr()] = tensor.untyped_storage().nbytes()
+        bytes_by_address[tensor.untyped_storage().data_ptr()] = tensor.untyped_storage().nbytes()
         return tensor
 
     with saved_tensors_hooks(record, lambda tensor: tensor):
         run()
     for parameter in net.parameters():
-        sizes.pop(parameter.untyped_storage().data_ptr(), None)
-    return sum(sizes.values())
+        bytes_by_address.pop(parameter.untyped_storage().data_ptr(), None)
+    return sum(bytes_by_address.values())
 
 
 def dry_run(config: Config, needs: dict[str, Any]) -> str:
     """What `pdmd train --dry-run` prints. `needs` has the run's network calls, seconds and bytes."""
     where = f"{torch.get_num_threads()} CPU threads" if config.device == "cpu" else config.device
-    shares = updates_in_words(config)
-    return "\n".join(
-        [
-            f"trains: a {config.method} student, in {config.generator_steps:,} updates of {config.batch} samples",
-            *([f"        {shares}"] if shares else []),
-            f"costs:  {needs['network_calls']:,} NFE",
-            f"takes:  about {duration(needs['seconds'])} on {where} in {config.dtype}, timed just now",
-            f"needs:  about {needs['memory_bytes'] / GB:.1f} GB of memory, {needs['disk_bytes'] / GB:.1f} GB of disk",
-        ]
-    )
+    lines = [f"trains: a {config.method} student, in {config.generator_steps:,} updates of {config.batch} samples"]
+    if updates_by_stage := updates_in_words(config):
+        lines.append(f"        {updates_by_stage}")
+    lines += [
+        f"costs:  {needs['network_calls']:,} NFE",
+        f"takes:  about {duration(needs['seconds'])} on {where} in {config.dtype}, timed just now",
+        f"needs:  about {needs['memory_bytes'] / GB:.1f} GB of memory, {needs['disk_bytes'] / GB:.1f} GB of disk",
+    ]
+    return "\n".join(lines)

@@ -59,7 +59,7 @@ def test_a_defect_does_not_look_like_a_failed_gate(cli, capfd, monkeypatch) -> N
 
 
 def test_a_check_that_could_not_run_says_so(cli, capfd, monkeypatch) -> None:
-    monkeypatch.setattr(sizes, "size_in", raising(KeyError("z_dim")))
+    monkeypatch.setattr(sizes, "size_by_formulas", raising(KeyError("z_dim")))
     monkeypatch.setattr("pdmd.train.preparation.prepare", raising(SystemExit(0)))
     assert cli("train") == 0
     assert f"warning: {wording.SIZE_NOT_CHECKED}" in capfd.readouterr().err

@@ -65,7 +65,7 @@ def constants(model: Published) -> list[str]:
 @cache
 def taken(name: str) -> dict[str, float]:
     """GB of one GPU by moment, for `phased`, which needs more than `trajectory`."""
-    moments = estimate.memory_by_stage(find_size(name), make_config("phased", name, overrides=["device=cuda"]))
+    moments = estimate.memory_by_activity(find_size(name), make_config("phased", name, overrides=["device=cuda"]))
     return {moment: size / estimate.GB for moment, size in moments.items()}
 
 

@@ -31,7 +31,7 @@ def test_a_real_model_takes_as_much_with_a_family_as_without(family, settings, t
 
     assert 0 < size.per_rank < stock.per_rank
     stock = replace(stock, per_rank=size.per_rank)
-    for figure in estimate.step_flops, estimate.memory_by_stage, estimate.embedding_bytes:
+    for figure in estimate.step_flops, estimate.memory_by_activity, estimate.embedding_bytes:
         assert figure(size, config) == pytest.approx(figure(stock, config), rel=0.01)
 
 

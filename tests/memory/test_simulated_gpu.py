@@ -66,7 +66,7 @@ def test_a_family_trains(tiny, family, kind, processes):
 def test_of_two_experts_one_is_on_the_gpu(tiny):
     """Its weights take two bytes each."""
     folder = str(tiny("wan2.2"))
-    size = sizes.size_in(with_blocks(find_planned(folder).blueprint, 1), find_planned(folder).settings)
+    size = sizes.size_by_formulas(with_blocks(find_planned(folder).blueprint, 1), find_planned(folder).settings)
     for piece in one_block(folder, *KINDS["adapters"]):
         assert piece.memory[estimate.FROZEN] < 3 * size.parameters
 
@@ -91,7 +91,7 @@ def test_the_estimate_is_what_a_step_takes(teacher, processes, settings):
     """Two blocks of a published network, in the second phase with its pool."""
     settings = (*SETTINGS, "batch=4", "accumulate=4", "fits=1", "pool_refresh=0", "device=cuda", *settings)
     config, blueprint = make_config("phased", teacher, None, settings), with_blocks(PUBLISHED[teacher].blueprint, 2)
-    size = sizes.size_in(blueprint)
+    size = sizes.size_by_formulas(blueprint)
     with fake_processes(processes):
         fit, update, forward = measure(teacher, blueprint, config)
     taken = max(piece.peak for piece in (fit, update, forward))
@@ -105,7 +105,7 @@ def test_what_a_block_keeps_without_checkpointing_is_as_computed():
     config, taken = make_config("phased", "wan2.1-1.3b", None, settings), []
     for blocks in (1, 2):
         blueprint = with_blocks(PUBLISHED["wan2.1-1.3b"].blueprint, blocks)
-        expected = estimate.total(sizes.size_in(blueprint), config)
+        expected = estimate.total(sizes.size_by_formulas(blueprint), config)
         taken.append((expected, max(piece.peak for piece in measure("wan2.1-1.3b", blueprint, config))))
     expected, measured = (two - one for one, two in zip(*taken, strict=True))
     if is_before("torch", "2.11") and torch.backends.cuda.is_built():  # that build keeps 12 % less than estimated

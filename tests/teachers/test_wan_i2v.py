@@ -66,7 +66,7 @@ def test_clips_continue_from_their_own_first_frame(folder):
     assert latent.shape[1:] == teacher.shape(5)
     size = sizes.find_size(str(folder))
     assert size is not None
-    assert size.prompt == sizes.PROMPT * 16 + picked.given[0].numel()
+    assert size.prompt == sizes.PROMPT_TOKENS * 16 + picked.given[0].numel()
 
 
 def test_a_prompt_can_carry_its_first_frame(folder):
