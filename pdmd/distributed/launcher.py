@@ -24,12 +24,17 @@ POLL_SECONDS = 0.1
 
 def launch(arguments: Sequence[str], count: int) -> int:
     """Run `pdmd ARGUMENTS` in `count` processes with torchrun's environment variables, and return the exit code."""
-    shared = {"WORLD_SIZE": count, "LOCAL_WORLD_SIZE": count, "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": _free_port()}
-    threads = {"OMP_NUM_THREADS": str(max(1, _usable_cores() // count))}
+    job_variables = {
+        "WORLD_SIZE": str(count),
+        "LOCAL_WORLD_SIZE": str(count),
+        "MASTER_ADDR": "127.0.0.1",
+        "MASTER_PORT": str(_free_port()),
+    }
+    default_threads = {"OMP_NUM_THREADS": str(max(1, _usable_cores() // count))}
     workers: list[subprocess.Popen[bytes]] = []
     interrupted = False
 
-    def pass_on(signal_number: int, frame: FrameType | None) -> None:
+    def stop_workers(signal_number: int, frame: FrameType | None) -> None:
         nonlocal interrupted
         interrupted = True
         for worker in workers:
@@ -38,15 +43,25 @@ def launch(arguments: Sequence[str], count: int) -> int:
     for name in "SIGINT", "SIGTERM", "SIGHUP":
         number = getattr(signal, name, None)  # Windows has no SIGHUP
         if number and signal.getsignal(number) != signal.SIG_IGN:  # under nohup the run should continue
-            signal.signal(number, pass_on)
+            signal.signal(number, stop_workers)
+
     for rank in range(count):
-        ranks = {name: str(value) for name, value in (shared | {"RANK": rank, "LOCAL_RANK": rank}).items()}
-        workers.append(subprocess.Popen([sys.executable, "-m", "pdmd", *arguments], env=threads | os.environ | ranks))
+        environment = default_threads | os.environ | job_variables | {"RANK": str(rank), "LOCAL_RANK": str(rank)}
+        workers.append(subprocess.Popen([sys.executable, "-m", "pdmd", *arguments], env=environment))
     codes = _wait(workers)
-    if interrupted and any(codes):
+    return _exit_code(codes, interrupted)
+
+
+def _exit_code(codes: Sequence[int], interrupted: bool) -> int:
+    """Return the launcher's exit code, given those of its workers and whether it has received a signal."""
+    if not any(codes):
+        return 0
+    if interrupted:
         return INTERRUPTED
-    reported = [code for code in codes if code > 0]  # a process that was killed has a negative code
-    return reported[0] if reported else 2 * any(codes)
+    for code in codes:
+        if code > 0:
+            return code
+    return 2  # every worker that failed was killed, and so has a negative code
 
 
 def _usable_cores() -> int:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import io
+import math
 import os
 import secrets
 import sys
@@ -79,16 +80,22 @@ def attempt_store(store: dist.Store, own_rank: int, count: int) -> dist.Store:
     torchrun keeps its store when it restarts a job, so the store has the addresses of dead processes. Its count of
     restarts can differ between machines. So each rank draws a new ticket, which only the living rank 0 can answer.
     """
-    if own_rank > 0:
-        ticket = store.add("pdmd/tickets", 1)
-        attempt = dist.PrefixStore(store.get(f"pdmd/answers/{ticket}").decode(), store)
-        attempt.add("arrived", 1)
-        return attempt
+    if own_rank == 0:
+        return _start_attempt(store, count)
+    ticket = store.add("pdmd/tickets", 1)
+    prefix = store.get(f"pdmd/answers/{ticket}").decode()  # waits for rank 0's answer
+    attempt = dist.PrefixStore(prefix, store)
+    attempt.add("arrived", 1)
+    return attempt
 
+
+def _start_attempt(store: dist.Store, count: int) -> dist.Store:
+    """On rank 0: choose a new prefix, and answer every ticket with it until all other ranks have arrived."""
     prefix = f"pdmd/attempt/{store.add('pdmd/attempts', 1)}"
-    attempt, answered = dist.PrefixStore(prefix, store), 0
+    attempt = dist.PrefixStore(prefix, store)
+    answered = 0
     deadline = time.monotonic() + RENDEZVOUS_TIMEOUT.total_seconds()
-    while attempt.add("arrived", 0) < count - 1:
+    while attempt.add("arrived", 0) < count - 1:  # adding 0 reads a counter
         if time.monotonic() > deadline:
             raise TimeoutError("not all of them have started")
         while answered < store.add("pdmd/tickets", 0):
@@ -104,9 +111,11 @@ def own_gpu(count: int) -> int:
     index = int(os.environ.get("LOCAL_RANK") or os.environ.get("RANK") or 0)
     if "LOCAL_RANK" not in os.environ:  # RANK counts across all machines
         index %= count
-    if index >= count > 1:
+    if count <= 1:  # a cluster may show each rank only its own GPU
+        return 0
+    if index >= count:
         raise UserError(f"this machine has {count} GPUs; start as many processes: --nproc-per-node {count}")
-    return index if count > 1 else 0
+    return index
 
 
 def check_own_device(device: str) -> None:
@@ -138,7 +147,7 @@ def joined() -> Iterator[None]:
         return
     store = meet()
     try:
-        with contextlib.redirect_stdout(io.StringIO()) if rank() else contextlib.nullcontext():
+        with contextlib.nullcontext() if rank() == 0 else contextlib.redirect_stdout(io.StringIO()):
             yield
     except UserError:
         if _reports_error(store):
@@ -325,11 +334,13 @@ class RowSplit:
         If n is not a multiple of the number of groups, the last row is repeated as padding. `progress` is called with
         this rank's finished and total rows, before each micro-batch and at the end.
         """
-        n, per_group = len(x), -(-len(x) // self.groups)
+        n = len(x)
+        per_group = math.ceil(n / self.groups)
         if world_size() > 1:
             rows = (self.group * per_group + torch.arange(per_group)).clamp(max=n - 1)
             x, cond = x[rows], cond[rows]
-        micro_batch, outputs = self.at_once or per_group, []
+        micro_batch = self.at_once or per_group
+        outputs = []
         for i in range(0, per_group, micro_batch):
             progress(i, per_group)
             self.before_part()

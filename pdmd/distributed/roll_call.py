@@ -22,10 +22,11 @@ def roll_call() -> Iterator[str]:
     process group inside the block, which keeps rank 0's store open for the others."""
     try:
         rank, count = int(os.environ["RANK"]), int(os.environ["WORLD_SIZE"])
+        torchrun_hosts_store = os.environ.get("TORCHELASTIC_USE_AGENT_STORE") == "True"
         store = dist.TCPStore(
             os.environ["MASTER_ADDR"],
             int(os.environ["MASTER_PORT"]),
-            is_master=rank == 0 and os.environ.get("TORCHELASTIC_USE_AGENT_STORE") != "True",
+            is_master=rank == 0 and not torchrun_hosts_store,
             timeout=timedelta(seconds=WAIT_SECONDS),
             wait_for_workers=False,
             multi_tenant=True,
@@ -39,10 +40,15 @@ def roll_call() -> Iterator[str]:
 
 def all_present(store: dist.Store, rank: int, count: int) -> bool:
     """Whether all `count` ranks call this in time. The first to stop waiting decides, also for ranks that come late."""
-    number = store.add(f"pdmd/roll_calls_of/{rank}", 1)  # torchrun's store outlives a command
+    # torchrun's store outlives a command, so each roll call has its own number and its own keys.
+    number = store.add(f"pdmd/roll_calls_of/{rank}", 1)
     keys = [f"pdmd/roll_call/{number}/{other}" for other in range(count)]
     store.set(keys[rank], "present")
+
     deadline = time.monotonic() + WAIT_SECONDS
     while not store.check(keys) and time.monotonic() < deadline:
         time.sleep(POLL_SECONDS)
-    return store.compare_set(f"pdmd/roll_call/{number}", "", "all" if store.check(keys) else "some") == b"all"
+
+    # `compare_set` stores this rank's answer only if no answer is there yet, and returns the answer that is stored.
+    answer = "all" if store.check(keys) else "some"
+    return store.compare_set(f"pdmd/roll_call/{number}", "", answer) == b"all"

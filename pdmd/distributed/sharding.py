@@ -80,15 +80,20 @@ def _enable_context_parallelism(net: Any, device: torch.device, context: int) ->
     for name in ("models.modeling_utils", "hooks.context_parallel"):  # they warn that this is experimental
         logging.getLogger(f"diffusers.{name}").setLevel(logging.ERROR)
 
-    def resolved(config: Any) -> Any:  # diffusers' own method finds no device without a GPU
+    def accept_config(config: Any) -> Any:
+        """Replace diffusers' method of completing the config, which finds no device without a GPU."""
         net._parallel_config = config
         return config
 
     keep_dtype(net)
-    net._resolve_parallel_config = resolved
+    net._resolve_parallel_config = accept_config
     net.enable_parallelism(config=config)
     group = mesh["ulysses"].get_group()
-    net.register_forward_pre_hook(lambda module, args: (_SumGradients.apply(args[0], group), *args[1:]))
+
+    def sum_gradients_of_input(module: nn.Module, args: tuple[Any, ...]) -> tuple[Any, ...]:
+        return (_SumGradients.apply(args[0], group), *args[1:])
+
+    net.register_forward_pre_hook(sum_gradients_of_input)
 
 
 def is_sharded(net: nn.Module) -> bool:
@@ -103,8 +108,11 @@ def blocks_of(net: nn.Module) -> list[nn.Module]:
     """The blocks of a transformer. If diffusers does not name them, they are its largest list of modules."""
     if names := getattr(net, "_repeated_blocks", None):
         return [module for module in net.modules() if type(module).__name__ in names]
-    lists = (module for module in net.modules() if isinstance(module, nn.ModuleList))
-    return list(max(lists, key=lambda blocks: sum(p.numel() for p in blocks.parameters()), default=[]))
+    module_lists = [module for module in net.modules() if isinstance(module, nn.ModuleList)]
+    if not module_lists:
+        return []
+    largest = max(module_lists, key=lambda blocks: sum(p.numel() for p in blocks.parameters()))
+    return list(largest)
 
 
 def shard(net: nn.Module, device: torch.device, context: int = 1) -> nn.Module:
@@ -120,8 +128,9 @@ def shard(net: nn.Module, device: torch.device, context: int = 1) -> nn.Module:
     warnings.filterwarnings("ignore", message=".*all_gather_tensor. is deprecated")
     if context > 1 and hasattr(net, "enable_parallelism"):  # an adapter uses its base's context parallelism
         _enable_context_parallelism(net, device, context)
-    for block in [] if getattr(net, "shards_as_one", False) else blocks_of(net):
-        fully_shard(block, mesh=_mesh(device.type))
+    if not getattr(net, "shards_as_one", False):
+        for block in blocks_of(net):
+            fully_shard(block, mesh=_mesh(device.type))
     with explained("the network cannot be sharded over several processes"):  # a user's may have scalar parameters
         fully_shard(net, mesh=_mesh(device.type), reshard_after_forward=True)
     return net
@@ -137,7 +146,8 @@ def sharded_copy(net: Any, device: torch.device) -> nn.Module:
     parallel = getattr(net, "_parallel_config", None)
     context = parallel.context_parallel_config.ulysses_degree if parallel else 1
     shard(copy, device, context).to_empty(device=device)
-    weights = {k.replace(".base_layer.", "."): p for k, p in net.named_parameters() if ".lora_" not in k}
+    # PEFT wraps each adapted layer, and keeps the original as its `base_layer`.
+    weights = {name.replace(".base_layer.", "."): p for name, p in net.named_parameters() if ".lora_" not in name}
     with torch.no_grad():
         for name, p in copy.named_parameters():
             p.copy_(weights[name])
