@@ -42,8 +42,8 @@ def find_measured(source: ModelSource, path: Path, measured: Sequence[Mapping[st
     Raises UserError if it measured only other models."""
     files = source.downloaded().files
     for index, identity in enumerate(measured):
-        stated = identity.get("sha256")
-        if not stated or files.has_sha256(stated):
+        sha256 = identity.get("sha256")
+        if not sha256 or files.has_sha256(sha256):
             return index
     raise UserError(
         f"--result {path}: it measured another model, {measured[0].get('name')}, not the student in {source.name}"
@@ -70,19 +70,14 @@ def export(
     source = find_trained(model, compute.device, find_model) if isinstance(model, str) else model
     check(source.name, to, form)
     if form == "onnx":
-        from pdmd.export import onnx_graphs
-        from pdmd.sample import Sampler, load_source
+        _export_onnx(source, to, compute)
+    else:
+        _export_weights(source, to, form, tables, compute)
+    return to
 
-        if source.kind == PIPELINE and not source.student:
-            if source.options.get("scheduler", EULER) != EULER:
-                raise UserError(f"ONNX graphs take Euler steps; remove the scheduler from {source.name}/pdmd.json")
-            source = source.with_options(scheduler=EULER)
-        sampler = load_source(source, replace(compute, dtype="float32"))
-        assert isinstance(sampler, Sampler)
-        with whole_folder(to) as folder:
-            onnx_graphs.write(sampler, folder)
-            write_sums(folder)
-        return to
+
+def _export_weights(source: ModelSource, to: Path, form: str, tables: Sequence[str], compute: Compute) -> None:
+    """Write a student as a diffusers pipeline or as LoRA files, with `tables` in its model card and with checksums."""
     if not source.student:
         raise UserError(f"{source.name} is a teacher; export takes a run, a checkpoint or a student's folder")
     if source.kind not in EXPORTS:
@@ -98,10 +93,26 @@ def export(
             write_sums(folder, CARD)
     except OSError as error:
         raise UserError(f"cannot write {to}: {error.strerror or error}") from error
-    return to
 
 
-def _of_unet(source: ModelSource, form: str, compute: Compute) -> Export:
+def _export_onnx(source: ModelSource, to: Path, compute: Compute) -> None:
+    """Load a student or a teacher in float32, and write it as ONNX graphs with checksums."""
+    from pdmd.export import onnx_graphs
+    from pdmd.sample import Sampler, load_source
+
+    is_teacher_pipeline = source.kind == PIPELINE and not source.student
+    if is_teacher_pipeline:
+        if source.options.get("scheduler", EULER) != EULER:
+            raise UserError(f"ONNX graphs take Euler steps; remove the scheduler from {source.name}/pdmd.json")
+        source = source.with_options(scheduler=EULER)
+    sampler = load_source(source, replace(compute, dtype="float32"))
+    assert isinstance(sampler, Sampler)
+    with whole_folder(to) as folder:
+        onnx_graphs.write(sampler, folder)
+        write_sums(folder)
+
+
+def _prepare_unet(source: ModelSource, form: str, compute: Compute) -> Export:
     if form == "lora" or compute.dtype != "float32":
         raise UserError(
             f"{source.name} is a U-Net, which is exported whole and in float32: leave out --format and --dtype"
@@ -111,7 +122,7 @@ def _of_unet(source: ModelSource, form: str, compute: Compute) -> Export:
     return as_copy(source.downloaded())
 
 
-def _of_pipeline(source: ModelSource, form: str, compute: Compute) -> Export:
+def _prepare_pipeline(source: ModelSource, form: str, compute: Compute) -> Export:
     if form == "lora" and not (source.student and source.student.lora):
         raise UserError(
             f"{source.name} is fully fine-tuned and has no LoRA: use --format diffusers, or train with --student lora"
@@ -124,12 +135,12 @@ def _of_pipeline(source: ModelSource, form: str, compute: Compute) -> Export:
 
 
 #: What prepares the export of each kind of student.
-EXPORTS = {UNCONDITIONAL: _of_unet, PIPELINE: _of_pipeline}
+EXPORTS = {UNCONDITIONAL: _prepare_unet, PIPELINE: _prepare_pipeline}
 
 
 def _check_needs(job: Export, to: Path) -> None:
     """Log the memory and disk space that a large export needs. Raises UserError if the disk is too small."""
-    memory, disk, free = (x / GB for x in (job.memory, job.disk, disk_room(to)))
+    memory, disk, free = job.memory / GB, job.disk / GB, disk_room(to) / GB
     if disk > free:
         raise UserError(f"{to} needs {disk:.3g} GB on the disk, where {free:.3g} GB are free; make room")
     if disk > 1:  # smaller exports take seconds

@@ -23,24 +23,28 @@ def as_lora(source: ModelSource) -> Export:
     student = source.student
     assert student
     assert student.lora
-    teacher, on = base_of(source, whole=source.moved_teacher is not None), student.lora.on
+    teacher = base_of(source, download_weights=source.moved_teacher is not None)
+    base_indices = student.lora.on  # for each file, the transformer of the base that it changes
     files = [source.folder / file for file in student.lora.files]
     changes = [read_change(file, teacher.experts[0].state_dict()) for file in files]
+
+    # What other programs can load depends on the changes that are not the transformer's low-rank factors.
     teacher.merged = [FineTune({}, {}) for _ in teacher.experts]
-    for base, change in zip(on, changes, strict=True):
-        teacher.merged[base] = replace(change, factors={})
-    if obstacle := obstacle_in_diffusers(teacher, student, on):
+    for index, change in zip(base_indices, changes, strict=True):
+        teacher.merged[index] = replace(change, factors={})
+    if obstacle := obstacle_in_diffusers(teacher, student, base_indices):
         warn(f"diffusers cannot use these files, because {obstacle}; --format diffusers merges them into the base")
-    if teacher.in_lightx2v and not one_expert_each(teacher, on):
+    if teacher.in_lightx2v and not one_expert_each(teacher, base_indices):
         warn(f"{NO_LIGHTX2V}; the model card names the programs that can")
-    size = sum(file.stat().st_size for file in files)
-    has_dense = any(change.others for change in changes)  # ComfyUI needs the factors folded into these
 
     def write(to: Path) -> None:
-        save_lora(teacher, changes, on, student, to)
+        save_lora(teacher, changes, base_indices, student, to)
         _write_for_peft(to)
 
-    return Export(write, (2 + has_dense) * size, COPIES * size)
+    file_bytes = sum(file.stat().st_size for file in files)
+    has_dense_differences = any(change.others for change in changes)
+    copies_in_memory = 3 if has_dense_differences else 2  # ComfyUI needs the factors folded into those differences
+    return Export(write, memory=copies_in_memory * file_bytes, disk=COPIES * file_bytes)
 
 
 def _write_for_peft(folder: Path) -> None:
@@ -49,7 +53,9 @@ def _write_for_peft(folder: Path) -> None:
     from safetensors.torch import load_file, save_file
 
     student = read_student(folder)
-    for name in student.lora.files if student.lora else ():
+    if not student.lora:
+        return
+    for name in student.lora.files:
         stored = load_file(folder / name)
         if any(".lora_" not in key or key.startswith("text_encoder") for key in stored):
             continue  # PEFT cannot store dense differences, or the changes of a second network
@@ -57,6 +63,7 @@ def _write_for_peft(folder: Path) -> None:
         to = folder / f"{Path(name).stem}_peft"
         to.mkdir()
         save_file({f"base_model.model.{key}": x for key, x in tensors.items()}, to / "adapter_model.safetensors")
-        rank = len(next(x for key, x in tensors.items() if ".lora_A." in key))
+        first_factor_a = next(x for key, x in tensors.items() if ".lora_A." in key)
+        rank = len(first_factor_a)
         layers = sorted({key.partition(".lora_")[0] for key in tensors})
         LoraConfig(r=rank, lora_alpha=rank, target_modules=layers).save_pretrained(str(to))

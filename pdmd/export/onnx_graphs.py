@@ -69,9 +69,15 @@ def write_experts(model: Sampler, folder: Path) -> None:
     if type(teacher) is not Wan:
         raise UserError(f"{model.name}: only a text-to-video Wan can become ONNX graphs")
     if isinstance(model, Student):
-        nets, grid, expert_of_step, guidance = model.experts, model.grid, model.expert_of_step, 1.0
+        nets = model.experts
+        guidance = 1.0
+        grid = model.grid
+        expert_of_step = model.expert_of_step
     elif isinstance(model, Guided) and (len(teacher.experts) == 1 or model.resolved.copies_denoiser):
-        nets, grid, guidance = teacher.experts, [*model.noise_levels, 0.0], teacher.weights[0]
+        # A teacher with one denoiser, or with copies of one. model.json has room for only one guidance weight.
+        nets = teacher.experts
+        guidance = teacher.weights[0]
+        grid = [*model.noise_levels, 0.0]
         expert_of_step = [expert_at(t, teacher.bounds) for t in model.noise_levels]
     else:
         raise UserError(f"{model.name} has several networks with separate guidance weights: export a student of it")

@@ -17,7 +17,7 @@ from safetensors.torch import save_file
 from torch import Tensor
 
 from pdmd.errors import UserError, first_line, out_of_memory
-from pdmd.export.stored import ERRORS, Export, base_of, read_change, without_weights
+from pdmd.export.stored import READ_ERRORS, Export, base_of, read_change, without_weights
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.interface import Compute
 from pdmd.teachers.load_empty import empty_network
@@ -40,25 +40,31 @@ def as_pipeline(source: ModelSource, compute: Compute) -> Export:
     which adapters are merged. Raises UserError if the student's base is gone or has changed."""
     student = source.student
     assert student
+
+    # This teacher has no weights. It describes the pipeline into which the student's experts go.
     teacher = base_of(source) if student.lora else without_weights(source)
     teacher.restore_from_student(student, source.folder)
-    folder, parts = teacher.pipeline_files.path, [teacher.experts[0]] * student.expert_count
+    pipeline_folder = teacher.pipeline_files.path
+    empty_experts = [teacher.experts[0]] * student.expert_count
     experts = [_find_expert(source, k, teacher) for k in range(student.expert_count)]
-    for file in experts[0].loras:
+    for file in experts[0].loras:  # a LoRA may change the text encoders too
         teacher.change_encoders(read_change(file, teacher.experts[0].state_dict()).encoders)
-    memory, written = zip(*(expert.sizes(compute.dtype) for expert in experts), strict=True)
-    other_bytes = sum(_folder_bytes(folder / part) for part in ("vae", *teacher.encoders))
 
-    if student.lora:
+    expert_sizes = [expert.sizes(compute.dtype) for expert in experts]
+    memory = max(in_memory for in_memory, _ in expert_sizes)
+    expert_bytes = sum(on_disk for _, on_disk in expert_sizes)
+    other_bytes = sum(_folder_bytes(pipeline_folder / part) for part in ("vae", *teacher.encoders))
+
+    if student.lora:  # record in student.json that the new weights have a LoRA merged in
         student = replace(student, teacher=student.teacher | {MERGED: True})
 
     def save_expert(k: int, to: Path) -> None:
         experts[k].save(compute, to)
 
     def write(to: Path) -> None:
-        save_pipeline(teacher, parts, student, to, save_expert, getattr(torch, compute.dtype))
+        save_pipeline(teacher, empty_experts, student, to, save_expert, getattr(torch, compute.dtype))
 
-    return Export(write, max(memory), sum(written) + other_bytes)
+    return Export(write, memory, disk=expert_bytes + other_bytes)
 
 
 def _folder_bytes(folder: Path) -> int:
@@ -68,7 +74,8 @@ def _folder_bytes(folder: Path) -> int:
 def as_copy(source: ModelSource) -> Export:
     """Prepare the export of an unconditional U-Net's student. Its folder is a stock pipeline already, and is copied."""
     folder = source.folder
-    files = [folder / "model_index.json", folder / STUDENT_FILE, *folder.glob(CARD), *folder.glob("[!.]*/[!.]*")]
+    files_of_parts = folder.glob("[!.]*/[!.]*")  # whatever is in a subfolder, unless it is hidden
+    files = [folder / "model_index.json", folder / STUDENT_FILE, *folder.glob(CARD), *files_of_parts]
 
     def write(to: Path) -> None:
         for file in files:
@@ -96,7 +103,7 @@ class Expert:
         """
         weights = in_dtype(empty_network(self.folder), getattr(torch, dtype)).state_dict()
         shard_bytes = []
-        for names in _split(weights).filename_to_tensors.values():
+        for names in _split_into_shards(weights).filename_to_tensors.values():
             shard_bytes.append(sum(weights[name].nbytes for name in names))
         lora_bytes = sum(file.stat().st_size for file in self.loras)
         copy_bytes = 4 * max(x.numel() for x in weights.values())
@@ -108,7 +115,8 @@ class Expert:
         loading the student in this dtype gives. Raises UserError if the files do not fit together."""
         try:
             net: Any = in_dtype(empty_network(self.folder), getattr(torch, compute.dtype))
-            weights, read = net.state_dict(), _reader(net, self.folder)
+            weights = net.state_dict()  # they have shapes and dtypes, but no values
+            read = _weight_reader(net, self.folder)
             changes = [read_change(file, weights) for file in self.loras]
 
             def merged_weight(name: str) -> Tensor:
@@ -119,13 +127,13 @@ class Expert:
                 return weight.cpu()
 
             net.save_config(to)
-            split = _split(weights)
+            split = _split_into_shards(weights)
             for file, names in split.filename_to_tensors.items():
                 save_file({name: merged_weight(name) for name in names}, to / file, {"format": "pt"})
             if split.is_sharded:
                 index = {"metadata": split.metadata, "weight_map": split.tensor_to_filename}
                 (to / SAFE_WEIGHTS_INDEX_NAME).write_text(json.dumps(index, indent=2, sort_keys=True) + "\n")
-        except ERRORS as error:
+        except READ_ERRORS as error:
             if out_of_memory(error):
                 raise
             raise UserError(f"cannot read {self.folder}: {first_line(error)}") from error
@@ -135,22 +143,25 @@ def _find_expert(source: ModelSource, number: int, teacher: PipelineTeacher) -> 
     """Where a model's expert is stored. The teacher's pipeline has the full networks at the bottom of the chain of LoRA
     students."""
     student = source.student
-    if not (student and student.lora):
-        stored = source.pipeline.student
-        folder = teacher.pipeline_files.path / teacher.expert_names(number + 1)[number]
-        return Expert(folder, is_merged=bool(stored and stored.teacher.get(MERGED)))
-    base = _find_expert(source.base, student.lora.on[number], teacher)
-    return replace(base, loras=[*base.loras, source.folder / student.lora.files[number]])
+    if student and student.lora:
+        base = _find_expert(source.base, student.lora.on[number], teacher)
+        return replace(base, loras=[*base.loras, source.folder / student.lora.files[number]])
+    full_student = source.pipeline.student  # None if the full weights are a teacher's
+    folder = teacher.pipeline_files.path / teacher.expert_names(number + 1)[number]
+    return Expert(folder, is_merged=bool(full_student and full_student.teacher.get(MERGED)))
 
 
-def _split(weights: dict[str, Tensor]) -> Any:
+def _split_into_shards(weights: dict[str, Tensor]) -> Any:
     """Assign the weights to shards."""
     return split_torch_state_dict_into_shards(weights, filename_pattern=SHARD_PATTERN, max_shard_size=MAX_SHARD_BYTES)
 
 
-def _reader(net: Any, folder: Path) -> Callable[[str], Tensor]:
+def _weight_reader(net: Any, folder: Path) -> Callable[[str], Tensor]:
     """A function that reads a network's weights by name. Raises ValueError if weights are missing."""
-    stored = tensor_files(folder / name for name in chosen_weights(file.name for file in folder.glob("*")))
-    if not net.state_dict().keys() <= stored.keys():  # an older format, which diffusers can convert
-        return load_network(type(net), folder).state_dict().__getitem__
-    return partial(read_weight, stored=stored, scales=scales_in(stored))
+    file_names = chosen_weights(file.name for file in folder.glob("*"))
+    stored = tensor_files(folder / name for name in file_names)
+    has_all_weights = net.state_dict().keys() <= stored.keys()
+    if has_all_weights:
+        return partial(read_weight, stored=stored, scales=scales_in(stored))
+    # The files have an older format, which diffusers converts while it loads the whole network.
+    return load_network(type(net), folder).state_dict().__getitem__

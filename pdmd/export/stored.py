@@ -20,7 +20,7 @@ from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.students.pipeline_students import check_base, read_lora, warn_of_other_configuration
 
 #: What reading a damaged file raises.
-ERRORS = (SafetensorError, KeyError, ValueError, TypeError, RuntimeError)
+READ_ERRORS = (SafetensorError, KeyError, ValueError, TypeError, RuntimeError)
 
 
 @dataclass(frozen=True)
@@ -32,24 +32,24 @@ class Export:
     disk: float
 
 
-def base_of(source: ModelSource, whole: bool = True) -> PipelineTeacher:
+def base_of(source: ModelSource, download_weights: bool = True) -> PipelineTeacher:
     """A LoRA student's base model, without weights. Raises UserError if the base is gone. With `whole`, all of its
     files are downloaded, and a base that has changed is refused too."""
     student = source.student
     assert student
     assert student.lora
-    teacher = without_weights(source.base, whole, recorded_overrides(student))
-    if whole:
+    teacher = without_weights(source.base, download_weights, recorded_overrides(student))
+    if download_weights:
         check_base(teacher, source.folder, student)
         warn_of_other_configuration(teacher, source.folder, student)
-    teacher.card_folders.append(source.folder)  # this copy of the base may lack the card that it had in training
+    teacher.card_folders.append(source.folder)  # this copy of the base may lack the model card that it had in training
     teacher.fine_tune = student.teacher.get("fine_tune")
     teacher.restore_from_student(student, source.folder)
     return teacher
 
 
 def without_weights(
-    source: ModelSource, whole: bool = True, overrides: Mapping[str, Any] | None = None
+    source: ModelSource, download_weights: bool = True, overrides: Mapping[str, Any] | None = None
 ) -> PipelineTeacher:
     """A model as a teacher whose networks have no weights, which is enough to write a student's files.
 
@@ -57,15 +57,15 @@ def without_weights(
     cannot be read.
     """
     overrides = {**source.overrides, **(overrides or {})}
-    source = (source.alias_of or source).unpacked()
+    source = (source.alias_of or source).unpacked()  # an alias is a folder whose pdmd.json names another model
     student = source.student
     if student and student.lora:
-        teacher = base_of(source, whole).as_student(source, overrides)
+        teacher = base_of(source, download_weights).as_student(source, overrides)
     else:
         teacher = empty_teacher(source, family_of(source, overrides), overrides)
-    if whole:
+    if download_weights:
         source.downloaded()
-    if student:
+    if student:  # one empty network stands in for each of the student's experts
         teacher.set_experts([teacher.experts[0]] * student.expert_count, student.bounds)
     return teacher
 
@@ -83,6 +83,6 @@ def read_change(file: Path, parameters: Mapping[str, Tensor]) -> FineTune:
                 raise ValueError(f"its {name} has a different size")
     except KeyError as error:
         raise UserError(f"cannot load {file}: it does not fit its base, which has no {error}") from error
-    except ERRORS as error:
+    except READ_ERRORS as error:
         raise UserError(f"cannot load {file}: {first_line(error)}") from error
     return change
