@@ -53,18 +53,18 @@ def todays_tokenizer_name() -> Iterator[None]:
         yield
         return
 
-    def is_news(record: logging.LogRecord) -> bool:
+    def is_about_something_else(record: logging.LogRecord) -> bool:
         return "TokenizersBackend" not in record.getMessage()
 
     logger = logging.getLogger("transformers.tokenization_utils_base")
     import_module("transformers.processing_utils")  # it replaces the module `transformers`
     transformers: Any = import_module("transformers")
     transformers.TokenizersBackend = transformers.PreTrainedTokenizerFast
-    logger.addFilter(is_news)
+    logger.addFilter(is_about_something_else)
     try:
         yield
     finally:
-        logger.removeFilter(is_news)
+        logger.removeFilter(is_about_something_else)
         del transformers.TokenizersBackend
 
 

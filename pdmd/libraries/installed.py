@@ -28,15 +28,18 @@ OCR_REQUIREMENTS = "pyclipper shapely omegaconf colorlog pyyaml requests six tqd
 @cache
 def version_of(package: str) -> str | None:
     """The installed version of a package; None if it is missing."""
-    if package != OPENCV and (stated := _stated_version(package)):
-        return stated
-    module = MODULES.get(package, package)  # a checkout on the path has no metadata
+    if package != OPENCV:
+        stated = _stated_version(package)
+        if stated:
+            return stated
+    module = MODULES.get(package, package)
     spec = find_spec(module)
-    if spec is None or spec.origin is None:  # any folder of that name has a spec
+    if spec is None or spec.origin is None:  # any folder of that name has a spec, but no origin
         return None
     library = import_module(module)
-    of_wheel = getattr(getattr(library, "version", None), "opencv_version", None)  # it has a fourth number
-    return of_wheel or getattr(library, "__version__", None)
+    # cv2.version has the version of OpenCV's wheel, which has a fourth number.
+    wheel_version = getattr(getattr(library, "version", None), "opencv_version", None)
+    return wheel_version or getattr(library, "__version__", None)
 
 
 def _stated_version(package: str) -> str | None:
@@ -56,30 +59,38 @@ def is_before(package: str, version: str) -> bool:
 
 def package_of(module: str) -> str:
     """The package that installs a module."""
-    top = module.partition(".")[0]
-    return next((package for package, name in MODULES.items() if name == top), top)
+    top_level = module.partition(".")[0]
+    for package, its_module in MODULES.items():
+        if its_module == top_level:
+            return package
+    return top_level
 
 
 def install_command(floors: Mapping[str, str | None]) -> str:
     """The command that installs these packages, each from its floor on. It keeps the user's torch, numpy 1 and kind of
     OpenCV, for which other packages may have been compiled."""
-    wanted = {}
+    requirements = {}
     for package, floor in floors.items():
         name = _opencv_package() if package == OPENCV else package
-        wanted[package] = f"{name}>={floor}" if floor else name
-    commands, further = [], []
-    if "rapidocr" in wanted and _opencv_package() != OPENCV:
-        commands.append(["--no-deps", wanted.pop("rapidocr")])
-        further += OCR_REQUIREMENTS.split()
-    torch = version_of("torch")
-    if torch and "torch" not in wanted and DEPEND_ON_TORCH & wanted.keys():
-        further.append(f"torch=={torch.partition('+')[0]}")
-    if DEPEND_ON_NUMPY & wanted.keys() and is_before("numpy", "2"):
-        further.append("numpy<2")
-    commands.append([*wanted.values(), *further])
-    return " && ".join(f"pip install {shlex.join(words)}" for words in commands)
+        requirements[package] = f"{name}>={floor}" if floor else name
+
+    pip_calls, extra_requirements = [], []
+    # rapidocr would bring the headless OpenCV, which overwrites any other kind.
+    if "rapidocr" in requirements and _opencv_package() != OPENCV:
+        pip_calls.append(["--no-deps", requirements.pop("rapidocr")])
+        extra_requirements += OCR_REQUIREMENTS.split()
+    torch_version = version_of("torch")
+    if torch_version and "torch" not in requirements and DEPEND_ON_TORCH & requirements.keys():
+        extra_requirements.append(f"torch=={torch_version.partition('+')[0]}")  # without a suffix such as +cpu
+    if DEPEND_ON_NUMPY & requirements.keys() and is_before("numpy", "2"):
+        extra_requirements.append("numpy<2")
+    pip_calls.append([*requirements.values(), *extra_requirements])
+    return " && ".join(f"pip install {shlex.join(arguments)}" for arguments in pip_calls)
 
 
 def _opencv_package() -> str:
     """The package from which the user has cv2; by default the headless one."""
-    return next((package for package in OTHER_OPENCVS if _stated_version(package)), OPENCV)
+    for package in OTHER_OPENCVS:
+        if _stated_version(package):
+            return package
+    return OPENCV

@@ -92,7 +92,8 @@ FEATURES = {
 
 def unmet(name: str) -> dict[str, str]:
     """The packages that a feature lacks or finds too old, each with the first version that would do."""
-    feature, lacking = FEATURES[name], {}
+    feature = FEATURES[name]
+    lacking = {}
     floors = {package: FLOORS[package] for package in feature.packages} | dict(feature.newer)
     for package, floor in floors.items():
         if version_of(package) is None or is_before(package, floor):
@@ -111,11 +112,14 @@ def problem_of(name: str) -> str:
 
 def advice_on(lacking: Mapping[str, str]) -> str:
     """Such as "needs timm 1.0.21 or newer, but this is 1.0.12; run: pip install ..."."""
-    if "torch" in lacking and version_of("torch"):  # kernels may have been compiled for it
+    if "torch" in lacking and version_of("torch"):
         old_torch = f"needs torch {lacking['torch']} or newer, but this is {version_of('torch')}"
         return f"{old_torch}; use pdmd in another environment for that"
+    needs = []
     missing = [package for package in lacking if version_of(package) is None]
-    needs = [f"{', '.join(missing)}, which {'is' if len(missing) == 1 else 'are'} not installed"] if missing else []
+    if missing:
+        verb = "is" if len(missing) == 1 else "are"
+        needs.append(f"{', '.join(missing)}, which {verb} not installed")
     for package, floor in lacking.items():
         if package not in missing:
             needs.append(f"{package} {floor} or newer, but this is {version_of(package)}")
