@@ -55,16 +55,17 @@ class Recipe:
         """The recipe's `defaults` with as many micro-batches as the `user`'s batch needs."""
         if self.micro_batch is None:
             return dict(defaults)
-        return {**defaults, "accumulate": math.ceil(user.get("batch", defaults["batch"]) / self.micro_batch)}
+        batch = user.get("batch", defaults["batch"])
+        return {**defaults, "accumulate": math.ceil(batch / self.micro_batch)}
 
     def default_method(self, overridden: Collection[str]) -> tuple[str, str]:
         """The method of a run whose command line names none and sets the keys `overridden`. Also returns a sentence
         with the reason if the teacher is an image teacher, whose default depends on these keys; otherwise ""."""
         if "method" in self.stated or not self.for_images:
             return (self.base | self.stated).get("method", DEFAULT_METHOD), ""
-        implying = [key for key in DEFAULT_METHOD_KEYS if key in overridden or key in self.stated]
-        if implying:
-            keys = ", ".join(f"[{key}]" if key == DEFAULT_METHOD else key for key in implying)
+        method_keys = [key for key in DEFAULT_METHOD_KEYS if key in overridden or key in self.stated]
+        if method_keys:
+            keys = ", ".join(f"[{key}]" if key == DEFAULT_METHOD else key for key in method_keys)
             reason = f"the method is {DEFAULT_METHOD} because you set {keys}"
             return DEFAULT_METHOD, f"{reason}; for the default of image teachers, add --method {FOR_IMAGES}"
         note = f"; {compat.EARLIER_METHOD_NOTE}" if self.stated else ""
@@ -98,43 +99,64 @@ def find_recipe(
 
     Raises UserError if the file or the teacher cannot be read.
     """
-    shipped = sorted(file.stem for file in FOLDER.glob("*.toml"))
-    if str(recipe) in shipped:
-        stated, parent = {}, str(recipe)
-    else:
-        stated = _read(recipe, str(recipe)) if recipe else {}
-        parent = stated.pop("extends", None)
-        if parent is not None:
-            check_known(f"{recipe} extends {parent!r}, which is not a built-in recipe", str(parent), shipped)
-    named = _shipped(parent) if parent else {}
-    model = find(str(teacher or (named | stated).get("teacher") or "sprites"))
-    user_keys = {*stated, *overridden}
-    for value in stated.values():
-        if isinstance(value, dict):  # a method's table
-            user_keys.update(value)
-    name = parent or recipe_of(model, user_keys)
-    base = named or _shipped(name)
+    # Read what the user has asked for, and find the teacher.
+    stated, chosen_name = _read_recipe_option(recipe)
+    chosen_settings = _built_in_settings(chosen_name) if chosen_name else {}
+    model = find(str(teacher or (chosen_settings | stated).get("teacher") or "sprites"))
+
+    # Choose the built-in recipe, and adapt it to the teacher.
+    name = chosen_name or recipe_of(model, _user_keys(stated, overridden))
+    base = chosen_settings or _built_in_settings(name)
     if model.module:
         base = module_defaults(model.module) | base
-        if has_scalars(model.module) and not parent:
+        if has_scalars(model.module) and not chosen_name:
             base |= FOR_SCALARS
     for_images = name in ("default", "stable-diffusion") and compat.has_default_for_images(model)
     micro_batch = images_at_once(model) if name == "stable-diffusion" else None
+
     if not stated:
         return Recipe(f"the recipe {name}", model, base, {}, for_images, micro_batch)
-    if compat.is_complete(stated, base) and not model.module and not parent:
+    # A file that sets all the main keys is used without the built-in recipe, as in earlier versions.
+    if compat.is_complete(stated, base) and not model.module and not chosen_name:
         return Recipe(f"{recipe}, a complete recipe", model, compat.complete_recipe_defaults(stated), stated)
     return Recipe(f"{recipe} over the recipe {name}", model, base, stated, for_images, micro_batch)
 
 
-def _shipped(name: str) -> dict[str, Any]:
+def _read_recipe_option(recipe: Path | None) -> tuple[dict[str, Any], str | None]:
+    """Return the settings in the user's file, and the name of the built-in recipe that the user has chosen.
+
+    The user chooses a built-in recipe by its name in `--recipe`, or with the key `extends` in a file. The name is None
+    if the choice is left to pdmd.
+    """
+    if not recipe:
+        return {}, None
+    built_in_names = sorted(file.stem for file in FOLDER.glob("*.toml"))
+    if str(recipe) in built_in_names:
+        return {}, str(recipe)
+    stated = _read_settings(recipe, str(recipe))
+    parent = stated.pop("extends", None)
+    if parent is not None:
+        check_known(f"{recipe} extends {parent!r}, which is not a built-in recipe", str(parent), built_in_names)
+    return stated, parent
+
+
+def _user_keys(stated: Mapping[str, Any], overridden: Collection[str]) -> set[str]:
+    """Return the keys that the user has set: in a file, in a method's table in that file, or on the command line."""
+    keys = {*stated, *overridden}
+    for value in stated.values():
+        if isinstance(value, dict):  # a method's table, such as [phased]
+            keys.update(value)
+    return keys
+
+
+def _built_in_settings(name: str) -> dict[str, Any]:
     """The settings of a recipe in this folder, over those of the recipe that it `extends`."""
-    settings = _read(FOLDER / f"{name}.toml", name)
+    settings = _read_settings(FOLDER / f"{name}.toml", name)
     parent = settings.pop("extends", None)
-    return _shipped(parent) | settings if parent else settings
+    return _built_in_settings(parent) | settings if parent else settings
 
 
-def _read(path: Path, name: str) -> dict[str, Any]:
+def _read_settings(path: Path, name: str) -> dict[str, Any]:
     try:
         settings = parse_toml(read_content(path))
         paths = {key: with_home(value) for key, value in settings.items() if key in PATHS and isinstance(value, str)}

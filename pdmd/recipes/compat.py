@@ -62,12 +62,15 @@ def teacher_as_begun(teacher: ModelSource, identity: Any) -> ModelSource:
     its teacher. Settings that the teacher's pdmd.json states stay as they are, so that a change in it is noticed."""
     if not isinstance(identity, dict) or identity.get("family") != "stock":
         return teacher
-    model, recorded = teacher.pipeline, identity.get("settings") or {}
-    call, defaults = model.settings.get("call") or {}, {}
+    model = teacher.pipeline
+    recorded = identity.get("settings") or {}
+    call_arguments = model.settings.get("call") or {}
+    defaults = {}
     for key in OTHER_STOCK_DEFAULTS.get(model.files.class_name, ()):
         is_unchanged = model.settings.get(key, recorded.get(key)) == recorded.get(key)
-        if key in recorded and is_unchanged and ARGUMENTS.get(key, key) not in call:
+        is_stated_in_call = ARGUMENTS.get(key, key) in call_arguments
+        if key in recorded and is_unchanged and not is_stated_in_call:
             defaults[key] = recorded[key]
     if model.files.class_name == "ZImagePipeline" and identity.get("guidance_off") == 0 and "guidance" in defaults:
-        defaults["guidance"] += 1  # it was the pipeline's guidance_scale, which counts from 0
+        defaults["guidance"] += 1  # the run recorded the pipeline's guidance_scale, which counts from 0 and not from 1
     return replace(teacher, overrides={**teacher.overrides, **defaults})

@@ -19,12 +19,18 @@ def images_at_once(teacher: ModelSource) -> int | None:
         return None
     model = teacher.pipeline
     config = model.files.config("unet/config.json") or model.files.config("transformer/config.json")
-    size = config.get("sample_size")  # one side of a square, or the height and the width
-    latent_sides = size if isinstance(size, list) and len(size) == 2 else [size, size]
-    stated = {**(model.settings.get("call") or {}), **model.settings}
-    pixels = 1
-    for key, cells in zip(("height", "width"), latent_sides, strict=True):
-        default_side = AUTOENCODER_SCALE * cells if isinstance(cells, int) and cells > 0 else UNKNOWN_SIDE
-        side = stated.get(key)
-        pixels *= side if isinstance(side, int) and side > 0 else default_side
+    size = config.get("sample_size")  # of the latent: one side of a square, or the height and the width
+    latent_height, latent_width = size if isinstance(size, list) and len(size) == 2 else [size, size]
+    call_arguments = model.settings.get("call") or {}
+    stated = {**call_arguments, **model.settings}
+    pixels = _image_side(stated.get("height"), latent_height) * _image_side(stated.get("width"), latent_width)
     return max(1, PIXELS_AT_ONCE // pixels)
+
+
+def _image_side(stated_pixels: object, latent_cells: object) -> int:
+    """Return an image's height or width in pixels. Both arguments come from files, and may be missing or invalid."""
+    if isinstance(stated_pixels, int) and stated_pixels > 0:
+        return stated_pixels
+    if isinstance(latent_cells, int) and latent_cells > 0:
+        return AUTOENCODER_SCALE * latent_cells
+    return UNKNOWN_SIDE
