@@ -22,31 +22,43 @@ def folder_rows(folder: Path, recursive: bool = True, lists: bool = True) -> lis
     `lists`, the files may have one prompt per line. Raises UserError if there is no prompt, or if a file cannot be
     read.
     """
-    files = sorted(_visible(folder, recursive))
-    media = {path.with_suffix(""): path.absolute() for path in files if path.suffix.lower() in MEDIA}
+    files = sorted(_visible_files(folder, recursive))
+    media_by_stem = {path.with_suffix(""): path.absolute() for path in files if path.suffix.lower() in MEDIA}
     text_files = [path for path in files if path.suffix.lower() in CAPTIONS]
-    beside_media = [path for path in text_files if path.with_suffix("") in media]
+    beside_media = [path for path in text_files if path.with_suffix("") in media_by_stem]
     texts = {path: _read(path) for path in beside_media or text_files}
-    are_lists = lists and not beside_media and all(map(_is_list, texts.values()))
+    are_lists = lists and not beside_media and all(_is_list(text) for text in texts.values())
+
     rows: list[Row] = []
     for path, text in texts.items():
         if are_lists:
-            lines = enumerate(map(str.strip, text.split("\n")), start=1)
-            rows += [(f"{path}, line {i}", {"text": line}) for i, line in lines if line and not line.startswith("#")]
+            rows += _list_rows(path, text)
         elif text.strip():
-            clip = {"file_name": str(media[path.with_suffix("")])} if beside_media else {}
-            rows.append((str(path), {"text": " ".join(text.split())} | clip))
+            values = {"text": " ".join(text.split())}
+            if beside_media:
+                values["file_name"] = str(media_by_stem[path.with_suffix("")])
+            rows.append((str(path), values))
     if not rows:
         raise UserError(f"{folder} has no captions: it needs a .txt file for each clip, or name a file of prompts")
     return rows
 
 
-def _visible(folder: Path, recursive: bool) -> Iterable[Path]:
+def _list_rows(path: Path, text: str) -> list[Row]:
+    """Return a row for each line of a list of prompts, except for blank lines and comments."""
+    rows: list[Row] = []
+    for number, line in enumerate(text.split("\n"), start=1):
+        prompt = line.strip()
+        if prompt and not prompt.startswith("#"):
+            rows.append((f"{path}, line {number}", {"text": prompt}))
+    return rows
+
+
+def _visible_files(folder: Path, recursive: bool) -> Iterable[Path]:
     for path in folder.iterdir():
         if is_clutter(path.name):
             continue
         if recursive and path.is_dir() and not path.is_symlink():
-            yield from _visible(path, recursive)
+            yield from _visible_files(path, recursive)
         else:
             yield path
 
@@ -61,4 +73,5 @@ def _read(path: Path) -> str:
 def _is_list(text: str) -> bool:
     """Whether a text has a prompt in each line. A caption of several paragraphs has blank lines between them."""
     lines = text.strip().split("\n")
-    return len(lines) >= LIST_LINES and 2 * sum(not line.strip() for line in lines) < len(lines) - 1
+    blank_lines = [line for line in lines if not line.strip()]
+    return len(lines) >= LIST_LINES and 2 * len(blank_lines) < len(lines) - 1

@@ -56,7 +56,8 @@ def _with_comments(path: Path) -> list[Row]:
 
 def _all_lines(path: Path) -> list[Row]:
     """The first release trained on each line of a table, with its byte order mark."""
-    lines = prompt_content(path).decode(errors="replace").replace("\r\n", "\n").replace("\r", "\n").split("\n")
+    text = prompt_content(path).decode(errors="replace")
+    lines = text.replace("\r\n", "\n").replace("\r", "\n").split("\n")
     return [("", {"text": line.strip()}) for line in lines if line.strip()]
 
 

@@ -6,7 +6,7 @@ import re
 import shlex
 
 #: Where an option can begin: `--ar`, or `—ar` if a keyboard made one dash of the two.
-MARK = re.compile(r"(?<!\S)(?:--|—)(?=[a-z])", re.IGNORECASE)
+OPTION_START = re.compile(r"(?<!\S)(?:--|—)(?=[a-z])", re.IGNORECASE)
 #: `--tile`, `--w 832`, `--ar 16:9`, `—v 6.1` and `--n blurry, dark`, as Midjourney, sd-scripts and others have them. A
 #: dash is more often one of a sentence, so only Midjourney's options with numbers may begin with it.
 OPTION = re.compile(
@@ -15,8 +15,8 @@ OPTION = re.compile(
     re.IGNORECASE | re.DOTALL,
 )
 #: Also an option, if there is another one before it.
-WORD = re.compile(r"--\w+[\s=]+\S+", re.ASCII)
-PROMPT = re.compile(r"--prompt[\s=]+(.*)", re.DOTALL)
+UNKNOWN_OPTION = re.compile(r"--\w+[\s=]+\S+", re.ASCII)
+PROMPT_OPTION = re.compile(r"--prompt[\s=]+(.*)", re.DOTALL)
 #: What image programs write in the lines under a prompt.
 NOTE = re.compile(r"^\s*(?:Negative prompt:|Steps: \d+, )", re.IGNORECASE | re.MULTILINE)
 #: A command of Stable Diffusion web UI within a prompt, such as <lora:ink:0.8>.
@@ -38,14 +38,15 @@ NAME_AND_CAPTION = re.compile(
 
 def split_prompt(text: str) -> tuple[str, str]:
     """The prompt in a text, and the options and notes of another program; empty if there are none."""
-    prompt, rest = text, ""
+    prompt, notes, options = text, "", ""
     note = NOTE.search(text) if ":" in text else None
     if note:
-        prompt, rest = text[: note.start()].rstrip(), text[note.start() :].strip()
+        prompt, notes = text[: note.start()].rstrip(), text[note.start() :].strip()
     if "--" in prompt or "—" in prompt:
         prompt, options = _split_options(prompt)
-        rest = " ".join(filter(None, (options, rest)))
-    return prompt, rest
+    if options and notes:
+        return prompt, f"{options} {notes}"
+    return prompt, options or notes
 
 
 def split_tags(text: str) -> tuple[str, list[str]]:
@@ -59,24 +60,31 @@ def split_tags(text: str) -> tuple[str, list[str]]:
 
 def _split_options(text: str) -> tuple[str, str]:
     """The prompt and the options after it. An option counts only if nothing but options follows it."""
-    flagged = PROMPT.search(text) if text.startswith("--") else None
-    if flagged:
-        value = flagged[1]
-        if value.startswith(("'", '"')):
-            try:
-                return shlex.split(value)[0], text
-            except ValueError:  # the quotation mark is not closed
-                value = value[1:]
-        return re.split(r"\s--(?=[a-z])", value, maxsplit=1)[0].strip(), text
-    cut = end = len(text)
-    for mark in reversed([match.start() for match in MARK.finditer(text)]):
-        part = text[mark:end].strip()
-        if OPTION.fullmatch(part):
-            cut = mark
-        elif not WORD.fullmatch(part):
+    prompt_option = PROMPT_OPTION.search(text) if text.startswith("--") else None
+    if prompt_option:
+        return _first_argument(prompt_option[1]), text
+
+    # Walk backwards over the possible options, and stop at the first that turns out to be a part of a sentence.
+    starts = [match.start() for match in OPTION_START.finditer(text)]
+    prompt_end = candidate_end = len(text)
+    for start in reversed(starts):
+        candidate = text[start:candidate_end].strip()
+        if OPTION.fullmatch(candidate):
+            prompt_end = start
+        elif not UNKNOWN_OPTION.fullmatch(candidate):
             break
-        end = mark
-    return text[:cut].rstrip(), text[cut:].strip()
+        candidate_end = start
+    return text[:prompt_end].rstrip(), text[prompt_end:].strip()
+
+
+def _first_argument(arguments: str) -> str:
+    """Return the value that a command's arguments begin with: a quoted string, or the words before the next option."""
+    if arguments.startswith(("'", '"')):
+        try:
+            return shlex.split(arguments)[0]
+        except ValueError:  # the quotation mark is not closed
+            arguments = arguments[1:]
+    return re.split(r"\s--(?=[a-z])", arguments, maxsplit=1)[0].strip()
 
 
 def split_name(line: str) -> tuple[str, str] | None:

@@ -30,27 +30,29 @@ def image_columns(rows: Sequence[Row], edits: bool) -> list[list[str]]:
     line if a row names no image.
     """
     source = _source_name(rows) if edits else None
-    columns = []
+    columns_by_row = []
     for where, row in rows:
-        filled = _filled(row, source)
-        if not filled:
-            name, others = source or "image", unused_columns([(where, row)], DESCRIBED)
-            advice = f": if that is {others[0]!r}, call this column {name!r}" if others else ""
+        columns = _columns_with_images(row, source)
+        if not columns:
+            name = source or "image"
+            candidates = unused_columns([(where, row)], DESCRIBED)
+            advice = f": if that is {candidates[0]!r}, call this column {name!r}" if candidates else ""
             raise UserError(f"{where}: {name!r} is missing; the model needs an image with each prompt{advice}")
-        columns.append(filled)
-    return columns
+        columns_by_row.append(columns)
+    return columns_by_row
 
 
 def source_images(rows: Sequence[Row]) -> list[list[str]]:
     """The names of each row's images to edit; empty if the rows have no column for such sources."""
     if _source_name(rows) is None:
         return []
-    return [row_images(row, columns) for (_, row), columns in zip(rows, image_columns(rows, edits=True), strict=True)]
+    columns_by_row = image_columns(rows, edits=True)
+    return [row_images(row, columns) for (_, row), columns in zip(rows, columns_by_row, strict=True)]
 
 
 def described_images(rows: Sequence[Row]) -> list[list[str]]:
     """The names of the images that each row's prompt describes; empty for a row that names none."""
-    return [row_images(row, _filled(row, source=None)) for _, row in rows]
+    return [row_images(row, _columns_with_images(row, source=None)) for _, row in rows]
 
 
 def row_images(row: Mapping[str, Any], columns: Sequence[str]) -> list[str]:
@@ -68,53 +70,57 @@ def file_names(cell: Any) -> list[str]:
     if not isinstance(cell, str) or not cell:
         return []
     if cell.startswith("[") and cell.endswith("]"):
-        return [double or single for double, single in QUOTED.findall(cell)]
+        return [double_quoted or single_quoted for double_quoted, single_quoted in QUOTED.findall(cell)]
     return [cell]
 
 
 def unused_columns(rows: Sequence[Row], used: Collection[str]) -> list[str]:
     """The columns that name images or clips, besides those that are `used`."""
-    unused: dict[str, None] = {}
+    unused: list[str] = []
     for _, row in rows:
         for column, cell in row.items():
             if column in used or column in TEXT or column in unused:
                 continue
             if any(name.lower().endswith(MEDIA) for name in file_names(cell)):
-                unused[column] = None
-    return list(unused)
+                unused.append(column)
+    return unused
 
 
-def _filled(row: Mapping[str, Any], source: str | None) -> list[str]:
+def _columns_with_images(row: Mapping[str, Any], source: str | None) -> list[str]:
     """A row's columns that name images: all those of a `source`, or else the first one in DESCRIBED."""
-    candidates = _numbered(source, row) if source else _described(row)
+    candidates = _numbered_columns(source, row) if source else _described_columns(row)
     filled = [column for column in candidates if file_names(row.get(column))]
     return filled if source else filled[:1]
 
 
 def _source_name(rows: Sequence[Row]) -> str | None:
     """The first of the SOURCES that the rows have; None if they have none."""
-    columns: set[str] = set()
+    filled_columns: set[str] = set()
     for _, row in rows:
-        columns.update(column for column, cell in row.items() if file_names(cell))
-    return next((name for name in SOURCES if _numbered(name, columns)), None)
+        filled_columns.update(column for column, cell in row.items() if file_names(cell))
+    for name in SOURCES:
+        if _numbered_columns(name, filled_columns):
+            return name
+    return None
 
 
-def _numbered(name: str, columns: Collection[str]) -> list[str]:
+def _numbered_columns(name: str, columns: Collection[str]) -> list[str]:
     """The columns that are called `name`, with or without a number, in the order of their numbers."""
     numbers = {}
     for column in columns:
-        if match := re.fullmatch(rf"{_plain(name)}(\d{{0,4}})", _plain(column)):
+        if match := re.fullmatch(rf"{_normalised(name)}(\d{{0,4}})", _normalised(column)):
             numbers[column] = int(match[1] or -1)
-    return sorted(numbers, key=numbers.__getitem__)
+    return sorted(numbers, key=lambda column: numbers[column])
 
 
-def _described(columns: Collection[str]) -> list[str]:
+def _described_columns(columns: Collection[str]) -> list[str]:
     """The columns that have a name in DESCRIBED, in that order. Other spellings come last."""
-    names = [_plain(name) for name in DESCRIBED]
-    others = [column for column in columns if _plain(column) in names and column not in DESCRIBED]
-    return [*DESCRIBED, *sorted(others, key=lambda column: names.index(_plain(column)))]
+    names = [_normalised(name) for name in DESCRIBED]
+    other_spellings = [column for column in columns if _normalised(column) in names and column not in DESCRIBED]
+    other_spellings.sort(key=lambda column: names.index(_normalised(column)))
+    return [*DESCRIBED, *other_spellings]
 
 
-def _plain(column: str) -> str:
+def _normalised(column: str) -> str:
     """A column's name without case and separators, so that Edit Image, edit-image and editImage mean edit_image."""
     return re.sub(r"[\s_-]", "", column.casefold())

@@ -67,32 +67,36 @@ def parse_rows(content: bytes, name: str, log: Log | None = None) -> list[Row]:
 
 def clean_prompts(rows: Iterable[Row], name: str, log: Log | None) -> list[Row]:
     """The rows that have a prompt, with nothing but the prompt in "text". Raises UserError if no row has one."""
-    prompts, empty, tagged = [], list[str](), list[str]()
+    prompts = []
+    empty_places: list[str] = []
+    first_tags: list[str] = []  # one for each prompt that has tags
     for where, row in without_options(rows, name, log):
         text, tags = split_tags(row["text"].translate(ODD_SPACES))
-        tagged += tags[:1]
+        if tags:
+            first_tags.append(tags[0])
         if text.strip():
             prompts.append((where, {**row, "text": text}))
         else:
-            empty.append(where)
+            empty_places.append(where)
     if not prompts:
-        raise UserError(f"{empty[0]}: the prompt is empty, and so are all others; fill them in")
-    if log and tagged:
-        log(f"{name}: LoRA tags are left out of {count(len(tagged), 'prompt')}: {tagged[0]}")
-    if log and empty:
-        log(f"{count(len(empty), 'row')} without a prompt left out, such as {empty[0]}")
+        raise UserError(f"{empty_places[0]}: the prompt is empty, and so are all others; fill them in")
+    if log and first_tags:
+        log(f"{name}: LoRA tags are left out of {count(len(first_tags), 'prompt')}: {first_tags[0]}")
+    if log and empty_places:
+        log(f"{count(len(empty_places), 'row')} without a prompt left out, such as {empty_places[0]}")
     return prompts
 
 
 def without_options(rows: Iterable[Row], name: str, log: Log | None) -> list[Row]:
     """The rows without other programs' options after the prompt. Raises UserError if a row has only options."""
-    prompts, left_out = [], list[str]()
+    prompts = []
+    left_out: list[str] = []
     for where, row in rows:
-        text, rest = split_prompt(row["text"])
-        if rest:
+        text, options = split_prompt(row["text"])
+        if options:
             if not text:
                 raise UserError(f"{where}: it has options but no prompt; write the prompt before them")
-            left_out.append(rest)
+            left_out.append(options)
             row = {**row, "text": text}
         prompts.append((where, row))
     if log and left_out:
@@ -101,7 +105,8 @@ def without_options(rows: Iterable[Row], name: str, log: Log | None) -> list[Row
 
 
 def count(n: int, noun: str) -> str:
-    return f"{n:,} {noun}{'s' * (n != 1)}"
+    """Return a number with its noun, such as "1 prompt" or "2,048 prompts"."""
+    return f"{n:,} {noun}" if n == 1 else f"{n:,} {noun}s"
 
 
 def raw_rows(
@@ -109,39 +114,61 @@ def raw_rows(
 ) -> list[Row]:
     """The prompts in a file, still with other programs' options and tags. `filter_lines` selects the lines of a text
     file that are prompts. With `titles`, a table may have lines above its header."""
-    ending = Path(name).suffix.lower()
     if content.startswith(PARQUET):
         return parquet_rows(content, name)
-    if content.startswith(RICH_TEXT):
-        raise UserError(f"cannot read prompts {name}: it is rich text (RTF); save it as plain text")
-    try:
-        text = decode(content)
-    except ValueError as error:
-        kind = next((kind for start, kind in BINARY.items() if content.startswith(start)), error)
-        raise UserError(f"cannot read prompts {name}: {kind}") from error
-    above = title_lines(text, TABLES[ending]) if titles and ending in TABLES else 0
-    if above:
+    text = _decode_text(content, name)
+
+    # The ending gives the format, but a table may begin with a title, and a file may be misnamed.
+    ending = Path(name).suffix.lower()
+    lines_above_header = title_lines(text, TABLES[ending]) if titles and ending in TABLES else 0
+    if lines_above_header:
         if log:
-            log(f"{name}: {count(above, 'line')} above the table's header left out")
-        text = "\n" * above + text.split("\n", above)[-1]  # messages keep their line numbers
+            log(f"{name}: {count(lines_above_header, 'line')} above the table's header left out")
+        table = text.split("\n", lines_above_header)[-1]
+        text = "\n" * lines_above_header + table  # messages keep their line numbers
     elif ending in (*TABLES, ".json") and _is_prose(text, ending):
         if log:
             log(f"{name}: it holds no {'JSON' if ending == '.json' else 'table'}, so each line is a prompt")
         ending = ""
-    is_json = ending in (".json", ".jsonl") or bool(re.match(r'\s*\{\s*"', text))
-    if is_json and ending == ".txt" and _are_structured_prompts(text):
-        if log:
-            log(f"{name}: its JSON has no key such as 'text' or 'prompt', so each whole line is a prompt")
-        is_json = False
+
     if ending in TABLES:
         rows = table_rows(text, name, TABLES[ending])
-    elif is_json:
-        rows = [(where, _with_text(row, where)) for where, row in _json_values(text, name, whole=ending == ".json")]
+    elif _is_json(text, ending, name, log):
+        values = _json_values(text, name, may_be_one_object=ending == ".json")
+        rows = [(where, _with_prompt_as_text(value, where)) for where, value in values]
     else:
-        rows = filter_lines([(where, {"text": line.strip()}) for where, line in _lines(text, name)], name, log)
+        lines = [(where, {"text": line.strip()}) for where, line in _lines(text, name)]
+        rows = filter_lines(lines, name, log)
     if not rows:
         raise UserError(f"{name} is empty; write one prompt per line")
     return rows
+
+
+def _decode_text(content: bytes, name: str) -> str:
+    """Return a file's text. Raises UserError if it is not plain text, with advice for the common binary formats."""
+    if content.startswith(RICH_TEXT):
+        raise UserError(f"cannot read prompts {name}: it is rich text (RTF); save it as plain text")
+    try:
+        return decode(content)
+    except ValueError as error:
+        for magic_bytes, advice in BINARY.items():
+            if content.startswith(magic_bytes):
+                raise UserError(f"cannot read prompts {name}: {advice}") from error
+        raise UserError(f"cannot read prompts {name}: {error}") from error
+
+
+def _is_json(text: str, ending: str, name: str, log: Log | None) -> bool:
+    """Return whether a file that is not a table should be parsed as JSON or JSON Lines."""
+    if ending in (".json", ".jsonl"):
+        return True
+    begins_with_object = re.match(r'\s*\{\s*"', text)
+    if not begins_with_object:
+        return False
+    if ending == ".txt" and _are_structured_prompts(text):
+        if log:
+            log(f"{name}: its JSON has no key such as 'text' or 'prompt', so each whole line is a prompt")
+        return False
+    return True
 
 
 def without_comments(rows: list[Row], name: str, log: Log | None) -> list[Row]:
@@ -151,12 +178,16 @@ def without_comments(rows: list[Row], name: str, log: Log | None) -> list[Row]:
 def without_notes(rows: list[Row], name: str, log: Log | None) -> list[Row]:
     """The lines of a text file without comments, the notes that image programs write under a prompt, and file names
     before captions."""
-    rows = _without_matching(without_comments(rows, name, log), NOTE, "line", name, log)
-    if not rows or not split_name(rows[0][1]["text"]):
-        return rows
-    named = [(where, split_name(row["text"])) for where, row in rows]
-    captions = [(where, {"file_name": pair[0], "text": pair[1]}) for where, pair in named if pair]
-    return captions if len(captions) == len(rows) else rows
+    rows = without_comments(rows, name, log)
+    rows = _without_matching(rows, NOTE, "line", name, log)
+    captions: list[Row] = []
+    for where, row in rows:
+        name_and_caption = split_name(row["text"])
+        if not name_and_caption:
+            return rows
+        file_name, caption = name_and_caption
+        captions.append((where, {"file_name": file_name, "text": caption}))
+    return captions
 
 
 def with_file_names(rows: list[Row], name: str, log: Log | None) -> list[Row]:
@@ -164,14 +195,16 @@ def with_file_names(rows: list[Row], name: str, log: Log | None) -> list[Row]:
     line is its caption."""
     rows = without_notes(rows, name, log)
     has_header = len(rows) > 1 and HEADER.fullmatch(rows[0][1]["text"])
+    body = rows[1:] if has_header else rows
     captions: list[Row] = []
-    for where, row in rows[1:] if has_header else rows:
-        line = NAME_AND_CAPTION.fullmatch(row["text"])
-        if line is None or "file_name" in row:
+    for where, row in body:
+        match = NAME_AND_CAPTION.fullmatch(row["text"])
+        is_split_already = "file_name" in row
+        if match is None or is_split_already:
             return rows
-        caption = line["caption"]
+        caption = match["caption"]
         is_quoted = caption.startswith('"') and caption.endswith('"') and '"' not in caption[1:-1]
-        captions.append((where, {"file_name": line["name"], "text": caption[1:-1] if is_quoted else caption}))
+        captions.append((where, {"file_name": match["name"], "text": caption[1:-1] if is_quoted else caption}))
     return captions
 
 
@@ -184,29 +217,31 @@ def _without_matching(rows: list[Row], start: re.Pattern[str], noun: str, name: 
         raise UserError(f"{name} has only {noun}s such as {left_out[0][:20]!r}; put such prompts into a .csv or .jsonl")
     if log:
         log(f"{name}: {count(len(left_out), noun)} left out, such as: {left_out[0]}")
-    return [row for row in rows if not start.match(row[1]["text"])]
+    return [(where, row) for where, row in rows if not start.match(row["text"])]
 
 
 def _is_prose(text: str, ending: str) -> bool:
     """Whether the first line of a file that ends like a table or JSON is a prompt: some words with at most a space
     behind what could separate cells."""
-    first = text.strip().partition("\n")[0]
+    first_line_of_text = text.strip().partition("\n")[0]
     if ending == ".json":
-        return first[:1] not in '[{"'
-    cells = re.split("[,;\t]", first)
-    return any(" " in cell.strip() for cell in cells) and not re.search(r'[,;\t](?! )|"', first)
+        return first_line_of_text[:1] not in '[{"'
+    cells = re.split("[,;\t]", first_line_of_text)
+    has_several_words = any(" " in cell.strip() for cell in cells)
+    has_table_syntax = re.search(r'[,;\t](?! )|"', first_line_of_text)  # a separator without a space, or a quote
+    return has_several_words and not has_table_syntax
 
 
 def _are_structured_prompts(text: str) -> bool:
     """Return whether the lines of a text are prompts that are written in JSON. The first line must be an object, and no
     object may have a key under which JSON Lines hold their prompt."""
-    lines, objects = text.strip().split("\n"), {}
-    for number, line in enumerate(lines):
+    object_by_line = {}
+    for number, line in enumerate(text.strip().split("\n")):
         with suppress(ValueError):  # such as a comment, or a prompt in plain words
             value = parse_json(line)
             if isinstance(value, dict):
-                objects[number] = value
-    return 0 in objects and all(row.keys().isdisjoint(TEXT) for row in objects.values())
+                object_by_line[number] = value
+    return 0 in object_by_line and all(value.keys().isdisjoint(TEXT) for value in object_by_line.values())
 
 
 def _lines(text: str, name: str) -> Iterator[tuple[str, str]]:
@@ -215,19 +250,26 @@ def _lines(text: str, name: str) -> Iterator[tuple[str, str]]:
             yield f"{name}, line {i}", line
 
 
-def _json_values(text: str, name: str, whole: bool) -> Iterator[tuple[str, Any]]:
+def _json_values(text: str, name: str, may_be_one_object: bool) -> Iterator[tuple[str, Any]]:
     """The values of a list, or of JSON Lines; with `whole`, also one object over several lines."""
     is_list = text.lstrip().startswith("[")
-    if whole or is_list:
+    if may_be_one_object or is_list:
         try:
             content = parse_json(text)
         except ValueError as error:
             if is_list:
                 raise UserError(f"{name}: not JSON ({first_line(error)})") from error
+            # Several objects are not one JSON value, but they may be JSON Lines.
         else:
-            rows = content if is_list else _captions_by_name(content) or [content]
-            yield from ((f"{name}, prompt {i}", row) for i, row in enumerate(rows, start=1))
+            values = content if is_list else (_captions_by_name(content) or [content])
+            for number, value in enumerate(values, start=1):
+                yield f"{name}, prompt {number}", value
             return
+    yield from _json_lines(text, name)
+
+
+def _json_lines(text: str, name: str) -> Iterator[tuple[str, Any]]:
+    """Yield the place and the JSON value of each line. Raises UserError for a line that is not JSON."""
     for where, line in _lines(text, name):
         try:
             yield where, parse_json(line)
@@ -253,21 +295,22 @@ def _captions_by_name(content: Any) -> list[Any]:
     return [] if is_misnamed_prompt else rows
 
 
-def _with_text(row: Any, where: str) -> dict[str, Any]:
+def _with_prompt_as_text(value: Any, where: str) -> dict[str, Any]:
     """The object with its prompt as "text", which counts before other names for it."""
-    if isinstance(row, str):
-        return {"text": row}
-    if not isinstance(row, dict):
-        raise UserError(f"{where}: expected an object with text, got {type(row).__name__}")
-    names = ["text"] if "text" in row else [name for name in TEXT if name in row]
-    if len(names) > 1:
-        raise UserError(f"{where}: it has {' and '.join(names)}; call the right one 'text'")
-    text = row[names[0]] if names else None
-    if names and text is None:  # a gap that a captioning model has left
+    if isinstance(value, str):
+        return {"text": value}
+    if not isinstance(value, dict):
+        raise UserError(f"{where}: expected an object with text, got {type(value).__name__}")
+    keys = ["text"] if "text" in value else [key for key in TEXT if key in value]
+    if len(keys) > 1:
+        raise UserError(f"{where}: it has {' and '.join(keys)}; call the right one 'text'")
+    key = keys[0] if keys else "text"
+    text = value.get(key)
+    if key in value and text is None:  # a gap that a captioning model has left
         text = ""
     if isinstance(text, list) and len(text) == 1:  # as Open-Sora has it
         text = text[0]
     if not isinstance(text, str):
         advice = 'write {"text": "..."}, with the prompt as a string even if it is JSON itself'
-        raise UserError(f"{where}: {(names or TEXT)[0]!r} is missing or not a string; {advice}")
-    return {**row, "text": text}
+        raise UserError(f"{where}: {key!r} is missing or not a string; {advice}")
+    return {**value, "text": text}

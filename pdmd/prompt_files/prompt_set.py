@@ -61,33 +61,41 @@ class PromptSet:
 
 def parse_prompts(content: bytes, name: str, domain: str, version: int) -> PromptSet:
     """The prompts in a file of text, JSON or a table. Raises UserError for a bad row, naming the file and the line."""
+    rows = parse_rows(content, name)
+    ids = _ids([row for _, row in rows])
     prompts: list[Prompt] = []
     line_of_id: dict[str, str] = {}
-    rows = parse_rows(content, name)
-    for (where, row), id in zip(rows, _ids([row for _, row in rows]), strict=True):
-        for key, value in (("id", id), ("text", row["text"])):
-            if not isinstance(value, str) or not value.strip():
-                raise UserError(f"{where}: {key!r} is missing or not a non-empty string")
-        tags = row.get("tags", [])
-        if not isinstance(tags, list) or not all(isinstance(tag, str) for tag in tags):
-            raise UserError(f"{where}: 'tags' must be a list of strings")
-        image = row.get("image")
-        if image is not None and (not isinstance(image, str) or not image.strip()):
-            raise UserError(f"{where}: 'image' must be a non-empty string")
-        if not _is_valid_id(id):
-            raise UserError(f"{where}: id {id!r} names a file; use letters, digits, - and _ only")
+    for (where, row), id in zip(rows, ids, strict=True):
+        _check_row(row, id, where)
         if id in line_of_id:
             raise UserError(f"{where}: id {id!r} is already on {line_of_id[id]}; ids must differ")
-        line_of_id[id] = where.rpartition(", ")[2]
-        prompts.append(Prompt(id, row["text"], tuple(tags), len(prompts), image, file=_described_file(row)))
+        line_of_id[id] = where.rpartition(", ")[2]  # "p.csv, line 3" -> "line 3"
+        tags = tuple(row.get("tags", []))
+        prompt = Prompt(id, row["text"], tags, number=len(prompts), image=row.get("image"), file=_described_file(row))
+        prompts.append(prompt)
     return PromptSet(name, domain, version, _sha256(content), tuple(prompts))
+
+
+def _check_row(row: Mapping[str, Any], id: Any, where: str) -> None:
+    """Raise UserError unless a row's id, text, tags and image are valid."""
+    for key, value in (("id", id), ("text", row["text"])):
+        if not isinstance(value, str) or not value.strip():
+            raise UserError(f"{where}: {key!r} is missing or not a non-empty string")
+    tags = row.get("tags", [])
+    if not isinstance(tags, list) or not all(isinstance(tag, str) for tag in tags):
+        raise UserError(f"{where}: 'tags' must be a list of strings")
+    image = row.get("image")
+    if image is not None and (not isinstance(image, str) or not image.strip()):
+        raise UserError(f"{where}: 'image' must be a non-empty string")
+    if not _is_valid_id(id):
+        raise UserError(f"{where}: id {id!r} names a file; use letters, digits, - and _ only")
 
 
 def _sha256(content: bytes) -> str:
     """The same hash whatever byte order mark and line ends a file was saved with. JSON Lines in plain UTF-8 are the
     exception: results of pdmd 0.1 hold the hash of their bytes."""
-    plain = content.lstrip().startswith(b"{") and json.detect_encoding(content) == "utf-8"
-    return hashlib.sha256(content if plain else decode(content).encode()).hexdigest()
+    is_plain_json_lines = content.lstrip().startswith(b"{") and json.detect_encoding(content) == "utf-8"
+    return hashlib.sha256(content if is_plain_json_lines else decode(content).encode()).hexdigest()
 
 
 def _ids(rows: Sequence[Mapping[str, Any]]) -> list[Any]:
@@ -97,16 +105,21 @@ def _ids(rows: Sequence[Mapping[str, Any]]) -> list[Any]:
         return [row.get("id") for row in rows]
     paths = [PurePosixPath(str(row.get("file_name", ""))) for row in rows]
     stems = [path.stem for path in paths]
-    with_folders = ["_".join(path.parent.name.split()) + f"_{path.stem}" for path in paths]
-    for names in stems, with_folders:
-        if all(stems) and all(map(_is_valid_id, names)) and len({*names}) == len(names):
-            return names
+    if all(stems):
+        with_folders = ["_".join(path.parent.name.split()) + f"_{path.stem}" for path in paths]
+        for names in stems, with_folders:
+            if all(_is_valid_id(name) for name in names) and len(set(names)) == len(names):
+                return names
     return [f"p{number:03}" for number in range(1, len(rows) + 1)]
 
 
 def _described_file(row: Mapping[str, Any]) -> str:
     """The file that a caption belongs to, under any of the names that datasets have for it; empty if there is none."""
-    return next((row[key] for key in FILE_COLUMNS if isinstance(row.get(key), str)), "")
+    for column in FILE_COLUMNS:
+        name = row.get(column)
+        if isinstance(name, str):
+            return name
+    return ""
 
 
 def _is_valid_id(text: str) -> bool:
@@ -136,10 +149,17 @@ def first_frames_record(prompts: PromptSet) -> dict[str, Any]:
     `of` has, by prompt id, the description, which may be empty, and the sha256 of the file; `sha256` is one hash over
     all files. Both hashes are absent if the files are not known.
     """
-    with_image = [prompt for prompt in prompts.prompts if prompt.image or prompt.first_frame]
-    if not with_image:
+    frame_by_id: dict[str, dict[str, str]] = {}
+    hash_by_id = {}
+    for prompt in prompts.prompts:
+        if prompt.image or prompt.first_frame:
+            frame_by_id[prompt.id] = {"image": prompt.image or ""}
+        if prompt.first_frame:
+            hash_by_id[prompt.id] = prompt.first_frame.sha256
+    if not frame_by_id:
         return {}
-    hashes = {p.id: p.first_frame.sha256 for p in with_image if p.first_frame}
-    frames = {p.id: {"image": p.image or ""} | ({"sha256": hashes[p.id]} if p.id in hashes else {}) for p in with_image}
-    joint = {"sha256": json_sha256(hashes, sort_keys=True)} if hashes else {}
-    return {"first_frames": joint | {"of": frames}}
+    for id, sha256 in hash_by_id.items():
+        frame_by_id[id]["sha256"] = sha256
+    if not hash_by_id:
+        return {"first_frames": {"of": frame_by_id}}
+    return {"first_frames": {"sha256": json_sha256(hash_by_id, sort_keys=True), "of": frame_by_id}}

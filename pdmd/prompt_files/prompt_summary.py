@@ -16,21 +16,23 @@ LONG_CAPTION_TOKENS = 200
 
 def summary(prompts: Sequence[str], draws: int) -> str:
     """How many prompts there are, how long they are, and how often each is used in a run that draws `draws` prompts."""
-    words = [count_words(prompt) for prompt in prompts]
-    number, length = f"{len(words):,} prompt{'s' * (len(words) != 1)}", f"{min(words)} to {max(words)}"
-    times = draws / len(words)
-    used = f"each is used about {times:,.0f} times" if times >= 1.5 else "most are used once or never"
-    return f"{number} of {length} words (median {median_high(words)}); {used}"
+    lengths = [count_words(prompt) for prompt in prompts]
+    noun = "prompt" if len(lengths) == 1 else "prompts"
+    shortest, longest = min(lengths), max(lengths)
+    uses = draws / len(lengths)
+    usage = f"each is used about {uses:,.0f} times" if uses >= 1.5 else "most are used once or never"
+    return f"{len(lengths):,} {noun} of {shortest} to {longest} words (median {median_high(lengths)}); {usage}"
 
 
 def short_warning(prompts: Sequence[str]) -> str:
     """A warning if a student would know only short sentences; else empty."""
-    words = [count_words(prompt) for prompt in prompts]
-    median = median_high(words)
+    lengths = [count_words(prompt) for prompt in prompts]
+    median = median_high(lengths)
     if median >= MIN_MEDIAN_WORDS:
         return ""
-    short = sum(count < MIN_MEDIAN_WORDS for count in words)
-    needed = short - (len(words) - short)
+    short_prompts = len([length for length in lengths if length < MIN_MEDIAN_WORDS])
+    long_prompts = len(lengths) - short_prompts
+    needed = short_prompts - long_prompts  # to make half of the prompts long
     return (
         f"half of the prompts have at most {median} words, and the student will know only such short ones. Its teacher "
         f"learned from long captions: add at least {needed:,} of 60 to 150 words, or leave out --set prompts, since "

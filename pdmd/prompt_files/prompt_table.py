@@ -23,6 +23,10 @@ Row = tuple[str, dict[str, Any]]
 
 
 def parquet_rows(content: bytes, name: str) -> list[Row]:
+    """Return the rows of a Parquet file that have a prompt. Raises UserError if the file cannot be read.
+
+    Only the prompts and the names of images or clips are read, because other columns can be large.
+    """
     try:
         from pyarrow.parquet import ParquetFile
     except ImportError as error:
@@ -30,22 +34,22 @@ def parquet_rows(content: bytes, name: str) -> list[Row]:
         raise UserError(f"cannot read prompts {name}: Parquet needs pyarrow; {advice}") from error
     try:
         file = ParquetFile(io.BytesIO(content))
-        names = file.schema_arrow.names
-        header = [column.casefold() for column in names]
-        column = names[header.index(_prompt_column(header, names, name))]
-        files = [field.name for field in file.schema_arrow if _names_files(field)]
-        records = file.read([column, *files]).to_pylist()
+        columns = file.schema_arrow.names
+        header = [column.casefold() for column in columns]
+        prompt_column = columns[header.index(_prompt_column(header, columns, name))]
+        file_columns = [field.name for field in file.schema_arrow if _may_name_files(field)]
+        records = file.read([prompt_column, *file_columns]).to_pylist()
     except (OSError, ValueError) as error:
         raise UserError(f"cannot read prompts {name}: {first_line(error)}") from error
     rows: list[Row] = []
-    for i, record in enumerate(records, start=1):
-        if isinstance(record[column], str):
-            cells = {key.casefold(): record[key] for key in files if record[key]}
-            rows.append((f"{name}, row {i}", cells | {"text": record[column]}))
+    for number, record in enumerate(records, start=1):
+        if isinstance(record[prompt_column], str):
+            cells = {column.casefold(): record[column] for column in file_columns if record[column]}
+            rows.append((f"{name}, row {number}", cells | {"text": record[prompt_column]}))
     return rows
 
 
-def _names_files(field: Any) -> bool:
+def _may_name_files(field: Any) -> bool:
     """Whether a column of Parquet may hold the names of images. Other columns are not read, since they can be large."""
     is_text = re.fullmatch(r"(\w*list<\w+: )?\w*string>?", str(field.type))
     return bool(is_text and re.search("image|video|file.?name|control.?path", field.name.casefold()))
@@ -54,11 +58,19 @@ def _names_files(field: Any) -> bool:
 def title_lines(text: str, separators: str) -> int:
     """How many lines stand above a table's header, which is the first line with a cell named like a column of prompts.
     0 if there is none among the first lines."""
-    for above, line in enumerate(text.split("\n", MAX_TITLE_LINES + 1)[: MAX_TITLE_LINES + 1]):
-        cells = [cell.strip(' "').casefold() for cell in re.split(f"[{separators}]", line)]
-        if any(cell in TEXT for cell in cells) and all(len(cell.split()) <= MAX_HEADER_WORDS for cell in cells):
-            return 0 if re.fullmatch(r"\s*(sep=.\s*)?", "\n".join(text.split("\n", above)[:above])) else above
+    first_lines = text.split("\n", MAX_TITLE_LINES + 1)[: MAX_TITLE_LINES + 1]
+    for index, line in enumerate(first_lines):
+        if _is_header(line, separators):
+            above = "\n".join(first_lines[:index])
+            is_blank_or_hint = re.fullmatch(r"\s*(sep=.\s*)?", above)
+            return 0 if is_blank_or_hint else index
     return 0
+
+
+def _is_header(line: str, separators: str) -> bool:
+    """Return whether a line has only short cells, of which one is named like a column of prompts."""
+    cells = [cell.strip(' "').casefold() for cell in re.split(f"[{separators}]", line)]
+    return any(cell in TEXT for cell in cells) and all(len(cell.split()) <= MAX_HEADER_WORDS for cell in cells)
 
 
 def table_rows(text: str, name: str, separators: str) -> list[Row]:
@@ -67,47 +79,63 @@ def table_rows(text: str, name: str, separators: str) -> list[Row]:
     dialects: list[tuple[str, str | None]] = [(separator, '"') for separator in separators]
     if separators[0] == "\t" or "\t" in text:  # between tabs, a quotation mark may be text, as in PartiPrompts
         dialects.append(("\t", None))
-    problems = []
+    failures = []
     for separator, quote in dialects:
         try:
             return list(_rows_with_separator(text, name, separator, quote))
         except UserError as error:
-            problems.append((text.lstrip("\n").partition("\n")[0].count(separator), error))
-    raise max(problems, key=lambda problem: problem[0])[1]
+            failures.append((separator, error))
+    top_line = text.lstrip("\n").partition("\n")[0]
+    _, likeliest_error = max(failures, key=lambda failure: top_line.count(failure[0]))
+    raise likeliest_error
 
 
 def _rows_with_separator(text: str, name: str, separator: str, quote: str | None) -> Iterator[Row]:
+    """Yield the rows of a table in one dialect, without their empty cells. Raises UserError if the dialect is wrong.
+
+    `quote` is the character that encloses a cell, or None if quotation marks are ordinary text.
+    """
     reader = csv.reader(io.StringIO(text, newline=""), delimiter=separator, quotechar=quote, strict=True)
     header: list[str] = []
-    column = ""
+    prompt_column = ""
     try:
-        for cells in reader:
-            row, where = [as_written(cell.strip()) for cell in cells], f"{name}, line {reader.line_num}"
-            if not any(row) or (not header and row[0].startswith("sep=")):  # a hint for Excel
+        for raw_cells in reader:
+            cells = [as_written(cell.strip()) for cell in raw_cells]
+            if not any(cells):
                 continue
             if not header:
-                header = [cell.casefold() for cell in row]
-                column = _prompt_column(header, row, name)
+                if not cells[0].startswith("sep="):  # such a line is a hint for Excel, and the header follows it
+                    header = [cell.casefold() for cell in cells]
+                    prompt_column = _prompt_column(header, cells, name)
                 continue
-            if any(row[len(header) :]):
-                raise UserError(
-                    f"{where}: it has more cells than the first row; put quotes around text with {separator!r}"
-                )
-            if quote is None and len(row) < len(header) and row[-1].startswith('"') and row[-1].count('"') % 2:
-                raise UserError(f"{where}: a quoted cell continues on the next line")
-            if separator == "\t" and any("\t" in cell and "\n" in cell for cell in row):
-                warn_once(f"{where}: quotation marks join several rows into one cell; if they are text, use JSON")
-            values = {key: value for key, value in zip(header, row, strict=False) if key and value}
-            values.pop("tags", None)  # a list, which a cell cannot be
-            yield where, {**values, "text": values.get(column, "")}
+            where = f"{name}, line {reader.line_num}"
+            _check_cells(cells, len(header), separator, quote, where)
+            values = {column: cell for column, cell in zip(header, cells, strict=False) if column and cell}
+            values.pop("tags", None)  # a prompt's tags must be a list, which a cell cannot be
+            yield where, {**values, "text": values.get(prompt_column, "")}
     except csv.Error as error:
         raise UserError(f"{name}, line {reader.line_num}: not a valid table ({error})") from error
 
 
-def _prompt_column(header: list[str], shown: list[str], name: str) -> str:
+def _check_cells(cells: list[str], column_count: int, separator: str, quote: str | None, where: str) -> None:
+    """Raise UserError if a row was split into the wrong cells, and warn if quotation marks may have joined rows."""
+    if any(cells[column_count:]):
+        raise UserError(f"{where}: it has more cells than the first row; put quotes around text with {separator!r}")
+    ends_in_open_quote = cells[-1].startswith('"') and cells[-1].count('"') % 2 == 1
+    if quote is None and len(cells) < column_count and ends_in_open_quote:
+        raise UserError(f"{where}: a quoted cell continues on the next line")
+    if separator == "\t" and any("\t" in cell and "\n" in cell for cell in cells):
+        warn_once(f"{where}: quotation marks join several rows into one cell; if they are text, use JSON")
+
+
+def _prompt_column(header: list[str], original_names: list[str], name: str) -> str:
     """The column of the prompt. Raises UserError, with all columns, unless there is exactly one."""
-    columns = [column for column in header if column in TEXT]
-    if len(columns) == 1:
-        return columns[0]
-    what = f"has {' and '.join(columns)}, so rename one" if columns else "needs a column called text, prompt or caption"
-    raise UserError(f"{name} {what}; its columns are: {visible(', '.join(filter(None, shown)))}")
+    candidates = [column for column in header if column in TEXT]
+    if len(candidates) == 1:
+        return candidates[0]
+    if candidates:
+        problem = f"has {' and '.join(candidates)}, so rename one"
+    else:
+        problem = "needs a column called text, prompt or caption"
+    all_columns = ", ".join(column for column in original_names if column)
+    raise UserError(f"{name} {problem}; its columns are: {visible(all_columns)}")
