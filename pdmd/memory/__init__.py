@@ -1,12 +1,12 @@
-"""What a run needs of memory, disk, time and money, estimated before it starts.
+"""Estimates the memory, disk space, time and money that a run needs, before it starts.
 
-estimate.py  memory and FLOPs of training; start here
-sizes.py     a teacher's sizes, from its configuration alone
-counting.py  the sizes of a teacher that has no formulas, counted by running it without weights
-passes.py    the forward and backward passes of a method
+estimate.py  the memory, disk space and FLOPs of training; start here
+sizes.py     a teacher's parameters, activations and FLOPs, from its configuration alone
+counting.py  counts those numbers for a teacher that has no formulas, by running it without weights
+passes.py    the number of forward and backward passes that a method takes
 machine.py   this machine's free memory and speed, and the GPUs of gpus.toml
-advice.py    warnings before a run, and `pdmd train --dry-run`
-unet.py      the dry run of an unconditional U-Net, which is timed
+advice.py    turns the estimates into warnings before a run, and into the text of `pdmd train --dry-run`
+unet.py      the dry run of an unconditional U-Net, which is timed on this machine
 sampling.py  the time that sampling takes
-__main__.py  a table of memory for several numbers of GPUs
+__main__.py  prints a table of memory for several numbers of GPUs
 """

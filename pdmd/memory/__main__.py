@@ -1,4 +1,6 @@
-"""`python -m pdmd.memory TEACHER [--processes N ...] [--set key=value ...]`: a training step's memory on each GPU.
+"""Prints a table of the memory that a training step takes on each GPU, with a column for each number of GPUs.
+
+    python -m pdmd.memory TEACHER [--processes N ...] [--set key=value ...]
 
 `pdmd train --dry-run` shows more, but for one number of GPUs.
 """
@@ -15,7 +17,7 @@ from pdmd.memory.sizes import size_of_run
 from pdmd.teachers.sources.model_source import find_planned
 from pdmd.train.experts import on_teachers_experts
 
-#: Names of version 0.1.0 for published sizes.
+#: The name of a published model in version 0.1.0 -> its name today.
 RENAMED = {"wan2.2-a14b": "wan2.2-t2v-a14b"}
 
 

@@ -1,6 +1,12 @@
-"""Advice before a run starts: whether it fits, how long it takes, and what would fit or be cheaper.
+"""Advises the user before a run starts: whether it fits, how long it takes, and what would fit or be cheaper.
 
-`check` and `outlook` look at this machine, `dry_run` at the GPUs of gpus.toml.
+The numbers come from estimate.py, and this module turns them into messages. It serves `pdmd train` in two ways:
+
+- Before a real run, the `check` functions and `outlook` compare the run's needs with this machine.
+- With `--dry-run`, `requirements` and `dry_run` compare them with each kind of GPU in gpus.toml.
+
+Throughout, `size` holds the teacher's parameter counts, activations and FLOPs, and `processes` is the number of
+processes that train together, one for each GPU. "Room" is the memory or disk space that a run can use, in bytes.
 """
 
 from __future__ import annotations
@@ -51,12 +57,12 @@ SAVINGS: dict[str, Any] = {
     "fake": "lora",
     "offload": True,
 }
-#: Runs of fewer GPU hours are cheap enough.
+#: The dry run suggests cheaper settings only for a run of more GPU hours than this.
 CHEAP_GPU_HOURS = 24.0
-#: A smaller batch, as in the default recipe, and fewer critic updates, as for `sprites`.
+#: Two of those suggestions: a smaller batch, as in the default recipe, and fewer critic updates, as for `sprites`.
 CHEAPER_BATCH, CHEAPER_CRITIC_UPDATES = 16, 1
-#: A run keeps attention's output if that saves this share of its work, and if it then needs at most this share of the
-#: memory. The estimate of memory can be a fifth too low.
+#: `keep_attention` is worth setting if it saves at least MIN_SAVING of a step's FLOPs. Settings that trade memory for
+#: speed may fill at most SAFE_SHARE of the memory, because the estimate of memory can be a fifth too low.
 MIN_SAVING, SAFE_SHARE = 0.03, 0.8
 #: How many prompts are shown, and how much of each.
 SHOWN_PROMPTS, SHOWN_CHARACTERS = 3, 60
@@ -77,10 +83,11 @@ Room = Callable[[str, int], float]
 
 
 def check(size: Size, config: Config, resumed: bool = False) -> str | None:
-    """A warning that names settings that would fit, if a run probably needs more GPU or host memory than is free. A
-    `resumed` run is offered only settings that it may change.
+    """Return a warning if a run probably needs more GPU or host memory than is free, and None if it fits.
 
-    Raises UserError if the run cannot fit, because its weights, gradients and optimiser states alone need more.
+    The warning names settings with which the run would fit. A `resumed` run is offered only settings that it may
+    change. Raises UserError if the run certainly cannot fit, because its weights, gradients and optimiser states alone
+    need more than is free.
     """
     processes = distributed.processes.world_size()
     local_processes = int(os.environ.get("LOCAL_WORLD_SIZE", "1"))
@@ -100,8 +107,10 @@ def check(size: Size, config: Config, resumed: bool = False) -> str | None:
 
 
 def check_disk(size: Size, config: Config, folder: Path) -> str | None:
-    """A warning if a run is likely to need more than the disk of its folder has free. Raises UserError if it does not
-    fit with one checkpoint either."""
+    """Return a warning if a run probably needs more space than is free on the disk of its `folder`, else None.
+
+    Raises UserError if the run would not fit even if it kept only one checkpoint.
+    """
     free, needed = disk_room(folder), disk_needs(size, config)
     checkpoint, _ = estimate.on_disk(size, config)
     if needed <= free:
@@ -119,7 +128,10 @@ def check_disk(size: Size, config: Config, folder: Path) -> str | None:
 
 
 def check_embeddings(size: Size, config: Config, folder: Path) -> str | None:
-    """A warning if the encoded prompts may not fit into their cache, beside the run if its `folder` is on that disk."""
+    """Return a warning if the encoded prompts may not fit on the disk of their cache, else None.
+
+    If the run's `folder` is on the same disk, the space that the run needs does not count as free.
+    """
     cache, needed = config.embeddings_folder, estimate.embedding_bytes(size, config)
     free = disk_room(cache)
     run_bytes = disk_needs(size, config) if disk_of(cache) == disk_of(folder) else 0
@@ -134,8 +146,7 @@ def check_embeddings(size: Size, config: Config, folder: Path) -> str | None:
 
 
 def disk_needs(size: Size, config: Config) -> float:
-    """A run's peak bytes on disk. A new checkpoint is written before the oldest is deleted, and a run with validation
-    also keeps its best student."""
+    """Return the most bytes that a run's checkpoints and students take on disk at one time."""
     checkpoint_bytes, student_bytes = estimate.on_disk(size, config)
     checkpoints = config.keep + 1  # a new checkpoint is written before the oldest is deleted
     students = 2 if config.probe_every else 1  # a run with validation also keeps its best student
@@ -143,7 +154,10 @@ def disk_needs(size: Size, config: Config) -> float:
 
 
 def fits_all_experts(size: Size, config: Config) -> bool:
-    """Whether a GPU has room for all experts of the teacher at once, beside what a step takes."""
+    """Return whether the GPU has room for all of the teacher's experts at once, on top of a training step.
+
+    It is False for a teacher with a single network, and for a run that is not on a GPU.
+    """
     if not size.bounds or not config.device.startswith("cuda"):
         return False
     offloaded_experts = len(size.bounds) + 1 - estimate.experts_on_device(size, config)
@@ -152,7 +166,10 @@ def fits_all_experts(size: Size, config: Config) -> bool:
 
 
 def should_keep_attention(size: Size, config: Config) -> bool:
-    """Whether `keep_attention` saves enough work, and leaves enough of this machine's memory free."""
+    """Return whether the setting `keep_attention` saves enough work, and leaves enough of this machine's memory free.
+
+    With that setting, gradient checkpointing keeps the output of attention and does not recompute it.
+    """
     keeping = replace(config, keep_attention=True)
     local_processes = int(os.environ.get("LOCAL_WORLD_SIZE", "1"))
     needed = estimate.needs(size, keeping, distributed.processes.world_size())[config.device]
@@ -161,7 +178,7 @@ def should_keep_attention(size: Size, config: Config) -> bool:
 
 
 def long_run_seconds(size: Size, config: Config) -> float | None:
-    """How long the steps of a run take on this machine; None if that is less than an hour."""
+    """Return the seconds that all steps of a run take on this machine, or None if they take less than an hour."""
     flops = config.generator_steps * estimate.step_flops(size, config)
     if flops < SHORT_RUN_FLOPS:
         return None
@@ -171,12 +188,15 @@ def long_run_seconds(size: Size, config: Config) -> float | None:
 
 
 def _busy_processes(config: Config, processes: int) -> int:
-    """How many of the processes share a step's work. Any further ones repeat it."""
+    """Return how many of the processes share a step's work. Any further processes only repeat that work."""
     return min(processes, config.batch * config.context)
 
 
 def free_student(config: Config) -> str | None:
-    """A line that names a published student of the teacher, unless the run distils the user's own fine-tune."""
+    """Return a line that suggests trying an already published student of the teacher.
+
+    Return None if pdmd knows of no such student, or if the run starts from the user's own LoRA or student.
+    """
     student = student_of(HUB_IDS.get(config.teacher, config.teacher))
     if not student or config.teacher_lora or config.start_from:
         return None
@@ -185,12 +205,12 @@ def free_student(config: Config) -> str | None:
 
 
 def download_bytes(size: Size) -> int:
-    """Bytes of a pipeline's weights in float32, as Wan2.1's are published. Files in bfloat16 take half of that."""
+    """Return the bytes of a pipeline's weights in float32, as Wan2.1's are published. bfloat16 takes half of that."""
     return 4 * (size.parameters * (len(size.bounds) + 1) + size.encoder + size.autoencoder)
 
 
 def check_download(source: ModelSource, size: Size) -> str | None:
-    """A warning if the disk of the hub's cache has too little room for a teacher that is not downloaded yet."""
+    """Return a warning if the teacher has yet to be downloaded and may not fit into the hub's cache, else None."""
     if not (source.snapshot and source.needs_download):
         return None
     cache = hub.cache_of(source.snapshot.repository)
@@ -206,8 +226,11 @@ def check_download(source: ModelSource, size: Size) -> str | None:
 
 
 def outlook(size: Size, config: Config) -> list[str]:
-    """Three lines about a run of more than an hour, with text that is safe for a terminal; none about a shorter one.
-    Nobody should find out after a day that the prompts were lines of JSON."""
+    """Return three lines that say what a long run trains, how long it takes, and what it needs.
+
+    The list is empty for a run of less than an hour. The text is safe to print on a terminal. It quotes some prompts,
+    because nobody should find out after a day that the prompts were lines of JSON.
+    """
     seconds = long_run_seconds(size, config)
     if seconds is None:
         return []
@@ -223,7 +246,7 @@ def outlook(size: Size, config: Config) -> list[str]:
 
 
 def _describe_prompts(size: Size, config: Config) -> str:
-    """A run's prompts in words: how many, how long, and how often each is used. For a file it quotes the first few."""
+    """Describe a run's prompts: how many, how long, and how often each is used. Quote the first few of a file."""
     updates_per_step = 1 + config.plan().fits  # the student's and the critic's
     draws = config.generator_steps * updates_per_step * config.batch
     if config.prompts:
@@ -246,13 +269,17 @@ def _shortened(prompt: str) -> str:
 
 
 def share_of_memory(size: Size, config: Config, processes: int, room: Room) -> float:
-    """The share of the usable memory that a run would take, on the device where it is highest. At most 1 if it fits."""
+    """Return the share of the usable memory that a run would take on its fullest device. The run fits up to 1."""
     needed = estimate.needs(size, config, processes)
     return max(needed[device] / max(1, room(device, processes)) for device in needed)
 
 
 def settings_that_save(size: Size, config: Config, processes: int, room: Room, resumed: bool = False) -> dict[str, Any]:
-    """Settings that lower a run's share of the memory, added one by one until it fits or no setting is left."""
+    """Return settings that save memory, such as {"dtype": "bfloat16", "checkpointing": True}.
+
+    The SAVINGS are tried in order, and each is kept if it helps, until the run fits. The run may still be too large
+    with all of them.
+    """
     savings = SAVINGS | {"accumulate": max(1, config.batch * config.context // processes)}
     changes: dict[str, Any] = {}
     share = share_of_memory(size, config, processes, room)
@@ -272,8 +299,10 @@ def settings_that_save(size: Size, config: Config, processes: int, room: Room, r
 
 
 def largest_micro_batch(size: Size, config: Config, processes: int, usable: float) -> int:
-    """The largest micro-batch that divides a process's share of the batch, and with which training steps and sampling
-    take at most `usable` bytes. 1 if no larger one does."""
+    """Return the largest micro-batch with which training steps and sampling take at most `usable` bytes.
+
+    The micro-batch divides a process's share of the batch evenly. It is 1 if nothing larger fits.
+    """
     rows = replace(config, accumulate=1).rows_at_once(processes)
     for accumulate in range(1, rows):
         needed = estimate.memory_by_activity(size, replace(config, accumulate=accumulate), processes)
@@ -283,7 +312,10 @@ def largest_micro_batch(size: Size, config: Config, processes: int, usable: floa
 
 
 def processes_that_fit(size: Size, config: Config, processes: int, room: Room) -> int | None:
-    """The smallest number of processes on which a run fits: `processes` or a larger power of two. None if none does."""
+    """Return the smallest number of processes on which a run fits, or None if there is no such number.
+
+    The candidates are `processes`, and the larger powers of two up to 1024.
+    """
     powers_of_two = [2**k for k in range(1, 11) if 2**k > processes]
     for count in (processes, *powers_of_two):
         splits_evenly = count % config.context == 0 and config.batch % (count // config.context) == 0
@@ -293,12 +325,15 @@ def processes_that_fit(size: Size, config: Config, processes: int, room: Room) -
 
 
 def as_options(settings: Mapping[str, Any]) -> str:
-    """Settings as one adds them to a command."""
+    """Return settings as options of a command, such as "--set dtype=bfloat16 --set offload=true"."""
     return " ".join(f"--set {key}={str(value).lower()}" for key, value in settings.items())
 
 
 def what_would_fit(size: Size, config: Config, processes: int, local_processes: int, resumed: bool = False) -> str:
-    """What to set so that a run fits this machine: settings first, then more processes."""
+    """Return a clause that says how to make a run fit this machine. It tries settings first, then more processes.
+
+    `local_processes` is the number of the run's `processes` that are on this machine.
+    """
     on_gpu = config.device.startswith("cuda")
 
     def room_here(device: str, count: int) -> float:
@@ -327,9 +362,16 @@ def what_would_fit(size: Size, config: Config, processes: int, local_processes: 
 
 
 def requirements(size: Size, config: Config, processes: int) -> dict[str, Any]:
-    """The JSON of a dry run: the peak memory on each of `processes` GPUs and the memory of each activity, the host
-    memory, the disk space of the run, of its encoded prompts and of the teacher's download, the FLOPs of a step, and
-    micro-batch, time and cost on each kind of GPU. "dollars" is None if the price is not known."""
+    """Return what a run needs on `processes` GPUs, as the JSON of a dry run.
+
+    memory_bytes, host_memory_bytes  the peak memory of each GPU, and the host memory of each process
+    moments                          each GPU's memory during each activity, such as a training step or saving
+    disk_bytes                       the disk space of checkpoints and students
+    embedding_bytes, download_bytes  the disk space of the encoded prompts, and of the teacher's download
+    step_flops                       the FLOPs of a training step
+    on                               for each kind of GPU: whether the run fits, the largest micro-batch, the time and
+                                     the cost. "dollars" is None if the GPU's price is not known
+    """
     config = replace(config, device="cuda")
     gpus, utilisation = read_gpus()
     flops, peak = estimate.step_flops(size, config), estimate.peak(size, config, processes)
@@ -360,8 +402,10 @@ def requirements(size: Size, config: Config, processes: int) -> dict[str, Any]:
 
 
 def dry_run(size: Size, config: Config, processes: int, resumed: bool = False) -> str:
-    """What `pdmd train --dry-run` prints: memory, time and cost on each kind of GPU, and what to change. A `resumed`
-    run is offered only settings that it may change."""
+    """Return the text of `pdmd train --dry-run`: memory, time and cost on each kind of GPU, and what to change.
+
+    A `resumed` run is offered only settings that it may change.
+    """
     config = replace(config, device="cuda")
     gpus, utilisation = read_gpus()
     needed = requirements(size, config, processes)
@@ -458,22 +502,27 @@ def _suggestions(
 
 
 def many_gpus(processes: int) -> str:
+    """Return the line that says how to train on as many GPUs as a dry run was asked about."""
     return f"To train on {processes} GPUs, use --processes {processes} in place of --gpus"
 
 
 def _largest_first(sizes: dict[str, float]) -> list[tuple[str, float]]:
+    """Return the (name, bytes) pairs that are not zero, from the largest to the smallest."""
     return sorted(((name, size) for name, size in sizes.items() if size), key=lambda item: -item[1])
 
 
 def _section(title: str, options: dict[str, str]) -> list[str]:
-    """Lines that say what to add to the command, and what it does."""
+    """Return a blank line, the title, and a line for each option. `options` maps each option to its effect."""
     width = max(map(len, options), default=0)
     return ["", title, *(f"  {option:{width}}  {effect}" for option, effect in options.items())]
 
 
 def _options_that_fit(size: Size, config: Config, processes: int, gpu: GPU, resumed: bool) -> dict[str, str]:
-    """Options that make a run fit a GPU that is too small for it, each with the memory that the run then takes. One
-    option adds GPUs, and the other changes settings."""
+    """Return options that make a run fit a GPU that is too small for it, each with the memory that it then takes.
+
+    The first option only adds GPUs, as in {"--gpus 4": "61 GB on each GPU"}. The second changes settings, and adds GPUs
+    only if that is not enough.
+    """
 
     def room_on_gpu(device: str, count: int) -> float:
         return gpu.room if device == "cuda" else math.inf
@@ -499,7 +548,10 @@ def _options_that_fit(size: Size, config: Config, processes: int, gpu: GPU, resu
 
 
 def _larger_micro_batches(size: Size, config: Config, processes: int, by_gpu: Mapping[str, Any]) -> dict[str, str]:
-    """Options for the largest micro-batches that fit, each with its GPUs. `by_gpu` is "on" in the dry run's JSON."""
+    """Return options that enlarge the micro-batch as far as fits, each with the GPUs that it suits.
+
+    An example is {"--set accumulate=4": "4 at a time on A100, H100"}. `by_gpu` is "on" in the result of `requirements`.
+    """
     if not size.gains_from_batches:
         return {}
     gpus_by_micro_batch: dict[int, list[str]] = {}
@@ -516,7 +568,7 @@ def _larger_micro_batches(size: Size, config: Config, processes: int, by_gpu: Ma
 def _cheaper_options(
     size: Size, config: Config, processes: int, gpu: GPU, hours: float, resumed: bool
 ) -> dict[str, str]:
-    """Options that make a run of `hours` GPU hours cheaper, each with the GPU hours that the run then takes."""
+    """Return options that make a run of `hours` GPU hours cheaper, each with the GPU hours that it then takes."""
 
     def cost(config: Config) -> float:
         """Return a number that is proportional to a step's time: its FLOPs over the GPU's peak in its dtype."""

@@ -1,4 +1,13 @@
-"""Counts the operations and the activations of a teacher, by running it without weights."""
+"""Counts a teacher's FLOPs and activation memory by running it without weights.
+
+sizes.py calls `count` for a teacher whose sizes it has no formulas for. The teacher's networks are on torch's meta
+device, where a tensor has a shape but no values, so even a huge model runs in little memory. `count` encodes one
+prompt, decodes one sample and runs the denoiser once. Meanwhile `Weightless` intercepts every operation of torch, and
+adds up its FLOPs and the bytes of the tensors that it creates.
+
+There are two kinds of teacher. A "stock" teacher runs the sampling loop of an unmodified diffusers pipeline. Any other
+belongs to a "family", a class that encodes, denoises and decodes with methods of its own.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +42,8 @@ MOST_REAL_ELEMENTS = 2**20
 #: A sample that takes more bytes to decode is counted in tiles, as a GPU of 24 GB would have to decode it.
 MOST_UNTILED_BYTES = 20 * GB
 aten = torch.ops.aten
-#: The result of the first depends on a mask's values, and that of the second shares its input's memory.
+#: Operations whose result cannot be rebuilt from a cached layout. The shape that `index` returns depends on a mask's
+#: values, and the result of `_unsafe_view` shares its input's memory.
 UNCACHED = (aten.index.Tensor, aten._unsafe_view.default)
 #: A tensor's shape, strides and dtype.
 Layout = tuple[torch.Size, tuple[int, ...], torch.dtype]
@@ -41,15 +51,19 @@ Layout = tuple[torch.Size, tuple[int, ...], torch.dtype]
 
 @dataclass(frozen=True)
 class Counts:
-    """What one sample takes, in float32.
+    """The FLOPs and memory that one sample takes, in float32.
 
-    settings, latent               the sample's settings, and the elements of its latent
-    guided                         whether a step of the teacher takes two passes
-    linear_flops, attention_flops  the operations of a forward pass of the denoiser
-    saved, block_saved             the bytes that the pass keeps for the backward pass: in all, and in its largest block
-    between_blocks                 the elements of all blocks' outputs, which gradient checkpointing keeps
-    encoding, decoding             the most bytes of activations while a prompt is encoded, and a sample decoded
-    prompt                         the elements of an encoded prompt
+    settings         the settings that it was counted with, such as height, width and frames
+    latent           the elements of the sample's latent
+    guided           whether a step of the teacher takes two passes
+    linear_flops     the operations of a forward pass of the denoiser, without attention
+    attention_flops  the operations of attention in that pass
+    saved            the bytes that the pass keeps for the backward pass
+    block_saved      the part of `saved` that the largest block keeps
+    between_blocks   the elements of all blocks' outputs, which gradient checkpointing keeps
+    encoding         the peak bytes of activations while a prompt is encoded
+    decoding         the peak bytes of activations while the sample is decoded
+    prompt           the elements of an encoded prompt
     """
 
     settings: Settings
@@ -70,6 +84,9 @@ class Weightless(TorchDispatchMode):
 
     Whatever is computed from a weight has a shape but no values. Tokens, masks and timesteps keep their values, because
     pipelines branch on them.
+
+    flops, attention_flops  the operations so far; `_CountAttention` adds to the second
+    live, peak              the bytes of the meta tensors that have been created and not yet freed: now, and at most
     """
 
     def __init__(self) -> None:
@@ -106,15 +123,21 @@ class Weightless(TorchDispatchMode):
         return result
 
     def _with_values(self, func: Any, args: Any, kwargs: dict[str, Any]) -> Any:
-        """An operation on real tensors, or on none. It stays on the CPU if its result is small."""
+        """Run an operation that has no meta tensor among its inputs.
+
+        If it asks for a small new tensor on the meta device, it gets a real tensor on the CPU instead.
+        """
         result = func(*args, **kwargs)
         if isinstance(result, Tensor) and result.is_meta and result.numel() <= MOST_REAL_ELEMENTS:
             return func(*args, **kwargs | {"device": torch.device("cpu")})
         return result
 
     def _without_values(self, func: Any, args: Any, kwargs: dict[str, Any]) -> Any:
-        """An operation on the meta device. torch takes a millisecond to work out a result's shape, and a network
-        repeats its blocks, so the layouts of new tensors are cached."""
+        """Run an operation on the meta device.
+
+        torch takes a millisecond to work out a result's shape, and a network repeats its blocks. So the layout of a new
+        tensor is cached, by the operation and the layouts of its arguments.
+        """
         returns_one_tensor = [str(output.type) for output in func._schema.returns] == ["Tensor"]
         makes_new_tensor = returns_one_tensor and not func._schema.returns[0].alias_info
         if not makes_new_tensor or func in UNCACHED:
@@ -126,7 +149,7 @@ class Weightless(TorchDispatchMode):
         return torch.empty_strided(shape, stride, dtype=dtype, device="meta")
 
     def _track(self, result: Any, inputs: list[Tensor]) -> None:
-        """Count the memory of new tensors until it is freed."""
+        """Count the memory of the new tensors in a result until it is freed. A view of an input takes no memory."""
         input_storage_ids = {id(x.untyped_storage()) for x in inputs}
         for x in tree_leaves(result):
             if not isinstance(x, Tensor):
@@ -143,7 +166,7 @@ class Weightless(TorchDispatchMode):
         self.live -= size
 
     def peak_of(self, run: Callable[[], object]) -> int:
-        """The most bytes that a function takes at a time."""
+        """Call a function, and return the most bytes that it took at a time, on top of those already in use."""
         earlier_peak, live_before = self.peak, self.live
         self.peak = live_before
         run()
@@ -157,7 +180,10 @@ def _layout(x: Tensor) -> Layout:
 
 
 class _FusedAttention(torch.autograd.Function):
-    """Keeps what a GPU's fused attention keeps. On the meta device, torch would keep the whole attention matrix."""
+    """A stand-in for attention that saves the same tensors for the backward pass as a GPU's fused kernel does.
+
+    On the meta device, torch itself would save the whole attention matrix.
+    """
 
     @staticmethod
     def forward(ctx: Any, query: Tensor, key: Tensor, value: Tensor) -> Tensor:
@@ -167,6 +193,8 @@ class _FusedAttention(torch.autograd.Function):
 
 
 class _CountAttention(TorchFunctionMode):
+    """Replaces each call of `scaled_dot_product_attention` by `_FusedAttention`, and adds its FLOPs to the counter."""
+
     def __init__(self, counter: Weightless) -> None:
         super().__init__()
         self.counter = counter
@@ -184,25 +212,32 @@ class _CountAttention(TorchFunctionMode):
 
 @contextmanager
 def weightless() -> Iterator[Weightless]:
+    """Run the block without weights, and yield the counter of its operations and memory."""
     with Weightless() as counter, _CountAttention(counter):
         yield counter
 
 
 @dataclass(frozen=True)
 class _TensorSpec:
-    """What is remembered of a tensor."""
+    """The shape and dtype of a tensor. Keeping them, unlike the tensor, does not count as memory in use."""
 
     shape: torch.Size
     dtype: torch.dtype
 
 
 class _CountedOnce:
-    """Takes the place of a network's `forward`, and runs it once for each shape of its arguments. A later call takes
-    the same memory, and gets blank tensors. An autoencoder calls its networks for each of hundreds of tiles."""
+    """Replaces a network's `forward`, and really runs it only once for each shape of its arguments.
+
+    This saves time, because an autoencoder calls its networks for each of hundreds of tiles. A later call with the same
+    shapes is counted with the same peak memory, and gets empty tensors of the right shapes.
+
+    Wan's autoencoder caches frames in lists that it passes as arguments. So a later call also fills such lists as the
+    first call did.
+    """
 
     def __init__(self, net: nn.Module, counter: Weightless) -> None:
         self.forward, self.weight, self.counter = net.forward, next(net.parameters()), counter
-        #: By the arguments: a call's peak bytes, its result, and its lists afterwards, in which Wan caches frames.
+        #: The shapes of a call's arguments -> (its peak bytes, the specs of its result and of its lists afterwards).
         self.calls: dict[str, tuple[int, Any]] = {}
 
     def __call__(self, x: Tensor, *args: Any, **kwargs: Any) -> Any:
@@ -237,7 +272,10 @@ def _spec_of(x: Tensor) -> _TensorSpec:
 
 
 def _skip_repeated_work(vae: nn.Module, counter: Weightless) -> None:
-    """Count each size of an autoencoder's tiles once, and do not blend them. It would do that row by row, in place."""
+    """Make an autoencoder quick to count: run each size of tile only once, and do not blend the tiles.
+
+    The autoencoder would blend them row by row, and in place.
+    """
     for name, net in vae.named_children():
         if name in ("encoder", "decoder"):
             vars(net)["forward"] = _CountedOnce(net, counter)
@@ -246,8 +284,11 @@ def _skip_repeated_work(vae: nn.Module, counter: Weightless) -> None:
 
 
 def count(teacher: PipelineTeacher) -> Counts:
-    """Count what a sample takes. The teacher comes from `empty_teacher`, and is of no other use afterwards. Raises
-    UserError if it cannot run without weights."""
+    """Count the FLOPs and memory of one sample.
+
+    The teacher must come from `empty_teacher`. Counting modifies it, so it is of no other use afterwards. Raises
+    UserError if the teacher cannot run without weights.
+    """
     for part in teacher.encoders:
         if getattr(teacher.pipeline, part) is None:
             setattr(teacher.pipeline, part, empty_encoder(teacher.pipeline_files, part))
@@ -262,7 +303,7 @@ def count(teacher: PipelineTeacher) -> Counts:
 
 
 def _count_stock(teacher: StockTeacher, counter: Weightless) -> Counts:
-    """Count in the pipeline's own loop."""
+    """Count a stock teacher, by running its pipeline's own loop without guidance."""
     net: Any = teacher.experts[0]
     surveyed = survey(teacher.loop(), teacher.settings, net)  # trial runs that find out what the pipeline does
     loop, example = surveyed.unguided, surveyed.example
@@ -278,7 +319,7 @@ def _count_stock(teacher: StockTeacher, counter: Weightless) -> Counts:
 
 
 def _count_family(teacher: PipelineTeacher, counter: Weightless) -> Counts:
-    """Count in the family's methods, with the longest prompt that its text encoder reads."""
+    """Count a teacher by running its family's methods, with the longest prompt that its text encoder reads."""
     teacher.device = torch.device("meta")
     net, latent = teacher.experts[0], torch.zeros(1, *teacher.shape(teacher.frames))
     images = [np.zeros((*teacher.size, 3), np.uint8)] if teacher.first_frames else None
@@ -293,13 +334,16 @@ def _count_family(teacher: PipelineTeacher, counter: Weightless) -> Counts:
 
 
 def _elements(tree: Any) -> int:
-    """The elements of all tensors in nested lists and dicts."""
+    """Return the total number of elements of the tensors in nested lists and dicts."""
     return sum(x.numel() for x in tree_leaves(tree) if isinstance(x, Tensor))
 
 
 def _count_forward(counter: Weightless, net: Any, forward: Callable[[], Tensor]) -> tuple[int, int, int, int, int]:
-    """The fields of Counts from `linear_flops` to `between_blocks`. Blocks are the parts of the network that gradient
-    checkpointing would recompute."""
+    """Count a forward pass of the denoiser with gradient.
+
+    Return these fields of `Counts`: linear_flops, attention_flops, saved, block_saved and between_blocks. A block is a
+    part of the network that gradient checkpointing would recompute.
+    """
     saved_by_block: list[int] = []
     output_elements: list[int] = []
 

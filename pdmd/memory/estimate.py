@@ -1,4 +1,15 @@
-"""The memory, disk space and FLOPs of a training run, computed before anything is loaded. See docs/teachers.md."""
+"""Estimates the memory, disk space and FLOPs of a training run, before anything is loaded. See docs/teachers.md.
+
+advice.py turns these numbers into warnings and into the dry run. Most functions take the teacher's `size` (its
+parameter counts, activations and FLOPs), the run's `config`, and the number of `processes`, one for each GPU. Start
+with `step_memory`; `needs` puts all memory together. A bare factor of 4 or 2 is the bytes of a float32 or a bfloat16.
+
+- An expert is one of a model's networks, each of which serves a range of noise levels. `size.bounds` are the noise
+  levels between the teacher's experts, so the teacher has `len(size.bounds) + 1` of them.
+- A stage is a part of the run in which the same experts of the student are trained, while the others are frozen.
+- The critic is the fake score network, which settings call `fake`.
+- The pool caches samples of the frozen experts, from which a later phase of the student's steps starts.
+"""
 
 from __future__ import annotations
 
@@ -37,13 +48,16 @@ EMA, GATHERED = "student: EMA weights", "weights gathered from the shards"
 STEP, SAMPLING, SAVING = "a training step", "sampling for the pool and the health checks", "saving"
 ENCODING, DECODING = "encoding the prompts", "decoding the samples of a health check"
 FIRST_FRAMES = "encoding first frames"
-#: In an adapter file: the factor A of a LoRA, and the tensors of DoRA, LoHa and LoKr, whose changes are saved dense.
+#: Patterns for the names of tensors in an adapter file. The first finds the factor A of a LoRA. The second finds the
+#: tensors of DoRA, LoHa and LoKr, whose changes pdmd saves as dense matrices.
 FACTOR_A, DENSE_CHANGE = re.compile(r"lora[._](A|down)\."), re.compile(r"dora_scale|lora_magnitude|\.hada_|\.lokr_")
 
 
 def experts_on_device(size: Size, config: Config) -> int:
-    """How many of the teacher's experts one process keeps on its device; the others are offloaded. A stage needs the
-    expert under each adapter that the student trains, and the expert for the critic's noise levels."""
+    """Return the most experts of the teacher that a single process keeps on its device. The others are offloaded.
+
+    A stage needs the expert for the critic's noise levels, and the expert under each adapter that the student trains.
+    """
     plan = config.plan()
     counts = []
     for stage in range(len(plan.stages)):
@@ -56,8 +70,11 @@ def experts_on_device(size: Size, config: Config) -> int:
 
 
 def trained_parameters(size: Size, config: Config) -> dict[str, int]:
-    """The trained parameters of one expert of the student, and of the critic ("fake"; 0 if the method has none). They
-    are all of a network's parameters in full fine-tuning, else its adapter's."""
+    """Return the number of trained parameters of one expert of the "student", and of one critic ("fake").
+
+    Full fine-tuning trains all of a network's parameters, and LoRA only its adapter's. The critic's number is 0 if the
+    method has no critic.
+    """
     critic = size.parameters if config.fake == "full" else config.fake_rank * size.per_rank
     return {
         "student": size.parameters if config.student == "full" else config.student_rank * size.per_rank,
@@ -66,21 +83,28 @@ def trained_parameters(size: Size, config: Config) -> dict[str, int]:
 
 
 def student_expert_counts(config: Config) -> tuple[int, int]:
-    """The most experts of the student that a stage trains, and how many others are frozen meanwhile."""
+    """Return the most experts of the student that a stage trains, and how many others are frozen meanwhile."""
     plan = config.plan()
     trained = max(len(plan.trained_experts(stage)) for stage in range(len(plan.stages)))
     return trained, 1 + max(plan.experts) - trained
 
 
 def critic_count(size: Size, config: Config) -> int:
-    """The most critics that a stage has: one for each of the teacher's experts that covers the stage's noise levels."""
+    """Return the most critics that a stage has.
+
+    With `fake_experts`, a stage has a critic for each of the teacher's experts that its noise levels reach. Otherwise
+    it has one.
+    """
     plan = config.plan()
     bounds = size.bounds if config.fake_experts else ()
     return max(len(plan.fake_levels(stage, bounds)) for stage in range(len(plan.stages)))
 
 
 def step_memory(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
-    """Bytes on each device at the peak of a training step, by what they hold."""
+    """Return the bytes on each device at the peak of a training step, by what they hold.
+
+    Several processes shard the weights, gradients and optimiser states evenly among them.
+    """
     parameters = trained_parameters(size, config)
     trained_experts, frozen_experts = student_expert_counts(config)
     student = TRAINED_BYTES * trained_experts * parameters["student"]
@@ -164,25 +188,30 @@ def _cast_bytes(size: Size, config: Config) -> int:
 
 
 def pool_bytes(size: Size, config: Config) -> int:
-    """Bytes of the samples that a later phase starts from. Each size has its own pool."""
+    """Return the bytes of the pool. A run that trains at several resolutions has a pool for each."""
     _, frozen_experts = student_expert_counts(config)
     latents = size.latent + sum(other.latent for other in size.smaller)
     return 4 * latents * config.pool if frozen_experts else 0
 
 
 def keeps_attention(config: Config) -> bool:
-    """Whether blocks are recomputed without their self-attention. FlashAttention 3 is not one of torch's kernels."""
+    """Return whether gradient checkpointing keeps the output of self-attention, and recomputes only the rest.
+
+    That works only with torch's own attention kernels, and FlashAttention 3 is not one of them.
+    """
     return config.checkpointing and config.keep_attention and config.attention != "flash3"
 
 
 def total(size: Size, config: Config, processes: int = 1) -> float:
-    """Bytes on each device at the peak of a training step."""
+    """Return the bytes on each device at the peak of a training step."""
     return sum(step_memory(size, config, processes).values())
 
 
 def memory_by_activity(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
-    """Bytes on each device during each activity of a run. While prompts are encoded and samples decoded, the
-    transformers are offloaded to the CPU."""
+    """Return the bytes on each device during each activity of a run, such as a training step or saving.
+
+    While prompts are encoded and samples decoded, the transformers are offloaded to the CPU.
+    """
     step = step_memory(size, config, processes)
     weights = sum(step.values()) - step[ACTIVATIONS]
     autoencoder = 4.0 * size.autoencoder
@@ -203,12 +232,12 @@ def memory_by_activity(size: Size, config: Config, processes: int = 1) -> dict[s
 
 
 def peak(size: Size, config: Config, processes: int = 1) -> float:
-    """Bytes on each device at the peak of the whole run."""
+    """Return the bytes on each device at the peak of the whole run."""
     return max(memory_by_activity(size, config, processes).values())
 
 
 def host_memory(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
-    """Bytes of host memory that each process takes, by what they hold."""
+    """Return the bytes of host memory that each process takes, by what they hold."""
     offloaded_networks = swapped_experts = 0
     if processes == 1:  # several processes shard the networks, and do not offload them
         resident = experts_on_device(size, config)
@@ -232,24 +261,26 @@ def host_memory(size: Size, config: Config, processes: int = 1) -> dict[str, flo
 
 
 def start_from_bytes(size: Size, config: Config) -> int:
-    """Bytes of host memory that `start_from` takes until the first step: each expert's weights in float32, and those
-    that are being read."""
+    """Return the bytes of host memory that the student named by `start_from` takes until the first step.
+
+    They hold each expert's weights in float32, and one more set of weights that is being read.
+    """
     experts = 1 + max(config.plan().experts)
     return 4 * (experts + 1) * trained_parameters(size, config)["student"] if config.start_from else 0
 
 
 def bytes_per_weight(config: Config) -> int:
-    """Bytes of a frozen weight."""
+    """Return the bytes of a frozen weight. Trained weights are always float32."""
     return 2 if config.dtype == "bfloat16" else 4
 
 
 def expert_bytes(size: Size, config: Config) -> int:
-    """Bytes of one of the teacher's experts."""
+    """Return the bytes of one of the teacher's experts."""
     return bytes_per_weight(config) * size.parameters
 
 
 def count_prompts(config: Config) -> int:
-    """How many prompts a run trains on."""
+    """Return how many prompts a run trains on, or 0 if its file of prompts cannot be read."""
     if not config.prompts:
         return config.prompt_count
     try:
@@ -260,13 +291,16 @@ def count_prompts(config: Config) -> int:
 
 @cache  # each estimate needs them, and 100,000 prompts take seconds to read
 def read_prompts(file: str) -> tuple[str, ...]:
-    """The prompts of a file. Raises UserError if they cannot be read."""
+    """Return the prompts of a file. Raises UserError if they cannot be read."""
     return tuple(row["text"] for _, row in read_rows(Path(file)))
 
 
 def needs(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
-    """The peak bytes of each process, by device. With a GPU, "cpu" is the host memory, into which the whole teacher is
-    loaded first, with its text encoder in bfloat16."""
+    """Return the peak bytes of each process by device, such as {"cuda": ..., "cpu": ...}.
+
+    In a run on a GPU, "cpu" is the host memory. Its peak may come before training, because the whole teacher is loaded
+    into host memory first, with its text encoder in bfloat16.
+    """
     on_device = peak(size, config, processes)
     on_host = sum(host_memory(size, config, processes).values())
     teacher = teacher_bytes(size, config)
@@ -281,8 +315,11 @@ def teacher_bytes(size: Size, config: Config) -> float:
 
 
 def least_needs(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
-    """A lower bound on each process's bytes, by device: the whole teacher in host memory while it is loaded, and
-    weights, gradients and optimiser states on the training device."""
+    """Return a lower bound on each process's bytes, by device.
+
+    The training device holds at least the weights, gradients and optimiser states. Host memory holds at least the whole
+    teacher while it is loaded.
+    """
     step = step_memory(size, config, processes)
     on_device = sum(step[name] for name in (FROZEN, STUDENT, EMA, CRITIC))
     teacher = teacher_bytes(size, config)
@@ -292,7 +329,7 @@ def least_needs(size: Size, config: Config, processes: int = 1) -> dict[str, flo
 
 
 def on_disk(size: Size, config: Config) -> tuple[float, float]:
-    """Bytes of a checkpoint, and of the student's folder."""
+    """Return the bytes of a checkpoint, and the bytes of the student's folder."""
     plan, parameters = config.plan(), trained_parameters(size, config)
     expert_count = 1 + max(plan.experts)
     trained_experts, _ = student_expert_counts(config)
@@ -312,7 +349,10 @@ def on_disk(size: Size, config: Config) -> tuple[float, float]:
 
 
 def teacher_lora_parameters(size: Size, config: Config) -> float:
-    """The parameters that the teacher's own LoRA adds to each LoRA file of a student, if it is on the disk already."""
+    """Return the parameters that the LoRAs of `teacher_lora` add to each LoRA file of a student.
+
+    Only files that are on the disk already are counted.
+    """
     count = 0
     for name in config.lora_files:
         with suppress(UserError, OSError, SafetensorError):  # the run reports an unreadable file when it merges it
@@ -332,18 +372,21 @@ def _saved_parameters(lora_name: str, size: Size) -> int:
 
 
 def embedding_bytes(size: Size, config: Config) -> int:
-    """The most bytes that a run's encoded prompts take in their cache. Padding is not stored, so short prompts may take
-    less. A first frame is encoded at each size, and in float32 on every device."""
+    """Return the most bytes that a run's encoded prompts take in their cache on the disk.
+
+    Padding is not stored, so short prompts may take less. The first frame of an image-to-video prompt is encoded at
+    each of the run's resolutions, and in float32 on every device.
+    """
     text = precision(config.device).itemsize * (size.prompt - size.first_frame_latent)
     first_frames = 4 * sum(each.first_frame_latent for each in (size, *size.smaller))
     return (text + first_frames) * count_prompts(config)
 
 
 def step_flops(size: Size, config: Config) -> float:
-    """Floating-point operations of a training step, on average over the phases.
+    """Return the floating-point operations of a training step, on average over the phases.
 
-    The gradient of a layer's input takes as many as its forward pass, and so does that of its weights. The gradient of
-    attention takes twice as many.
+    The gradient of a linear layer's input takes as many operations as its forward pass, and so does the gradient of its
+    weights. The gradient of attention takes twice as many as its forward pass.
     """
     per_sample = passes(config, size.guided)
     linear, attention = size.linear_flops, size.attention_flops

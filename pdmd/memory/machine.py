@@ -1,4 +1,8 @@
-"""The resources of a run: this machine's free memory, disk space and speed, and the GPUs of gpus.toml."""
+"""Finds out which resources a run has: this machine's free memory, disk space and speed.
+
+It also reads gpus.toml, a table of common GPUs and their prices that the user may edit. The dry runs of training and of
+the benchmark use that table to estimate time and cost on GPUs that this machine does not have.
+"""
 
 from __future__ import annotations
 
@@ -24,6 +28,7 @@ SHORT_RUN_FLOPS = 5e11
 MARGIN = 0.05
 #: A device's speed is measured by a product of square matrices of this size.
 CPU_MATRIX_SIDE, GPU_MATRIX_SIDE = 256, 8192
+#: Where Linux reports the system's memory, the cgroups that this process is in, and each cgroup's limits.
 SYSTEM, OWN_GROUPS, GROUPS = Path("/proc/meminfo"), Path("/proc/self/cgroup"), Path("/sys/fs/cgroup")
 #: By cgroup version: the files with the memory limit and the usage, and the row of memory.stat that is reclaimable.
 CGROUP_FILES = {
@@ -34,7 +39,12 @@ CGROUP_FILES = {
 
 @dataclass(frozen=True)
 class GPU:
-    """`memory` in GB, `bfloat16` and `float32` in TFLOP/s, `price` in dollars an hour (None: not known)."""
+    """A kind of GPU in gpus.toml.
+
+    memory             in GB
+    bfloat16, float32  its peak speed in each dtype, in TFLOP/s
+    price              in dollars an hour; None if it is not known
+    """
 
     name: str
     memory: Positive
@@ -44,24 +54,26 @@ class GPU:
 
     @property
     def room(self) -> float:
-        """Bytes that a run can use."""
+        """The bytes of its memory that a run can use."""
         return self.memory * GB * (1 - MARGIN)
 
     def speed(self, dtype: str, utilisation: float) -> float:
-        """Operations per second at this share of its peak."""
+        """Return the operations per second in a dtype, if the GPU reaches the share `utilisation` of its peak."""
         return float(getattr(self, dtype)) * 1e12 * utilisation
 
 
 @dataclass(frozen=True)
 class _Training:
-    """The share of a GPU's peak that training reaches."""
+    """The keys at the top of gpus.toml. `utilisation` is the share of a GPU's peak speed that training reaches."""
 
     utilisation: Annotated[float, Range(0, 1, without=(0,))]
 
 
 def read_gpus() -> tuple[list[GPU], float]:
-    """The GPUs of gpus.toml, and the share of their peak that training reaches. Raises UserError if an edit of the file
-    went wrong."""
+    """Return the GPUs of gpus.toml, and the share of their peak speed that training reaches.
+
+    Raises UserError if an edit has made the file invalid.
+    """
     try:
         content = parse_toml(GPUS.read_bytes())
     except ValueError as error:
@@ -76,12 +88,12 @@ def read_gpus() -> tuple[list[GPU], float]:
 
 
 def typical_gpu(gpus: Sequence[GPU]) -> GPU:
-    """The GPU of median memory, for which the dry runs give details."""
+    """Return the GPU of median memory, for which the dry runs give details."""
     return sorted(gpus, key=lambda gpu: gpu.memory)[len(gpus) // 2]
 
 
 def peak_flops(name: str, dtype: str = "bfloat16") -> float | None:
-    """The operations per second of a GPU, by the name that its driver gives it; None if it is not known."""
+    """Return the peak operations per second of the GPU that its driver calls `name`; None if gpus.toml lacks it."""
     if "MIG" in name:  # a slice of a GPU, which is slower
         return None
     gpus, _ = read_gpus()
@@ -92,7 +104,10 @@ def peak_flops(name: str, dtype: str = "bfloat16") -> float | None:
 
 
 def speed(device: str, dtype: str) -> float:
-    """Operations per second that training reaches: on a GPU in gpus.toml by its data sheet, else by a measurement."""
+    """Return the operations per second that training reaches on a device of this machine.
+
+    The speed of a GPU in gpus.toml comes from its data sheet. Any other device is measured.
+    """
     import torch  # not at the top: `pdmd compare` imports this module and needs no torch
 
     peak = peak_flops(torch.cuda.get_device_name(device), dtype) if device.startswith("cuda") else None
@@ -111,7 +126,7 @@ def speed(device: str, dtype: str) -> float:
 
 
 def free(device: str) -> float:
-    """Free bytes of a GPU's memory, or of host memory for any other device."""
+    """Return the free bytes of a GPU's memory, or of host memory for any other device."""
     if device.startswith("cuda"):
         import torch
 
@@ -120,27 +135,31 @@ def free(device: str) -> float:
 
 
 def disk_of(folder: Path) -> int:
-    """The number of the disk of a folder, which need not exist yet."""
+    """Return a number that identifies the disk of a folder. The folder need not exist yet."""
     return nearest_existing(folder.absolute()).stat().st_dev
 
 
 def disk_room(folder: Path) -> float:
-    """Bytes that are free on the disk of a folder, which need not exist yet. Infinite if the disk reports no size."""
+    """Return the free bytes on the disk of a folder, which need not exist yet; infinity if the disk reports no size."""
     usage = shutil.disk_usage(nearest_existing(folder.absolute()))
     return float(usage.free) if usage.total else math.inf
 
 
 def room(device: str, local_processes: int) -> float:
-    """Bytes that each of this machine's `local` processes can use: a GPU's free memory less MARGIN, or an equal share
-    of the free host memory."""
+    """Return the bytes of a device's memory that each of this machine's processes can use.
+
+    Each process has a GPU to itself, but the processes share the host memory.
+    """
     if device.startswith("cuda"):
         return free(device) * (1 - MARGIN)
     return free(device) / local_processes
 
 
 def available() -> float:
-    """Free bytes of host memory, within the limit of a container or a cluster's job. Infinite if the system reports
-    neither."""
+    """Return the free bytes of host memory, within the limit of a container or of a cluster's job.
+
+    Return infinity if the system reports neither its free memory nor a limit.
+    """
     return min([_system_available(), *cgroup_headroom()])
 
 
@@ -154,7 +173,7 @@ def _system_available() -> float:
 
 
 def cgroup_headroom() -> Iterator[float]:
-    """The bytes left below the memory limit of each cgroup that this process is in."""
+    """Yield the bytes left below the memory limit of each cgroup that this process is in, including their parents."""
     with suppress(OSError, ValueError):
         for line in OWN_GROUPS.read_text().splitlines():
             _, controllers, path = line.split(":", 2)
@@ -182,7 +201,7 @@ def _headroom_of(group: Path, version: int) -> float:
 
 
 def duration(seconds: float) -> str:
-    """A time in the largest unit that fits: "25 min", "2.3 h", "17 days"."""
+    """Format a time in the largest unit that suits it, such as "25 min", "2.3 h" or "17 days"."""
     for unit, unit_seconds in (("days", DAY), ("h", HOUR)):
         if seconds >= 1.5 * unit_seconds:
             decimals = 0 if seconds >= 10 * unit_seconds else 1

@@ -1,4 +1,10 @@
-"""How many forward and backward passes a run takes: the price of a method, whatever the model and the machine."""
+"""Counts the forward and backward passes of a run. They are a method's cost, whatever the model and the machine.
+
+estimate.py multiplies these counts by a teacher's FLOPs, and unet.py by measured times. The terms are those of plan.py.
+A phase is a run of consecutive sampling steps of the student, and a stage is the phases that are trained together. A
+later phase starts from the samples of the earlier phases, which a pool may cache. A warm start trains the student by
+regression before the first stage.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +24,7 @@ BACKWARD = 2
 
 @dataclass(frozen=True)
 class Passes:
-    """Passes for each sample of a training step, on average over a run's steps."""
+    """The number of passes for each sample of a training step. `forward` counts those of all networks together."""
 
     forward: float
     student_backward: float
@@ -26,7 +32,10 @@ class Passes:
 
 
 def passes(config: Config, guided: bool = True) -> Passes:
-    """A run's mean passes for each sample of a step. Evaluating a `guided` teacher takes two forward passes."""
+    """Return the passes for each sample of a step, on average over all of a run's steps.
+
+    Evaluating a `guided` teacher takes two forward passes.
+    """
     plan = config.plan()
     teacher_passes = 2 if guided else 1
     updates_by_phase: list[float] = []
@@ -44,8 +53,10 @@ def passes(config: Config, guided: bool = True) -> Passes:
 
 
 def _passes_of(config: Config, plan: Plan, phase: Phase, teacher_passes: int) -> Passes:
-    """The passes of one update in a phase of the run's plan or of its warm start. One evaluation of the teacher takes
-    `teacher_passes`."""
+    """Return the passes of one training step in a phase of the run's plan, or of its warm start.
+
+    One evaluation of the teacher takes `teacher_passes` forward passes.
+    """
     forward = 0.0
 
     # Each rollout first takes the steps of the earlier phases, unless it starts from the pool.
@@ -71,7 +82,7 @@ def _passes_of(config: Config, plan: Plan, phase: Phase, teacher_passes: int) ->
 
 
 def first_pools(config: Config) -> int:
-    """The forward passes that fill each later phase's pool before its first step."""
+    """Return the total of the forward passes that fill each later phase's pool before the phase's first step."""
     plan = config.plan()
     total = 0
     for phases, updates in zip(plan.stages, config.stage_lengths, strict=True):
@@ -82,8 +93,10 @@ def first_pools(config: Config) -> int:
 
 
 def updates_in_words(config: Config) -> str:
-    """How a run's updates are shared, such as "32 in the warm start, 0 in phase 1, 166 in phase 2". Empty if
-    there is no warm start, and the phases share them evenly."""
+    """Describe how a run's updates are divided, such as "32 in the warm start, 0 in phase 1, 166 in phase 2".
+
+    Return an empty string if the run sets neither `warm_start` nor `phase_steps`.
+    """
     if not (config.warm_start or config.phase_steps):
         return ""
     shares = [f"{config.warm_start:,} in the warm start"] if config.warm_start else []
@@ -92,7 +105,10 @@ def updates_in_words(config: Config) -> str:
 
 
 def network_calls(config: Config) -> int:
-    """The price of a run with an unconditional teacher, in forward passes of one image. Validation does not count."""
+    """Return the training compute of a run with an unconditional teacher, in forward passes of one image.
+
+    Validation does not count.
+    """
     counts = passes(config, guided=False)
     per_sample = counts.forward + BACKWARD * (counts.student_backward + counts.critic_backward)
     return round(config.generator_steps * config.batch * per_sample + first_pools(config))

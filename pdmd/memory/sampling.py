@@ -1,4 +1,7 @@
-"""An estimate of how long sampling takes, before it starts."""
+"""Estimates how long sampling takes, before it starts.
+
+The benchmark prints `outlook` before it generates samples, and its dry run uses `network_calls` and `sample_flops`.
+"""
 
 from __future__ import annotations
 
@@ -16,12 +19,18 @@ FRAMES_PER_LATENT = 4
 
 
 def network_calls(steps: int, guidance: Guidance, has_cfg: bool = True) -> int:
-    """The NFE of a sample. `has_cfg` says whether the model takes a second pass for its guidance."""
+    """Return the number of network calls (NFE) for one sample.
+
+    `has_cfg` says whether the model takes a second pass for its guidance, as classifier-free guidance does.
+    """
     return steps * (2 if has_cfg and guides(guidance) else 1)
 
 
 def sample_flops(size: Size, calls: int, frames: int | None) -> float:
-    """Floating-point operations of a sample's network calls. `frames` is its length; None stands for the default."""
+    """Return the floating-point operations of a sample that takes this many network `calls`.
+
+    `frames` is the length of the clip, and None stands for the model's default.
+    """
     usual_latent_frames = 1 + (size.frames - 1) // FRAMES_PER_LATENT
     latent_frames = 1 + ((frames or size.frames) - 1) // FRAMES_PER_LATENT
     return calls * size.forward_flops(latent_frames / usual_latent_frames)
@@ -29,8 +38,11 @@ def sample_flops(size: Size, calls: int, frames: int | None) -> float:
 
 @ordinary_modes()
 def outlook(model: Any, samples: int, frames: int | None) -> str:
-    """A line with the estimated time, if sampling takes more than an hour. It is empty for shorter work, and for models
-    that pdmd did not load. `frames` is the length of each clip; None stands for the model's default."""
+    """Return a line with the estimated time for this many samples, if they take more than an hour.
+
+    The line is empty for shorter work, and for models that pdmd did not load. `frames` is the length of each clip, and
+    None stands for the model's default.
+    """
     size = _size_of(model)
     if size is None:
         return ""

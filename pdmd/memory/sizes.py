@@ -1,4 +1,11 @@
-"""The sizes of a teacher that decide how much memory it takes, read from its configuration alone."""
+"""Finds a teacher's `Size`: its parameter counts, activations and FLOPs. Only its configuration files are read.
+
+estimate.py computes a run's needs from these numbers. `size_of` finds them in one of two ways:
+
+- Some families have tested formulas (`size_by_formulas`). A family is pdmd's class for one kind of pipeline, such as
+  Wan. The formulas read a blueprint, which holds the configurations of the pipeline's parts.
+- Any other teacher is run without weights by counting.py, and `counted_size` converts the counts.
+"""
 
 from __future__ import annotations
 
@@ -27,21 +34,22 @@ if TYPE_CHECKING:  # they load diffusers
     from pdmd.memory.counting import Counts
     from pdmd.teachers.families.pipeline import PipelineTeacher
 
-#: The tokens of a prompt.
+#: The length of a prompt in tokens, which the formulas assume.
 PROMPT_TOKENS = 512
 #: An autoencoder's memory while it decodes, in bytes for each pixel of a frame and each channel of its widest layer.
 #: Measured on the simulated GPU.
 DECODER_BYTES = {"AutoencoderKLWan": 213, "AutoencoderKLQwenImage": 72}
 DECODER_BYTES_DEFAULT, DECODER_BYTES_PATCHED = 24, 90
-#: The memory for encoding a first frame, as a share of that for decoding: with grey frames after it, or by itself.
+#: The memory for encoding the first frame of image-to-video, as a share of the memory for decoding. The first share
+#: applies if the frame is encoded with grey frames after it, and the second if it is encoded by itself.
 ENCODER_SHARE, ENCODER_SHARE_ONE_FRAME = 0.7, 0.085
-#: A transformer block's bytes for each token, as factors of its hidden size and of its feed-forward size: what it saves
-#: for the backward pass, what it takes during that pass, and what it takes without gradient. Simulated on Wan2.1;
-#: tests/memory/test_simulated_gpu.py checks them.
+#: A pair (a, b) says that a transformer block takes a * hidden size + b * feed-forward size bytes for each token. The
+#: three pairs are for what the block saves for the backward pass, what it takes during that pass, and what it takes
+#: without gradient. They were simulated on Wan2.1, and tests/memory/test_simulated_gpu.py checks them.
 BLOCK_BYTES = {"bfloat16": ((46, 4), (58, 6), (15, 5)), "float32": ((60, 8), (84, 14), (30, 10))}
 #: The extra bytes for each token and channel if each token has its own noise level.
 LEVEL_BYTES = 68
-#: Layers that only a prompt's tokens pass, by a part of their names.
+#: Matches the names of layers that process only the prompt's tokens, and not the sample's.
 PROMPT_LAYERS = re.compile(r"\b(add_|to_add_|txt_|ff_context|context_refiner)")
 
 
@@ -49,57 +57,66 @@ PROMPT_LAYERS = re.compile(r"\b(add_|to_add_|txt_|ff_context|context_refiner)")
 class Activations:
     """The bytes of one sample's activations in one precision."""
 
-    saved: float  # for the backward pass, by the whole network
-    block_saved: float  # the same by its largest block
-    block_backward: float  # during that block's backward pass
-    block_forward: float  # during its forward pass without gradient
+    saved: float  # what the whole network saves for the backward pass
+    block_saved: float  # what its largest block saves
+    block_backward: float  # what that block takes during its backward pass
+    block_forward: float  # what that block takes during a forward pass without gradient
 
 
 @dataclass(frozen=True)
 class Size:
-    """What a teacher takes in bytes and operations, whether that was computed, counted or measured. Counts of
-    parameters are those of one expert, unless a comment names another network. What is not known is 0."""
+    """The numbers that decide a teacher's memory and time, whether they were computed, counted or measured.
+
+    A teacher may have several denoisers, its experts, each for a range of noise levels. Counts of parameters are those
+    of one expert, unless a comment names another network. A number that is not known is 0.
+    """
 
     parameters: int
     block: int  # parameters of the largest block
     latent: int  # elements of a sample's latent
     activations: Mapping[str, Activations]  # by dtype
     block_inputs: float = 0  # elements of the inputs of all blocks, which gradient checkpointing keeps
-    level_bytes: float = 0  # of a sample's noise levels, if each token has its own
+    level_bytes: float = 0  # extra bytes for a sample, if each token has its own noise level
     linear_flops: float = 0  # of a sample's forward pass, without attention
     attention_flops: float = 0
-    bounds: tuple[float, ...] = ()  # the noise levels between its experts
+    bounds: tuple[float, ...] = ()  # the noise levels between the experts; empty for a single denoiser
     per_rank: int = 0  # parameters of a LoRA adapter of rank 1
     tokens: int = 0  # of a sample
     prompt: int = 0  # elements of a prompt's embedding, with the first frame if the family takes one
-    first_frame_latent: int = 0  # those of these elements that are the first frame's
+    first_frame_latent: int = 0  # how many of the elements in `prompt` are the first frame's
     encoder: int = 0  # parameters of the text encoder
     autoencoder: int = 0  # parameters of the autoencoder
     decoding: float = 0  # bytes for decoding a sample
     first_frame: float = 0  # bytes for encoding a first frame
     pixels: int = 0  # of a clip
-    domain: str = ""  # what its prompts are about
+    domain: str = ""  # what its prompts are about: "open", or the name of a toy world
     frames: int = 1  # of a clip
     guided: bool = True  # whether a step of the teacher takes two passes
-    gains_from_batches: bool = False  # whether it is a stock teacher whose samples are small enough to be joined
+    gains_from_batches: bool = False  # whether it runs its pipeline's own loop, on samples small enough to batch
     token_limits: Sequence[TokenLimit] = field(default=(), compare=False)  # of a counted teacher's text encoders
-    smaller: tuple[Size, ...] = ()  # the other sizes of a run that has several
+    smaller: tuple[Size, ...] = ()  # for a run with several resolutions: the sizes at all but the largest
     needs_download: bool = field(default=False, compare=False)
 
     def forward_flops(self, length: float = 1.0) -> float:
-        """Floating-point operations of a forward pass, for a sample with `length` times the usual tokens."""
+        """Return the floating-point operations of a forward pass, for a sample with `length` times the usual tokens."""
         return self.linear_flops * length + self.attention_flops * length**2
 
 
 def block_activations(dtype: str, hidden: float, feed_forward: float, blocks: float) -> Activations:
-    """The activations of equal transformer blocks. `hidden` and `feed_forward` are their sizes times the tokens."""
+    """Return the activations of a transformer that has this many equal `blocks`.
+
+    `hidden` is the hidden size times the number of tokens, and `feed_forward` is the same for the feed-forward size.
+    """
     saved, backward, forward = (a * hidden + b * feed_forward for a, b in BLOCK_BYTES[dtype])
     return Activations(blocks * saved, saved, backward, forward)
 
 
 def size_by_formulas(blueprint: Blueprint, overrides: Mapping[str, Any] | None = None) -> Size:
-    """The sizes of a teacher that is built from a blueprint, by its family's formulas. `overrides` are keys as in a
-    pdmd.json. Raises KeyError if it has no family, or if the blueprint lacks a value."""
+    """Return the sizes of the teacher that a blueprint describes, by its family's formulas.
+
+    `overrides` change the family's default settings, such as height and frames, with the keys of a pdmd.json. Raises
+    KeyError if the pipeline has no family, or if the blueprint lacks a value.
+    """
     from diffusers.configuration_utils import FrozenDict
 
     from pdmd.teachers.load_pipeline import FAMILIES, WITH_FORMULAS
@@ -179,7 +196,10 @@ def _linear_layers(net: nn.Module, pattern: str) -> dict[str, nn.Linear]:
 
 
 def build_encoder(blueprint: Blueprint) -> nn.Module:
-    """A pipeline's text encoder, in bfloat16. Raises UserError if its class is not a model of transformers."""
+    """Build a pipeline's text encoder from its configuration, in bfloat16.
+
+    Raises UserError if its class is not a model of transformers.
+    """
     config = dict(blueprint.text_encoder, attn_implementation=None)  # it may name a kernel on the hub
     encoder_class = model_class(config.pop("_class_name"))
     if encoder_class is None:
@@ -190,12 +210,12 @@ def build_encoder(blueprint: Blueprint) -> nn.Module:
 
 
 def count_parameters(net: nn.Module) -> int:
-    """The parameters of a network."""
+    """Return the number of scalar parameters in a network."""
     return sum(p.numel() for p in net.parameters())
 
 
 def decoder_bytes_per_pixel(vae: Mapping[str, Any]) -> float:
-    """The bytes that an autoencoder takes for each pixel of a frame while it decodes."""
+    """Return the bytes that an autoencoder with the configuration `vae` takes for each pixel of a decoded frame."""
     if vae.get("patch_size") and "base_dim" in vae:
         return float(DECODER_BYTES_PATCHED * (vae.get("decoder_base_dim") or vae["base_dim"]))
     width = vae["block_out_channels"][0] if "block_out_channels" in vae else vae.get("base_dim", 96)
@@ -203,14 +223,16 @@ def decoder_bytes_per_pixel(vae: Mapping[str, Any]) -> float:
 
 
 def find_size(spec: str) -> Size:
-    """The sizes of a published model, a built-in teacher, a folder or a hub id."""
+    """Return the sizes of a model by its name: a published model, a built-in teacher, a folder or a hub id."""
     return size_of(find_planned(spec))
 
 
 def size_of(source: ModelSource, overrides: Mapping[str, Any] | None = None) -> Size:
-    """The sizes of a pipeline, from its small files: by tested formulas, or else counted without its weights. For a
-    LoRA student they are those of its base. `overrides` are keys as in a pdmd.json. Raises UserError if the files do
-    not give the sizes."""
+    """Return the sizes of a pipeline, without reading its weights. A LoRA student has the sizes of its base model.
+
+    `overrides` change the pipeline's settings, such as height and frames, with the keys of a pdmd.json. Raises
+    UserError if the pipeline's files do not give the sizes.
+    """
     if not source.takes_prompts:
         raise UserError(f"{source.name} takes no prompts and is small; pdmd train --dry-run says what it needs")
     from pdmd.teachers.load_pipeline import FAMILIES, WITH_FORMULAS, family_of
@@ -228,7 +250,11 @@ def size_of(source: ModelSource, overrides: Mapping[str, Any] | None = None) -> 
 
 
 def _counted_or_guessed(model: ModelSource, family: type[PipelineTeacher], overrides: Mapping[str, Any]) -> Size:
-    """A user's family may need real values to run. It then gets the formulas of the built-in families."""
+    """Return the sizes of a teacher without tested formulas, counted by running it without weights.
+
+    A family that a user has added may need real values to run. If so, warn, and fall back to the formulas of the
+    built-in families.
+    """
     from pdmd.memory.counting import count
     from pdmd.teachers.load_empty import empty_teacher
     from pdmd.teachers.load_pipeline import FAMILIES
@@ -244,8 +270,10 @@ def _counted_or_guessed(model: ModelSource, family: type[PipelineTeacher], overr
 
 
 def size_of_run(source: ModelSource, config: Config) -> Size:
-    """The teacher's sizes with a run's `sizes` and `frames`. The largest samples decide the memory, and the operations
-    are the mean over the steps."""
+    """Return the teacher's sizes at the resolutions and the length that a run sets with `sizes` and `frames`.
+
+    With several resolutions, the largest decides the memory, and the FLOPs are the mean over the run's steps.
+    """
     sizes = [size_of(source, settings) for settings in size_settings(config, source)]
     weighted = list(zip(size_shares(config), sizes, strict=True))
     *smaller, largest = sorted(sizes, key=lambda size: size.latent)
@@ -258,8 +286,11 @@ def size_of_run(source: ModelSource, config: Config) -> Size:
 
 
 def counted_size(teacher: PipelineTeacher, counts: Counts) -> Size:
-    """A counted teacher's sizes. Only what it saves in float32 is counted; its other activations are taken to be in
-    the same proportion to that as in a usual transformer block."""
+    """Return a teacher's sizes from the `counts` of running it without weights.
+
+    Of the activations, only those that are saved for the backward pass in float32 were counted. The others are assumed
+    to be in the same proportion to them as in a usual transformer block.
+    """
     from pdmd.teachers.families.stock.batches import LARGEST_JOINED_LATENT
     from pdmd.teachers.families.stock.teacher import StockTeacher
 
@@ -301,8 +332,11 @@ def counted_size(teacher: PipelineTeacher, counts: Counts) -> Size:
 def read_size(
     source: ModelSource, warn: Callable[[str], object], overrides: Mapping[str, Any] | None = None
 ) -> Size | None:
-    """A pipeline's sizes, for the checks before long work. None for a model without prompts, which is small, and with a
-    warning if the sizes cannot be found, because the model may still work."""
+    """Return a pipeline's sizes for the checks before long work, or None if there are no sizes to check.
+
+    A model that takes no prompts is small, and gets None. If the sizes cannot be found, this only calls `warn` and
+    returns None, because the model may still work. An error of the hub is raised.
+    """
     if not source.takes_prompts:
         return None
     try:

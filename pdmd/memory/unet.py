@@ -1,4 +1,8 @@
-"""What a run with an unconditional U-Net needs. Such a network is small, so a few passes are timed on this machine."""
+"""The dry run of `pdmd train` for an unconditional U-Net, such as a DDPM of CIFAR-10.
+
+Such a network is small, so pdmd builds it without its trained weights and times a few passes on this machine. passes.py
+says how many passes the run takes. The dry run of a larger teacher is computed instead, in advice.py.
+"""
 
 from __future__ import annotations
 
@@ -29,8 +33,11 @@ TIMED_PIXELS = 8 * 32 * 32
 
 
 def requirements(source: ModelSource, config: Config) -> dict[str, Any]:
-    """Time, memory and disk of a run on its device. Downloads no weights. Raises UserError if the teacher's
-    configuration cannot be read, or if it cannot have this student."""
+    """Return the time, memory and disk space that a run needs on its device, as the JSON of a dry run.
+
+    No weights are downloaded. Raises UserError if the teacher's configuration cannot be read, or if the teacher cannot
+    have the student that the settings describe.
+    """
     teacher = ddpm.blank(source, replace(config.compute, compile=False))
     plan, per_sample = config.plan(), passes(config, guided=False)
     teacher.check_student(plan.grid, lora="lora" in (config.student, config.fake))
@@ -84,7 +91,7 @@ def _validation_passes(config: Config, teacher_steps: int) -> int:
 
 
 def _seconds(run: Callable[[], Tensor]) -> float:
-    """The seconds of one call, after a first one that sets things up."""
+    """Return the seconds that a call of `run` takes. A first call, which sets things up, is not timed."""
     float(run().sum())  # reading a value waits for a GPU
     start = time.perf_counter()
     float(run().sum())
@@ -92,7 +99,7 @@ def _seconds(run: Callable[[], Tensor]) -> float:
 
 
 def _saved_activation_bytes(net: nn.Module, run: Callable[[], Tensor]) -> int:
-    """The bytes that a forward pass keeps for its backward pass, apart from the network's parameters."""
+    """Return the bytes that the forward pass `run` keeps for its backward pass, apart from the network's parameters."""
     bytes_by_address = {}
 
     def record(tensor: Tensor) -> Tensor:
@@ -107,7 +114,7 @@ def _saved_activation_bytes(net: nn.Module, run: Callable[[], Tensor]) -> int:
 
 
 def dry_run(config: Config, needs: dict[str, Any]) -> str:
-    """What `pdmd train --dry-run` prints. `needs` has the run's network calls, seconds and bytes."""
+    """Return the text of `pdmd train --dry-run`. `needs` has the run's network calls, seconds and bytes."""
     where = f"{torch.get_num_threads()} CPU threads" if config.device == "cpu" else config.device
     lines = [f"trains: a {config.method} student, in {config.generator_steps:,} updates of {config.batch} samples"]
     if updates_by_stage := updates_in_words(config):
