@@ -65,7 +65,7 @@ def _exit_code(codes: Sequence[int], interrupted: bool) -> int:
 
 
 def _usable_cores() -> int:
-    """The cores that this job may use, which on a cluster are fewer than the machine has."""
+    """Return the number of cores that this job may use. On a cluster that can be fewer than the machine has."""
     return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 

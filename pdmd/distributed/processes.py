@@ -1,4 +1,7 @@
-"""The process group of a run under torchrun: its setup, collective operations, and the split of a batch.
+"""Connects the processes of a run under torchrun, lets them exchange values, and splits a batch among them.
+
+The file has four parts: joining the process group (`joined`, `meet`), collective operations (`any_rank`, `broadcast`
+and so on), checks of the disks that ranks share, and the split of a batch (`RowSplit`). A row is one sample of a batch.
 
 Every rank draws the same global batch and computes its own rows, so the result does not depend on the world size. In a
 single process, everything here is a no-op. docs/teachers.md explains how to start a distributed run.
@@ -38,18 +41,20 @@ T = TypeVar("T")
 
 
 def world_size() -> int:
-    """The number of processes in this run."""
+    """Return the number of processes in this run."""
     return dist.get_world_size() if dist.is_initialized() else 1
 
 
 def rank() -> int:
-    """This process's rank, from 0."""
+    """Return this process's rank, counted from 0."""
     return dist.get_rank() if dist.is_initialized() else 0
 
 
 def meet(timeout: timedelta = TIMEOUT) -> dist.Store:
-    """Initialise the process group with one GPU per rank, and return the shared store. `timeout` applies to
-    later collectives on the CPU. Raises UserError if the rendezvous fails."""
+    """Initialise the process group with one GPU per rank, and return the key-value store that the ranks share.
+
+    `timeout` applies to later collectives on the CPU. Raises UserError if the rendezvous fails.
+    """
     if torch.cuda.is_available():
         torch.cuda.set_device(own_gpu(torch.cuda.device_count()))
     warning = Timer(WARN_AFTER, _warn_still_waiting)
@@ -74,11 +79,14 @@ def meet(timeout: timedelta = TIMEOUT) -> dist.Store:
 
 
 def attempt_store(store: dist.Store, own_rank: int, count: int) -> dist.Store:
-    """A part of the store that only the `count` processes of this attempt share. Raises TimeoutError or RuntimeError
-    unless all of them call this in time.
+    """Return a fresh part of the store, which only the `count` processes of this attempt to run the job share.
 
-    torchrun keeps its store when it restarts a job, so the store has the addresses of dead processes. Its count of
-    restarts can differ between machines. So each rank draws a new ticket, which only the living rank 0 can answer.
+    torchrun keeps its store when it restarts a job, so the store still has the addresses of dead processes. Each
+    attempt therefore puts its keys under a new prefix. torchrun's count of restarts cannot serve as that prefix,
+    because it can differ between machines. Instead rank 0 chooses the prefix, and each other rank asks for it with a
+    new ticket number, which only the living rank 0 can answer.
+
+    Raises TimeoutError or RuntimeError unless all ranks call this in time.
     """
     if own_rank == 0:
         return _start_attempt(store, count)
@@ -106,8 +114,10 @@ def _start_attempt(store: dist.Store, count: int) -> dist.Store:
 
 
 def own_gpu(count: int) -> int:
-    """The index of this rank's GPU among the `count` visible GPUs. If a cluster shows each rank only its own GPU, the
-    index is 0. Raises UserError if this machine has more processes than GPUs."""
+    """Return the index of this rank's GPU among the `count` visible GPUs.
+
+    Raises UserError if this machine has more processes than GPUs.
+    """
     index = int(os.environ.get("LOCAL_RANK") or os.environ.get("RANK") or 0)
     if "LOCAL_RANK" not in os.environ:  # RANK counts across all machines
         index %= count
@@ -139,8 +149,8 @@ def _warn_still_waiting() -> None:
 def joined() -> Iterator[None]:
     """Join torchrun's process group for this block. Only rank 0 writes to standard output.
 
-    When the run fails, one rank raises UserError and the others exit with code 2. Raises UserError if the rendezvous
-    fails or a rank is lost.
+    A UserError in the block is reported only once: one rank raises it, and the others exit with code 2. A lost rank is
+    reported in the same way. Also raises UserError if the rendezvous fails.
     """
     if os.environ.get("WORLD_SIZE", "1") == "1":
         yield
@@ -164,12 +174,15 @@ def joined() -> Iterator[None]:
 
 
 def lost_peer(error: BaseException) -> bool:
-    """Whether an error means that another process has ended."""
+    """Return whether an error means that another process has ended."""
     return isinstance(error, dist.DistError) or (isinstance(error, RuntimeError) and "gloo" in str(error))
 
 
 def _reports_error(store: dist.Store) -> bool:
-    """Whether this rank reports the error. The first rank to ask does; if the store has died, every rank does."""
+    """Return whether this rank should report an error, which is true only for the first rank to ask.
+
+    If the store has died, every rank reports its error.
+    """
     try:
         return store.add("pdmd/ended", 1) == 1
     except RuntimeError:
@@ -177,7 +190,7 @@ def _reports_error(store: dist.Store) -> bool:
 
 
 def any_rank(flag: bool) -> bool:
-    """Whether the flag is set on any rank. All ranks must call this."""
+    """Return whether the flag is set on any rank. All ranks must call this."""
     if world_size() == 1:
         return flag
     flags = torch.tensor(float(flag))
@@ -186,14 +199,14 @@ def any_rank(flag: bool) -> bool:
 
 
 def barrier() -> None:
-    """Returns once every process has called this."""
+    """Wait until every rank has called this."""
     if world_size() > 1:
         dist.barrier()
 
 
 @contextlib.contextmanager
 def main_process_first() -> Iterator[None]:
-    """Rank 0 runs the block first. The other ranks follow, and find on the disk what rank 0 has written."""
+    """Let rank 0 run the block first. The other ranks follow, and find on the disk what rank 0 has written."""
     if rank() > 0:
         barrier()
     yield
@@ -202,7 +215,7 @@ def main_process_first() -> Iterator[None]:
 
 
 def broadcast(value: Any) -> Any:
-    """Rank 0's value, on all ranks."""
+    """Return rank 0's value, on every rank."""
     if world_size() == 1:
         return value
     values = [value]
@@ -211,7 +224,7 @@ def broadcast(value: Any) -> Any:
 
 
 def all_gather(value: Any) -> list[Any]:
-    """The values of all ranks, on every rank."""
+    """Return the values of all ranks in the order of the ranks, on every rank."""
     values = [value] * world_size()
     if world_size() > 1:
         dist.all_gather_object(values, value)
@@ -219,7 +232,7 @@ def all_gather(value: Any) -> list[Any]:
 
 
 def mean(x: Tensor) -> Tensor:
-    """The mean of a tensor over all ranks. It must have the same shape on every rank."""
+    """Return the mean of a tensor over all ranks. The tensor must have the same shape on every rank."""
     if world_size() == 1:
         return x
     total = x.clone()
@@ -228,8 +241,11 @@ def mean(x: Tensor) -> Tensor:
 
 
 def check_shared_disk(folder: Path) -> None:
-    """Raises UserError unless every rank sees a file that rank 0 writes where `folder` is, or will be. Each rank writes
-    its own part of a checkpoint, and the parts are useless on separate disks."""
+    """Check that all ranks see the same disk at `folder`, which need not exist yet. Raises UserError otherwise.
+
+    Each rank writes its own part of a checkpoint, and the parts are useless on separate disks. For the check, rank 0
+    writes a marker file, and every rank looks for it.
+    """
     marker = broadcast(nearest_existing(folder) / f".shared.part{secrets.randbelow(10**12)}")
     if rank() == 0:
         check_place("--out", folder, folder=True)
@@ -248,10 +264,11 @@ def check_shared_disk(folder: Path) -> None:
 
 
 def own_share(missing: Sequence[T], folder: Path, advice: str = "") -> Sequence[T]:
-    """This rank's share of the files that are `missing` in a cache folder. Machines may have caches of their own, so
-    only the ranks that see the same folder share the work. All ranks must call this.
+    """Return this rank's share of the files that are `missing` in a cache folder. All ranks must call this.
 
-    Raises UserError, ending in `advice`, if the folder cannot be written.
+    Machines may have caches of their own, so only the ranks that see the same folder share the work. To find each
+    other, the ranks write marker files into the folder. Raises UserError, ending in `advice`, if the folder cannot be
+    written.
     """
     if world_size() == 1 or not any_rank(bool(missing)):
         return missing
@@ -268,8 +285,12 @@ def own_share(missing: Sequence[T], folder: Path, advice: str = "") -> Sequence[
 
 
 def check_shares(batch: int, context: int, processes: int) -> str:
-    """Raises UserError unless the processes form whole groups of `context`, and a batch divides evenly among the groups
-    or the groups among its samples. In the second case, returns a note that several groups compute the same sample."""
+    """Check that a batch can be split among the processes. Return a note for the user, which is usually empty.
+
+    The processes form groups of `context`, which share the tokens of a sample. Usually the batch is a multiple of the
+    number of groups. The number of groups may also be a multiple of the batch; the note then says that several groups
+    compute the same sample. Raises UserError in any other case, and if the processes do not form whole groups.
+    """
     if processes % context:
         raise UserError(
             f"context = {context} does not divide {processes} processes; start a multiple of it with torchrun"
@@ -290,9 +311,12 @@ def check_shares(batch: int, context: int, processes: int) -> str:
 class RowSplit:
     """How the rows of a batch are split across ranks.
 
-    Ranks form context-parallel groups of `context` neighbours. Each group computes its own rows, and splits their
-    tokens among its ranks. `at_once` is the micro-batch size for sampling; None means all rows. `before_part` is called
-    before each micro-batch, equally often on all ranks, and may raise to stop a long computation.
+    Neighbouring ranks form context-parallel groups. Each group computes its own rows, and splits their tokens among its
+    ranks.
+
+    context      the number of ranks in a group
+    at_once      the micro-batch size for sampling; None means all of a group's rows
+    before_part  is called before each micro-batch, equally often on all ranks; it may raise to stop a long computation
     """
 
     context: int = 1
@@ -309,18 +333,18 @@ class RowSplit:
         return rank() // self.context
 
     def own(self, rows: int) -> slice:
-        """This rank's rows of a batch. If there are more groups than rows, several groups have the same row."""
+        """Return this rank's slice of a batch. With more groups than `rows`, several groups get the same row."""
         per_group = max(1, rows // self.groups)
         first = self.group * per_group % rows
         return slice(first, first + per_group)
 
     def gather(self, x: Tensor) -> Tensor:
-        """The rows (n, ...) of all groups together, (groups n, ...)."""
+        """Concatenate the rows x (n, ...) of all groups, and return them as (groups * n, ...) on every rank."""
         if world_size() == 1:
             return x
         parts = [torch.empty_like(x) for _ in range(world_size())]
         dist.all_gather(parts, x.contiguous())
-        return torch.cat(parts[:: self.context])
+        return torch.cat(parts[:: self.context])  # the ranks of a group have the same rows
 
     def sample(
         self,

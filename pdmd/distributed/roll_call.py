@@ -1,4 +1,9 @@
-"""Finds out whether all ranks of a job run this command, or only some that a training has started."""
+"""Finds out whether all ranks of a torchrun job are running this command.
+
+The benchmark asks this before it shares the measuring of files among ranks. torchrun's environment variables alone do
+not tell: a training job may have started the benchmark on only some of its ranks, which would then wait in vain for the
+others. So each rank writes its name into the job's key-value store, and waits a short time for the rest.
+"""
 
 from __future__ import annotations
 
@@ -18,8 +23,11 @@ WAIT_SECONDS, POLL_SECONDS = 20.0, 0.05
 
 @contextmanager
 def roll_call() -> Iterator[str]:
-    """Yields why the ranks cannot work together, or an empty string if all are present. They should then join their
-    process group inside the block, which keeps rank 0's store open for the others."""
+    """Yield an empty string if all ranks are present, or else the reason why they cannot work together.
+
+    If all are present, they should join their process group inside the block, because the block keeps rank 0's store
+    open for the others.
+    """
     try:
         rank, count = int(os.environ["RANK"]), int(os.environ["WORLD_SIZE"])
         torchrun_hosts_store = os.environ.get("TORCHELASTIC_USE_AGENT_STORE") == "True"
@@ -39,7 +47,10 @@ def roll_call() -> Iterator[str]:
 
 
 def all_present(store: dist.Store, rank: int, count: int) -> bool:
-    """Whether all `count` ranks call this in time. The first to stop waiting decides, also for ranks that come late."""
+    """Return whether all `count` ranks call this function within WAIT_SECONDS.
+
+    Every rank gets the same answer. The first rank to stop waiting decides, also for ranks that come late.
+    """
     # torchrun's store outlives a command, so each roll call has its own number and its own keys.
     number = store.add(f"pdmd/roll_calls_of/{rank}", 1)
     keys = [f"pdmd/roll_call/{number}/{other}" for other in range(count)]

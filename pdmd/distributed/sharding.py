@@ -1,7 +1,8 @@
-"""Shards networks across ranks.
+"""Shards networks across the ranks of a distributed run, and reads and writes their sharded weights.
 
-FSDP2 shards weights, gradients and optimiser states, and diffusers' context parallelism shards a sample's tokens. In a
-single process nothing is sharded.
+There are two kinds of sharding, and `shard` applies both. FSDP2 shards weights, gradients and optimiser states over all
+ranks. With the setting `context` above 1, diffusers' context parallelism also shards a sample's tokens over each group
+of `context` neighbouring ranks. In a single process nothing is sharded.
 """
 
 from __future__ import annotations
@@ -25,12 +26,13 @@ QUERY_KEY_NORMS = ("norm_q", "norm_k", "norm_added_q", "norm_added_k")
 
 @cache
 def _mesh(device: str) -> Any:
+    """Return the device mesh of all ranks, over which FSDP shards."""
     return dist.init_device_mesh(device, (world_size(),))
 
 
 @cache
 def _context_mesh(device: str, neighbours: int) -> Any:
-    """The device mesh of this rank's context-parallel group, with the dimension names that diffusers expects."""
+    """Return the device mesh of this rank's context-parallel group, with the dimension names that diffusers expects."""
     names = ("group", "ring", "ulysses")
     mesh = dist.init_device_mesh(device, (world_size() // neighbours, 1, neighbours), mesh_dim_names=names)
     return mesh["ring", "ulysses"]
@@ -69,8 +71,10 @@ def check_heads(net: Any, context: int) -> None:
 
 
 def _enable_context_parallelism(net: Any, device: torch.device, context: int) -> None:
-    """Enable diffusers' Ulysses context parallelism: `context` neighbouring ranks each compute part of a sample's
-    tokens, and attention sees all tokens."""
+    """Enable diffusers' Ulysses context parallelism for a transformer.
+
+    Each of `context` neighbouring ranks then computes a part of a sample's tokens, and attention sees all tokens.
+    """
     from diffusers import ContextParallelConfig, ParallelConfig
 
     mesh = _context_mesh(device.type, context)
@@ -105,7 +109,10 @@ def is_sharded(net: nn.Module) -> bool:
 
 
 def blocks_of(net: nn.Module) -> list[nn.Module]:
-    """The blocks of a transformer. If diffusers does not name them, they are its largest list of modules."""
+    """Return the repeated blocks of a transformer.
+
+    diffusers usually names their classes. Otherwise the blocks are the ModuleList with the most parameters.
+    """
     if names := getattr(net, "_repeated_blocks", None):
         return [module for module in net.modules() if type(module).__name__ in names]
     module_lists = [module for module in net.modules() if isinstance(module, nn.ModuleList)]
@@ -116,8 +123,11 @@ def blocks_of(net: nn.Module) -> list[nn.Module]:
 
 
 def shard(net: nn.Module, device: torch.device, context: int = 1) -> nn.Module:
-    """Shard a network's parameters with FSDP2, and return it. That is done block by block, unless the network
-    `shards_as_one`. The parameters are gathered while a block runs, and the backward pass averages the gradients."""
+    """Shard a network in place with FSDP2, and return it. With `context` above 1, also enable context parallelism.
+
+    Each block is sharded by itself: its parameters are gathered while it runs, and the backward pass averages the
+    gradients. A network with the attribute `shards_as_one`, such as a user's own module, is gathered as a whole.
+    """
     from torch.distributed.fsdp import fully_shard
 
     if world_size() == 1 or is_sharded(net):
@@ -137,12 +147,12 @@ def shard(net: nn.Module, device: torch.device, context: int = 1) -> nn.Module:
 
 
 def sharded_copy(net: Any, device: torch.device) -> nn.Module:
-    """A float32 copy of a sharded diffusers network, without adapters and sharded in the same way."""
+    """Return a float32 copy of a sharded diffusers network, without its LoRA adapters, and sharded in the same way."""
     from accelerate import init_empty_weights
 
     with init_empty_weights(include_buffers=False):
         copy = type(net).from_config(net.config)  # FSDP's subclass constructs the original class
-    buffers = dict(copy.named_buffers())
+    buffers = dict(copy.named_buffers())  # `to_empty` discards their values
     parallel = getattr(net, "_parallel_config", None)
     context = parallel.context_parallel_config.ulysses_degree if parallel else 1
     shard(copy, device, context).to_empty(device=device)
@@ -157,15 +167,17 @@ def sharded_copy(net: Any, device: torch.device) -> nn.Module:
 
 
 def weights_of(net: nn.Module) -> dict[str, Any]:
-    """A network's full state dict on the CPU on rank 0; empty on the other ranks."""
+    """Return a network's full state dict, on the CPU. Only rank 0 gets it; the other ranks get an empty dict."""
     from torch.distributed.checkpoint.state_dict import StateDictOptions, get_model_state_dict
 
     return get_model_state_dict(net, options=StateDictOptions(full_state_dict=True, cpu_offload=True))
 
 
 def own_shard(tensor: Tensor) -> tuple[Tensor, int]:
-    """This rank's part of a tensor, without a copy, and the index of its first element in the flattened whole. FSDP
-    gives each rank equally many rows, until none are left."""
+    """Return this rank's part of a tensor, without a copy, and the index of its first element in the flattened whole.
+
+    FSDP gives each rank equally many rows, until none are left. A tensor that is not sharded is returned whole.
+    """
     if not hasattr(tensor, "to_local"):
         return tensor, 0
     rows = math.ceil(len(tensor) / world_size())
@@ -173,7 +185,7 @@ def own_shard(tensor: Tensor) -> tuple[Tensor, int]:
 
 
 def copy_into(tensor: Tensor, whole: Tensor) -> None:
-    """Copy values into a tensor. If the tensor is sharded, each rank takes its own shard of them."""
+    """Copy the values of `whole` into a tensor. If that tensor is sharded, each rank copies only its own shard."""
     from torch.distributed.tensor import DTensor, distribute_tensor
 
     whole = whole.to(tensor.device)
