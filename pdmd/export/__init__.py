@@ -1,8 +1,8 @@
-"""Exports a student for other programs.
+"""Exports a student for other programs, as `pdmd export` does.
 
-formats.py      checks the request and chooses the format
-pipeline.py     a diffusers pipeline
-lora.py         LoRA files
-onnx_graphs.py  ONNX graphs
-stored.py       reads a student without loading its weights
+formats.py      checks the request, chooses the format and writes the folder; start here
+pipeline.py     the export as a diffusers pipeline
+lora.py         the export as LoRA files
+onnx_graphs.py  the export as ONNX graphs
+stored.py       reads a student and its base model without loading their weights
 """

@@ -1,4 +1,9 @@
-"""Exports a student as a diffusers pipeline, LoRA files or ONNX graphs. docs/export.md describes the formats."""
+"""Exports a student as a diffusers pipeline, LoRA files or ONNX graphs. docs/export.md describes the formats.
+
+`pdmd export` calls `check` first, to refuse a bad request quickly, and then `export`. A pipeline or LoRA files are
+first prepared as an `Export`, which knows the memory and disk space that it needs, and are written only if the disk has
+room. The new folder appears whole or not at all.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +32,10 @@ FORMATS = ("diffusers", "lora", "onnx")
 
 
 def check(spec: str, to: Path, form: str) -> None:
-    """Raises UserError for an unknown model or format, and if the folder `to` exists. It does not load torch."""
+    """Check a request to export the model named `spec` in the format `form`, without loading torch.
+
+    Raises UserError for an unknown model or format, and if the folder `to` exists already.
+    """
     check_name(spec)
     check_known(f"--format {form}", form, FORMATS)
     if form == "onnx" and not find_spec("onnxscript"):
@@ -38,8 +46,11 @@ def check(spec: str, to: Path, form: str) -> None:
 
 
 def find_measured(source: ModelSource, path: Path, measured: Sequence[Mapping[str, Any]]) -> int:
-    """The index of a student among the identities of the models that the benchmark result at `path` has `measured`.
-    Raises UserError if it measured only other models."""
+    """Return which of the models in the benchmark result at `path` is the student `source`, as an index.
+
+    `measured` has what the result records about each of its models. A record fits if it has the student's sha256, or no
+    sha256 at all. Raises UserError if no record fits.
+    """
     files = source.downloaded().files
     for index, identity in enumerate(measured):
         sha256 = identity.get("sha256")
@@ -57,10 +68,10 @@ def export(
     tables: Sequence[str] = (),
     compute: Compute | None = None,
 ) -> Path:
-    """Write a run's student into the new folder `to`, and return that folder.
+    """Write a run's student into the new folder `to`, in one of the FORMATS, and return that folder.
 
-    `tables` are Markdown for the model card. Adapters are merged on the device of `compute`, and the weights get its
-    dtype. ONNX graphs are always float32, and can be made of a teacher too. For a large student,
+    `tables` are benchmark results in Markdown, for the model card. Adapters are merged on the device of `compute`, and
+    the weights get its dtype. ONNX graphs are always float32, and can be made of a teacher too. For a large student,
     the memory and disk space that the export needs are logged.
 
     Raises UserError if `model` is not a student that can be exported, if LoRA files are requested for a fully
@@ -113,6 +124,7 @@ def _export_onnx(source: ModelSource, to: Path, compute: Compute) -> None:
 
 
 def _prepare_unet(source: ModelSource, form: str, compute: Compute) -> Export:
+    """Prepare the export of an unconditional U-Net's student, which can only be copied as it is."""
     if form == "lora" or compute.dtype != "float32":
         raise UserError(
             f"{source.name} is a U-Net, which is exported whole and in float32: leave out --format and --dtype"
@@ -123,6 +135,7 @@ def _prepare_unet(source: ModelSource, form: str, compute: Compute) -> Export:
 
 
 def _prepare_pipeline(source: ModelSource, form: str, compute: Compute) -> Export:
+    """Prepare the export of a student that takes prompts, as LoRA files or as a whole pipeline."""
     if form == "lora" and not (source.student and source.student.lora):
         raise UserError(
             f"{source.name} is fully fine-tuned and has no LoRA: use --format diffusers, or train with --student lora"
@@ -134,7 +147,7 @@ def _prepare_pipeline(source: ModelSource, form: str, compute: Compute) -> Expor
     return as_lora(source) if form == "lora" else as_pipeline(source, compute)
 
 
-#: What prepares the export of each kind of student.
+#: The function that prepares the export, for each kind of student.
 EXPORTS = {UNCONDITIONAL: _prepare_unet, PIPELINE: _prepare_pipeline}
 
 

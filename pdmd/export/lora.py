@@ -1,4 +1,9 @@
-"""Exports a LoRA student as LoRA files for diffusers, PEFT, ComfyUI and other programs."""
+"""Exports a LoRA student as LoRA files for diffusers, PEFT, ComfyUI and other programs.
+
+A LoRA student has one file for each of its experts, the networks that take its sampling steps in turn. Each file
+changes one of the transformers of the base model. Besides low-rank factors, a file may hold dense differences of other
+parameters, and changes to a text encoder.
+"""
 
 from __future__ import annotations
 
@@ -18,8 +23,11 @@ COPIES = 4
 
 
 def as_lora(source: ModelSource) -> Export:
-    """Prepare the export of a student's LoRA files. Only the base's small files are needed, unless the user has
-    named the base, whose weights are then verified. Raises UserError if the base is gone."""
+    """Prepare the export of a student's LoRA files, and warn about programs that will not be able to use them.
+
+    Usually only the base model's small files are needed. If the user has named the base's new place, its weights are
+    verified too. Raises UserError if the base is gone.
+    """
     student = source.student
     assert student
     assert student.lora
@@ -59,7 +67,7 @@ def _write_for_peft(folder: Path) -> None:
         stored = load_file(folder / name)
         if any(".lora_" not in key or key.startswith("text_encoder") for key in stored):
             continue  # PEFT cannot store dense differences, or the changes of a second network
-        tensors = {key.partition(".")[2]: x for key, x in stored.items()}
+        tensors = {key.partition(".")[2]: x for key, x in stored.items()}  # without a prefix such as "transformer."
         to = folder / f"{Path(name).stem}_peft"
         to.mkdir()
         save_file({f"base_model.model.{key}": x for key, x in tensors.items()}, to / "adapter_model.safetensors")

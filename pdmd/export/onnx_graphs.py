@@ -1,4 +1,9 @@
-"""Writes a Wan model as ONNX graphs, for browsers and other runtimes. docs/export.md shows how to sample with them."""
+"""Writes a Wan model as ONNX graphs, for browsers and other runtimes. docs/export.md shows how to sample with them.
+
+The folder gets a graph for the text encoder (prompt.onnx), one for each of the model's denoisers, which are called
+experts (expert_1.onnx and so on), and one for the decoder (pixels.onnx). The sampling loop is left to the user's
+program, and model.json tells it which expert to call at which noise level.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +28,7 @@ MODEL = "model.json"
 
 
 class VelocityGraph(nn.Module):
-    """The unguided velocity at a noisy latent x (1, z, t, h, w) and noise level t (1,)."""
+    """Computes the unguided velocity at a noisy latent x (1, channels, frames, height, width) and a time t (1,)."""
 
     def __init__(self, teacher: Wan, net: nn.Module) -> None:
         super().__init__()
@@ -34,7 +39,7 @@ class VelocityGraph(nn.Module):
 
 
 class TextEncoderGraph(nn.Module):
-    """The condition (1, length, width) for token ids (1, length), with zeros at the padding."""
+    """Computes a prompt's embedding (1, length, width) from its token ids (1, length), with zeros at the padding."""
 
     def __init__(self, encoder: nn.Module, padding: int) -> None:
         super().__init__()
@@ -119,7 +124,7 @@ def write_shared(model: Sampler, folder: Path) -> None:
 
 
 def save(module: nn.Module, inputs: Mapping[str, Tensor], path: Path) -> None:
-    """Write a module as a graph for inputs of these shapes."""
+    """Write a module as an ONNX graph. `inputs` has an example of each input by name, which fixes its shape."""
     logging.getLogger("onnxscript").setLevel(logging.ERROR)  # it warns about every operation that it cannot optimise
     with torch.no_grad(), warnings.catch_warnings():
         warnings.simplefilter("ignore")  # torch warns about its own code

@@ -1,4 +1,9 @@
-"""Exports a student as a diffusers pipeline. Even of a large model, only a few gigabytes are in memory at a time."""
+"""Exports a student as a diffusers pipeline, with any LoRA adapters merged into the weights of their base model.
+
+A student has one or more transformers, its experts, which take its sampling steps in turn. They are never loaded whole:
+each weight is read, merged and put into a shard of the new files. So even of a large model, only a few gigabytes are in
+memory at a time. formats.py calls `as_pipeline`, or `as_copy` for an unconditional U-Net.
+"""
 
 from __future__ import annotations
 
@@ -36,8 +41,11 @@ MAX_SHARD_BYTES = 5 * 10**9
 
 
 def as_pipeline(source: ModelSource, compute: Compute) -> Export:
-    """Prepare the export of a student as a pipeline folder. `compute` gives the dtype of the weights and the device on
-    which adapters are merged. Raises UserError if the student's base is gone or has changed."""
+    """Prepare the export of a student as a pipeline folder.
+
+    `compute` gives the dtype of the weights, and the device on which adapters are merged. Raises UserError if the
+    student's base model is gone or has changed.
+    """
     student = source.student
     assert student
 
@@ -72,7 +80,7 @@ def _folder_bytes(folder: Path) -> int:
 
 
 def as_copy(source: ModelSource) -> Export:
-    """Prepare the export of an unconditional U-Net's student. Its folder is a stock pipeline already, and is copied."""
+    """Prepare the export of an unconditional U-Net's student. Its folder is a pipeline already, so it is copied."""
     folder = source.folder
     files_of_parts = folder.glob("[!.]*/[!.]*")  # whatever is in a subfolder, unless it is hidden
     files = [folder / "model_index.json", folder / STUDENT_FILE, *folder.glob(CARD), *files_of_parts]
@@ -88,18 +96,23 @@ def as_copy(source: ModelSource) -> Export:
 
 @dataclass(frozen=True)
 class Expert:
-    """A transformer on the disk: its folder, and the LoRA files whose changes are merged into its weights. If it
-    `is_merged`, an earlier export has merged a LoRA into the folder's weights."""
+    """Where one of a student's transformers is on the disk.
+
+    folder     its full weights, or those of its base model
+    loras      the LoRA files to merge into these weights, in order
+    is_merged  whether an earlier export has merged a LoRA into the folder's weights. As after any merge, they are then
+               rounded to bfloat16 stochastically, because rounding to the nearest value would undo small changes
+    """
 
     folder: Path
     loras: Sequence[Path] = ()
     is_merged: bool = False
 
     def sizes(self, dtype: str) -> tuple[float, float]:
-        """The bytes of memory that `save` needs, and the bytes that it writes.
+        """Return the bytes of memory that `save` needs, and the bytes that it writes.
 
-        The memory holds one shard, the LoRA files, and three float32 copies of the largest weight, or five if it is
-        rounded stochastically.
+        The memory holds one shard, the LoRA files, and three float32 copies of the largest weight. Stochastic rounding
+        takes two more copies.
         """
         weights = in_dtype(empty_network(self.folder), getattr(torch, dtype)).state_dict()
         shard_bytes = []
@@ -111,8 +124,11 @@ class Expert:
         return max(shard_bytes) + copies * copy_bytes + lora_bytes, sum(shard_bytes)
 
     def save(self, compute: Compute, to: Path) -> None:
-        """Write the transformer in diffusers' format, one shard at a time. It gets the weights that
-        loading the student in this dtype gives. Raises UserError if the files do not fit together."""
+        """Write the transformer into the folder `to` in diffusers' format, one shard at a time.
+
+        The weights are the same as those that loading the student in this dtype gives. Raises UserError if the files do
+        not fit together.
+        """
         try:
             net: Any = in_dtype(empty_network(self.folder), getattr(torch, compute.dtype))
             weights = net.state_dict()  # they have shapes and dtypes, but no values
@@ -140,8 +156,11 @@ class Expert:
 
 
 def _find_expert(source: ModelSource, number: int, teacher: PipelineTeacher) -> Expert:
-    """Where a model's expert is stored. The teacher's pipeline has the full networks at the bottom of the chain of LoRA
-    students."""
+    """Return where the expert with this index, counted from 0, is stored.
+
+    The expert of a LoRA student is an expert of its base, plus a LoRA file. That base may be a LoRA student itself. The
+    chain ends at a model with full weights, and `teacher` has the folder of that model.
+    """
     student = source.student
     if student and student.lora:
         base = _find_expert(source.base, student.lora.on[number], teacher)
@@ -152,12 +171,12 @@ def _find_expert(source: ModelSource, number: int, teacher: PipelineTeacher) -> 
 
 
 def _split_into_shards(weights: dict[str, Tensor]) -> Any:
-    """Assign the weights to shards."""
+    """Return huggingface_hub's plan of which weights go into which file."""
     return split_torch_state_dict_into_shards(weights, filename_pattern=SHARD_PATTERN, max_shard_size=MAX_SHARD_BYTES)
 
 
 def _weight_reader(net: Any, folder: Path) -> Callable[[str], Tensor]:
-    """A function that reads a network's weights by name. Raises ValueError if weights are missing."""
+    """Return a function that reads a network's weight from `folder` by name. Raises ValueError if any are missing."""
     file_names = chosen_weights(file.name for file in folder.glob("*"))
     stored = tensor_files(folder / name for name in file_names)
     has_all_weights = net.state_dict().keys() <= stored.keys()

@@ -1,4 +1,9 @@
-"""Reads a stored student without loading its weights, so that an export needs little memory."""
+"""Reads a stored student without loading its weights, so that an export needs little memory.
+
+pdmd represents every pipeline as a `PipelineTeacher`, also a student's. Here its networks are empty: they give the
+names and shapes of the weights, which lora.py and pipeline.py need to write a student's files. The base of a LoRA
+student is the model that its adapters apply to.
+"""
 
 from __future__ import annotations
 
@@ -33,8 +38,11 @@ class Export:
 
 
 def base_of(source: ModelSource, download_weights: bool = True) -> PipelineTeacher:
-    """A LoRA student's base model, without weights. Raises UserError if the base is gone. With `whole`, all of its
-    files are downloaded, and a base that has changed is refused too."""
+    """Return a LoRA student's base model, without loading its weights. Raises UserError if the base is gone.
+
+    With `download_weights`, all of the base's files are downloaded, and a base that has changed since the training is
+    refused too.
+    """
     student = source.student
     assert student
     assert student.lora
@@ -51,10 +59,10 @@ def base_of(source: ModelSource, download_weights: bool = True) -> PipelineTeach
 def without_weights(
     source: ModelSource, download_weights: bool = True, overrides: Mapping[str, Any] | None = None
 ) -> PipelineTeacher:
-    """A model as a teacher whose networks have no weights, which is enough to write a student's files.
+    """Return a model as a teacher whose networks have no weights. That is enough to write a student's files.
 
-    Unless `whole` is set, only the small files of a model on the hub are downloaded. Raises UserError if the files
-    cannot be read.
+    Without `download_weights`, only the small files of a model on the hub are downloaded. `overrides` change the
+    model's settings, with the keys of a pdmd.json. Raises UserError if the files cannot be read.
     """
     overrides = {**source.overrides, **(overrides or {})}
     source = (source.alias_of or source).unpacked()  # an alias is a folder whose pdmd.json names another model
@@ -71,8 +79,11 @@ def without_weights(
 
 
 def read_change(file: Path, parameters: Mapping[str, Tensor]) -> FineTune:
-    """What a student's LoRA file changes in a transformer with these `parameters`. Raises UserError if the file does
-    not fit."""
+    """Return what a student's LoRA file changes in a transformer that has these `parameters`.
+
+    The result has the low-rank `factors` (A, B) of layers, and in `others` the dense differences of parameters. Raises
+    UserError if the file cannot be read, or does not fit the transformer.
+    """
     try:
         change = read_lora(file, parameters)
         for layer, (a, b) in change.factors.items():
