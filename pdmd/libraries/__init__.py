@@ -1,7 +1,8 @@
-"""pdmd as a guest in the user's environment, whose libraries may be missing or old. Importing this folder loads none of
-them.
+"""Copes with the libraries in the user's environment, which may be missing or old.
 
-requirements.py  the table of what each feature needs, and the refusal of a feature that lacks it
-installed.py     which versions are there, and the command that adds one without replacing others
-differences.py   what differs between the supported versions
+Importing this folder loads none of those libraries.
+
+requirements.py  which libraries each feature needs, and the error if one is missing or too old; start here
+installed.py     which versions are installed, and the pip command that adds a library without replacing others
+differences.py   small functions that hide the differences between the supported versions
 """

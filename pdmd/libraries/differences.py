@@ -1,7 +1,10 @@
-"""What differs between the supported versions of libraries. Each function says from which version on it is needless.
+"""Hides the differences between the supported versions of diffusers, transformers, huggingface_hub, torch and PyAV.
 
-Two differences remain: Wan's UniPC scheduler has other noise levels before diffusers 0.37, and Z-Image's pipeline
-before 0.39. pdmd's own Euler steps have the same noise levels in all versions.
+The rest of pdmd calls these functions instead of testing versions itself. Each function names the version at which the
+library changed, so that it can be removed once pdmd requires that version.
+
+Two differences are not hidden. Wan's UniPC scheduler has other noise levels before diffusers 0.37, and Z-Image's
+pipeline has other noise levels before 0.39. pdmd's own Euler steps have the same noise levels in all versions.
 """
 
 from __future__ import annotations
@@ -29,17 +32,21 @@ TAKES_DTYPE = {"diffusers": "0.40", "transformers": "4.56"}
 
 
 def dtype_keyword(library: str) -> str:
-    """The argument of a library's `from_pretrained` that sets the precision."""
+    """Return the name of the argument that sets the precision in a library's `from_pretrained`."""
     return "torch_dtype" if is_before(library, TAKES_DTYPE[library]) else "dtype"
 
 
 def dtype_option(library: str, dtype: Any) -> dict[str, Any]:
+    """Return the keyword argument that makes a library load a model in `dtype`, to be passed with `**`."""
     return {dtype_keyword(library): dtype}
 
 
 def pipeline_or_placeholder(name: str) -> Any:
-    """A pipeline class of diffusers, or an empty class of that name if diffusers is too old. Its family can then be
-    imported, and FEATURES refuses its models."""
+    """Return a pipeline class of diffusers, or an empty class of that name if diffusers is too old to have it.
+
+    pdmd's module for that pipeline can then still be imported, and requirements.py refuses its models when they are
+    used.
+    """
     import diffusers
 
     return getattr(diffusers, name, None) or type(name, (), {})
@@ -47,8 +54,12 @@ def pipeline_or_placeholder(name: str) -> Any:
 
 @contextmanager
 def todays_tokenizer_name() -> Iterator[None]:
-    """In this block, transformers 4 knows its plain fast tokenizer by the name that transformers 5 writes into a
-    pipeline's model_index.json, such as that of `sprites`."""
+    """Let transformers 4 load, within this block, a tokenizer that transformers 5 has saved.
+
+    transformers 5 calls its plain fast tokenizer `TokenizersBackend`, and writes that name into a pipeline's
+    model_index.json, such as that of `sprites`. The block adds the name to transformers 4, and hides the log messages
+    that mention it.
+    """
     if not is_before("transformers", "5"):
         yield
         return
@@ -57,7 +68,7 @@ def todays_tokenizer_name() -> Iterator[None]:
         return "TokenizersBackend" not in record.getMessage()
 
     logger = logging.getLogger("transformers.tokenization_utils_base")
-    import_module("transformers.processing_utils")  # it replaces the module `transformers`
+    import_module("transformers.processing_utils")  # first, because importing it replaces the module `transformers`
     transformers: Any = import_module("transformers")
     transformers.TokenizersBackend = transformers.PreTrainedTokenizerFast
     logger.addFilter(is_about_something_else)
@@ -69,7 +80,10 @@ def todays_tokenizer_name() -> Iterator[None]:
 
 
 def widen_float8(encoder: nn.Module, dtype: torch.dtype) -> None:
-    """Convert the weights that are stored in eight bits, unless a quantiser uses them, as transformers 5 does."""
+    """Convert a text encoder's float8 weights to `dtype` in place, as transformers 5 does by itself.
+
+    An encoder with a quantiser is left alone, because the quantiser uses those weights as they are.
+    """
     import torch
 
     if getattr(encoder.config, "quantization_config", None):
@@ -81,8 +95,11 @@ def widen_float8(encoder: nn.Module, dtype: torch.dtype) -> None:
 
 @contextmanager
 def autocast_without_weights() -> Iterator[None]:
-    """In this block, an encoder of transformers 4 can run on the meta device. Its rotary embedding turns autocast off
-    for its device, which torch refuses for that one."""
+    """Let an encoder of transformers 4 run on the meta device within this block.
+
+    The encoder's rotary embedding turns autocast off for its device, and torch refuses that for the meta device. So the
+    block replaces `torch.autocast` by a function that does nothing for that device.
+    """
     import torch
 
     autocast = torch.autocast
@@ -102,7 +119,7 @@ def autocast_without_weights() -> Iterator[None]:
 
 
 def has_answer(error: BaseException) -> bool:
-    """Whether an error has the hub's answer. Its class does not say so before version 1."""
+    """Return whether an error carries a response from the hub. Before version 1, the error's class does not tell."""
     return getattr(error, "response", None) is not None
 
 
@@ -113,7 +130,10 @@ def hub_retries_downloads() -> bool:
 
 
 def server_message(error: Any) -> str:
-    """What the hub said, or else a phrase such as "Not Found". Before version 1, requests asks, and not httpx."""
+    """Return the hub's message in an HTTP error, or else the phrase of its status, such as "Not Found".
+
+    Before version 1, huggingface_hub uses requests and not httpx, and the two have different names for that phrase.
+    """
     phrase = error.response.reason if is_before("huggingface-hub", "1") else error.response.reason_phrase
     return str(getattr(error, "server_message", None) or phrase)
 
@@ -122,7 +142,7 @@ def server_message(error: Any) -> str:
 
 
 def reads_legacy_format() -> bool:
-    """Return whether torch reads the format from before torch 1.6 with `weights_only`. From 2.16 on it does not."""
+    """Return whether torch can read the file format from before torch 1.6 with `weights_only`. From 2.16 it cannot."""
     import torch
 
     file = io.BytesIO()
@@ -136,7 +156,7 @@ def reads_legacy_format() -> bool:
 
 
 def cpu_has_bfloat16() -> bool:
-    """Whether the CPU has instructions for bfloat16. torch lists a CPU's features from 2.11 on."""
+    """Return whether the CPU has instructions for bfloat16. torch lists a CPU's features from 2.11 on."""
     import torch
 
     if not hasattr(torch.cpu, "get_capabilities"):
@@ -149,12 +169,12 @@ def cpu_has_bfloat16() -> bool:
 
 
 def open_options() -> dict[str, Any]:
-    """The options that let PyAV open a file whose title is not UTF-8. PyAV 19 does so by itself."""
+    """Return the options that let PyAV open a file whose title is not UTF-8. PyAV 19 needs none."""
     return {"metadata_errors": "ignore"} if is_before("av", "19") else {}
 
 
 def lacks_timestamps(container: InputContainer) -> bool:
-    """Whether a file is a bare stream. PyAV 14 has made the flags an enum."""
+    """Return whether a file is a bare video stream without timestamps. From PyAV 14 on, the flags are an enum."""
     import av
 
     if is_before("av", "14"):
@@ -163,7 +183,10 @@ def lacks_timestamps(container: InputContainer) -> bool:
 
 
 def is_cover_art(stream: VideoStream) -> bool:
-    """PyAV says so from 14.1 on. In earlier versions, cover art is a picture without a frame rate."""
+    """Return whether a stream is only a file's cover picture, and not its video.
+
+    PyAV reports that from 14.1 on. In earlier versions, any JPEG or PNG stream without a frame rate counts.
+    """
     import av
 
     if is_before("av", "14.1"):
@@ -172,15 +195,17 @@ def is_cover_art(stream: VideoStream) -> bool:
 
 
 def add_stream_like(container: OutputContainer, template: VideoStream) -> VideoStream:
-    """A new stream that takes the packets of another. It has its own method from PyAV 14 on."""
+    """Add and return a stream that can take the packets of `template`. From 14 on, PyAV has a method for that."""
     if is_before("av", "14"):
         return container.add_stream(template=template)  # type: ignore[call-overload,unused-ignore]
     return container.add_stream_from_template(template)
 
 
 def colour_options(frame: VideoFrame) -> dict[str, Any]:
-    """The options with which PyAV converts a frame to RGB by the matrix and the range that it states. Before 17, PyAV
-    ignores both unless it is asked to change one of them."""
+    """Return the options that make PyAV convert a frame to RGB with the colour matrix and range that the frame states.
+
+    Before version 17, PyAV ignores both unless it is asked to change one of them.
+    """
     import av
 
     if not (is_before("av", "17") and frame.format.name.startswith("yuv")):

@@ -1,4 +1,8 @@
-"""Which versions of libraries are installed, and how to add one without replacing the user's own."""
+"""Finds the installed versions of libraries, and writes the pip command that adds a missing library.
+
+pdmd runs in the user's environment, so that command must not replace the user's torch, numpy or OpenCV. Throughout, a
+"package" is a name for pip, such as pillow, and a "module" is a name to import, such as PIL.
+"""
 
 from __future__ import annotations
 
@@ -21,13 +25,17 @@ SAMPLING = ("torch", "diffusers", "transformers", "peft")
 DEPEND_ON_TORCH = frozenset({"torchvision", "timm", "lpips", "peft", "accelerate"})
 #: The packages whose newest versions may ask for numpy 2.
 DEPEND_ON_NUMPY = frozenset({OPENCV, "scipy", "pandas", "matplotlib", "onnxruntime", "pyarrow"})
-#: What rapidocr requires beside the headless OpenCV and what comparing needs.
+#: The dependencies of rapidocr, except for the headless OpenCV and those that `pdmd compare` needs anyway.
 OCR_REQUIREMENTS = "pyclipper shapely omegaconf colorlog pyyaml requests six tqdm"
 
 
 @cache
 def version_of(package: str) -> str | None:
-    """The installed version of a package; None if it is missing."""
+    """Return the installed version of a package, or None if it is missing.
+
+    The version usually comes from the package's metadata. The module itself is asked if there is no metadata, as in a
+    checkout on the path, and for OpenCV, which may come from any of four packages.
+    """
     if package != OPENCV:
         stated = _stated_version(package)
         if stated:
@@ -43,6 +51,7 @@ def version_of(package: str) -> str | None:
 
 
 def _stated_version(package: str) -> str | None:
+    """Return the version in a package's metadata, or None if it has no metadata."""
     from importlib import metadata  # slow to import
 
     try:
@@ -52,13 +61,13 @@ def _stated_version(package: str) -> str | None:
 
 
 def is_before(package: str, version: str) -> bool:
-    """Whether an earlier version of a package than this one is installed."""
+    """Return whether the installed package is older than `version`. It is False if the package is missing."""
     installed = version_of(package)
     return installed is not None and version_numbers(installed) < version_numbers(version)
 
 
 def package_of(module: str) -> str:
-    """The package that installs a module."""
+    """Return the package that installs a module, such as "pillow" for "PIL.Image"."""
     top_level = module.partition(".")[0]
     for package, its_module in MODULES.items():
         if its_module == top_level:
@@ -67,8 +76,11 @@ def package_of(module: str) -> str:
 
 
 def install_command(floors: Mapping[str, str | None]) -> str:
-    """The command that installs these packages, each from its floor on. It keeps the user's torch, numpy 1 and kind of
-    OpenCV, for which other packages may have been compiled."""
+    """Return the shell command that installs some packages. `floors` has the lowest version of each, or None for any.
+
+    The command keeps the user's torch, numpy 1 and kind of OpenCV, because other packages may have been compiled for
+    them. With torch 2.10.0, {"timm": "1.0.21"} gives `pip install 'timm>=1.0.21' torch==2.10.0`.
+    """
     requirements = {}
     for package, floor in floors.items():
         name = _opencv_package() if package == OPENCV else package
@@ -89,7 +101,7 @@ def install_command(floors: Mapping[str, str | None]) -> str:
 
 
 def _opencv_package() -> str:
-    """The package from which the user has cv2; by default the headless one."""
+    """Return the package from which the user has cv2. The default is the headless package."""
     for package in OTHER_OPENCVS:
         if _stated_version(package):
             return package

@@ -1,5 +1,8 @@
-"""The table of the libraries that each feature needs. A feature is refused when it is used, and `pdmd doctor` reads the
-same table."""
+"""Lists the libraries that each feature of pdmd needs, and refuses a feature whose libraries are missing or too old.
+
+A feature's code calls `require` when the feature is used, so an old library stops only the features that need it. `pdmd
+doctor` reads the same table, FEATURES.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,8 @@ from dataclasses import dataclass, field
 from pdmd.errors import UserError
 from pdmd.libraries.installed import OPENCV, install_command, is_before, package_of, version_of
 
-#: The lowest versions, as in pyproject.toml. An installation for comparing has told pip only a few of them.
+#: The lowest supported version of each package, as in pyproject.toml. pdmd checks them itself, because an installation
+#: that is only meant for comparing has told pip only a few of them.
 FLOORS = {
     "torch": "2.10",  # in earlier ones, a file can run code in spite of `weights_only` (CVE-2026-24747)
     "diffusers": "0.35.1",
@@ -46,12 +50,12 @@ class LibraryError(UserError):
 
 @dataclass(frozen=True)
 class Feature:
-    """Something that pdmd does with libraries.
+    """Something that pdmd can do only with certain libraries.
 
     title     its name in messages
-    packages  the packages that it needs, from their FLOORS on
-    newer     the first version of each package that it needs above the floor
-    gaps      for a package, the first of some versions that do not work, and the first that works again
+    packages  the packages that it needs, each at least in its version in FLOORS
+    newer     the packages that it needs in a higher version than that, with the lowest version that works
+    gaps      ranges of a package's versions that do not work: (the first broken version, the first that works again)
     """
 
     title: str
@@ -91,7 +95,7 @@ FEATURES = {
 
 
 def unmet(name: str) -> dict[str, str]:
-    """The packages that a feature lacks or finds too old, each with the first version that would do."""
+    """Return the packages that are missing or too old for a feature, each with the first version that would work."""
     feature = FEATURES[name]
     lacking = {}
     floors = {package: FLOORS[package] for package in feature.packages} | dict(feature.newer)
@@ -105,13 +109,17 @@ def unmet(name: str) -> dict[str, str]:
 
 
 def problem_of(name: str) -> str:
-    """What a feature lacks, and what to do; empty if it can run."""
+    """Return a message that says what a feature lacks and what to do, or an empty string if the feature can run."""
     lacking = unmet(name)
     return advice_on(lacking) if lacking else ""
 
 
 def advice_on(lacking: Mapping[str, str]) -> str:
-    """Such as "needs timm 1.0.21 or newer, but this is 1.0.12; run: pip install ..."."""
+    """Describe the packages that `unmet` has returned, and say how to get them.
+
+    An example is "needs timm 1.0.21 or newer, but this is 1.0.12; run: pip install ...". It never advises upgrading
+    torch, because the user's kernels may have been compiled for the installed version.
+    """
     if "torch" in lacking and version_of("torch"):
         old_torch = f"needs torch {lacking['torch']} or newer, but this is {version_of('torch')}"
         return f"{old_torch}; use pdmd in another environment for that"
@@ -127,13 +135,16 @@ def advice_on(lacking: Mapping[str, str]) -> str:
 
 
 def require(name: str, user: str | None = None) -> None:
-    """Raises LibraryError unless a feature can run. `user` is the model or file that needs it."""
+    """Check that the feature `name` can run, and raise LibraryError otherwise.
+
+    `user` is the model or file that needs the feature. The message names it in place of the feature's title.
+    """
     if problem := problem_of(name):
         raise LibraryError(f"{user or FEATURES[name].title} {problem}")
 
 
 def missing_module(module: str) -> str:
-    """What to say if a module cannot be imported."""
+    """Return the message for a module that cannot be imported. It has a pip command only for a package in FLOORS."""
     package = package_of(module)
     if package not in FLOORS:  # only its name is known, and a package of that name may be a stranger's
         return f"this needs the module {package}, which is not installed"
@@ -141,5 +152,8 @@ def missing_module(module: str) -> str:
 
 
 def missing_class(library: str) -> str:
-    """How a sentence about a class ends that is in none of the FEATURES, and that the installed library lacks."""
+    """Return the end of a message about a model's class that the installed library lacks, and FEATURES does not list.
+
+    The caller begins the message, for example with "my-model is a FooPipeline, ".
+    """
     return f"which the installed {library} does not have ({version_of(library)}); try: pip install --upgrade {library}"
