@@ -1,7 +1,12 @@
-"""Recipes: a run's settings as TOML. This folder has a recipe for each kind of teacher, and a user's file overrides it.
+"""Finds a run's recipe: its default settings, as TOML.
 
-micro_batch.py knows how many samples fit a GPU at once, module.py which settings suit a user's own module, and
-compat.py has the defaults of earlier versions.
+The .toml files in this folder are the built-in recipes, and each kind of teacher has one. A user may name another
+built-in recipe with `--recipe`, or a file whose settings override the built-in ones. config.py calls `find_recipe`,
+which is the place to start reading, and then applies the command's options on top.
+
+micro_batch.py  how many images of a teacher like Stable Diffusion fit a GPU at once
+module.py       the settings that suit a user's own torch module
+compat.py       the defaults of earlier versions
 """
 
 from __future__ import annotations
@@ -40,9 +45,15 @@ PATHS = ("teacher", "teacher_lora", "start_from", "prompts", "embeddings")
 
 @dataclass(frozen=True)
 class Recipe:
-    """The settings `stated` in the user's file, and the recipe `base` from this folder that they override. `name`
-    describes both in words. With `for_images` the default method for the `teacher` is FOR_IMAGES. A
-    `micro_batch` is the number of its samples that fit a GPU at once; None if `base` alone decides `accumulate`."""
+    """A built-in recipe, together with the user's file that overrides it.
+
+    name         describes both in words, such as "mine.toml over the recipe default"
+    teacher      the teacher of the run
+    base         the settings of the built-in recipe
+    stated       the settings in the user's file; empty without a file
+    for_images   whether the default method is FOR_IMAGES, because the teacher makes images
+    micro_batch  how many of the teacher's samples fit a GPU at once; None if `base` alone decides `accumulate`
+    """
 
     name: str
     teacher: ModelSource
@@ -52,15 +63,21 @@ class Recipe:
     micro_batch: int | None = None
 
     def with_accumulate_for(self, defaults: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, Any]:
-        """The recipe's `defaults` with as many micro-batches as the `user`'s batch needs."""
+        """Return the `defaults`, with `accumulate` set to the number of micro-batches that the batch needs.
+
+        The batch is that in the `user`'s settings, or else the default.
+        """
         if self.micro_batch is None:
             return dict(defaults)
         batch = user.get("batch", defaults["batch"])
         return {**defaults, "accumulate": math.ceil(batch / self.micro_batch)}
 
     def default_method(self, overridden: Collection[str]) -> tuple[str, str]:
-        """The method of a run whose command line names none and sets the keys `overridden`. Also returns a sentence
-        with the reason if the teacher is an image teacher, whose default depends on these keys; otherwise ""."""
+        """Return the method of a run whose command line names none, and a sentence that gives the reason.
+
+        `overridden` are the keys that the command line sets. Usually the recipe decides, and the sentence is empty. For
+        an image teacher the method is FOR_IMAGES, unless the user has set one of the DEFAULT_METHOD_KEYS.
+        """
         if "method" in self.stated or not self.for_images:
             return (self.base | self.stated).get("method", DEFAULT_METHOD), ""
         method_keys = [key for key in DEFAULT_METHOD_KEYS if key in overridden or key in self.stated]
@@ -73,11 +90,14 @@ class Recipe:
 
 
 def recipe_of(teacher: ModelSource, user_keys: Collection[str] = ()) -> str:
-    """The name of a teacher's own recipe. The learning rates of `vectors` work only together, so that recipe is not
-    chosen if the user sets either of them."""
-    if teacher.name in EMBEDDED and not teacher.module:
+    """Return the name of the built-in recipe for a teacher. `user_keys` are the settings that the user has set.
+
+    The two learning rates of the recipe `vectors` work only together, so that recipe is not chosen if the user sets
+    either of them.
+    """
+    if teacher.name in EMBEDDED and not teacher.module:  # a built-in teacher has a recipe of the same name
         return teacher.name
-    if teacher.module and "domain" in teacher.settings:
+    if teacher.module and "domain" in teacher.settings:  # so has the module of one of pdmd's test worlds
         return str(teacher.settings["domain"])
     sets_learning_rates = "lr" in user_keys or "fake_lr" in user_keys
     if teacher.module and suits_vector_recipe(teacher.module) and not sets_learning_rates:
@@ -93,9 +113,13 @@ def find_recipe(
     find: Callable[[str], ModelSource] = find_planned,
     overridden: Collection[str] = (),
 ) -> Recipe:
-    """The recipe that `--recipe` names: a file, or a recipe in this folder. None means the teacher's own recipe. `find`
-    resolves the teacher's name, which may stand in that file. A file overrides the teacher's recipe, or the recipe in
-    this folder that it `extends`. `overridden` are the keys that the command sets.
+    """Return the recipe of a run.
+
+    recipe      the value of `--recipe`: a built-in recipe's name or a user's file; None means the teacher's recipe.
+                A file overrides the built-in recipe that it `extends`, or else the teacher's recipe
+    teacher     the teacher's name; if it is None, the recipe may name the teacher
+    find        resolves the teacher's name
+    overridden  the keys that the command line sets
 
     Raises UserError if the file or the teacher cannot be read.
     """
@@ -150,13 +174,14 @@ def _user_keys(stated: Mapping[str, Any], overridden: Collection[str]) -> set[st
 
 
 def _built_in_settings(name: str) -> dict[str, Any]:
-    """The settings of a recipe in this folder, over those of the recipe that it `extends`."""
+    """Return the settings of a built-in recipe, including those that it inherits from the recipe that it `extends`."""
     settings = _read_settings(FOLDER / f"{name}.toml", name)
     parent = settings.pop("extends", None)
     return _built_in_settings(parent) | settings if parent else settings
 
 
 def _read_settings(path: Path, name: str) -> dict[str, Any]:
+    """Return the settings in a TOML file, with `~` expanded in PATHS. Raises UserError if the file cannot be read."""
     try:
         settings = parse_toml(read_content(path))
         paths = {key: with_home(value) for key, value in settings.items() if key in PATHS and isinstance(value, str)}

@@ -1,4 +1,9 @@
-"""The defaults of earlier versions, for the recipes and the runs that were written with them."""
+"""Keeps the defaults of earlier versions of pdmd for the recipes and runs that were written with them.
+
+When a default changes, a user's recipe file must still train the same student, and an unfinished run must resume as it
+began. Each function here recognises one such case. `find_recipe` calls the first three, and the last two serve code
+that reads a stored run.
+"""
 
 from __future__ import annotations
 
@@ -13,12 +18,13 @@ from pdmd.teachers.sources.run_layout import STUDENT
 #: In earlier versions a user's recipe had to be complete, and was used alone. A file is still used alone if it sets all
 #: of these keys, except for those that its teacher's recipe does not set either.
 COMPLETE_RECIPE_KEYS = ("student", "fake", "steps", "shift", "weight", "fits", "generator_steps", "batch", "lr", "pool")
-#: The critic used to be one network, also for a teacher with several experts.
+#: In earlier versions the critic was one network, also for a teacher with several experts.
 SINGLE_CRITIC = {"fake_experts": False}
-#: A pool used to be sampled once.
+#: In earlier versions the pool, which caches the samples that a later phase starts from, was never refilled.
 FIXED_POOL = {"pool_refresh": 0}
-#: Version 0.4.0 gave these pipelines the defaults of their call if they ran through their own loop, and not those of
-#: their family. These are the settings that have changed.
+#: A "stock" teacher runs the sampling loop of its diffusers pipeline. In version 0.4.0 it also took its default
+#: settings from the pipeline's `__call__`. Today the pipelines below get the defaults of their family, which is pdmd's
+#: own class for them. For each pipeline, these are the settings whose defaults differ.
 WAN_KEYS = ("guidance", "negative_prompt", "steps", "shift", "height", "width", "frames", "fps")
 OTHER_STOCK_DEFAULTS = {
     "WanPipeline": WAN_KEYS,
@@ -26,40 +32,51 @@ OTHER_STOCK_DEFAULTS = {
     "Flux2KleinPipeline": ("guidance", "steps"),
     "ZImagePipeline": ("guidance", "steps"),
 }
-#: The arguments of a `call` that stand for settings of another name.
+#: pdmd's name of a setting -> the pipeline's name of that argument, which a pdmd.json uses under its key `call`.
 ARGUMENTS = {"guidance": "guidance_scale", "steps": "num_inference_steps", "frames": "num_frames"}
-#: For a user's recipe that sets no method, if its teacher makes images.
+#: A note for the user whose recipe sets no method, if its teacher makes images.
 EARLIER_METHOD_NOTE = "earlier versions trained this recipe with --method phased"
 
 
 def has_default_for_images(teacher: ModelSource) -> bool:
-    """Whether a teacher gets the default method for images. A run or LoRA student as a teacher never did, and a
-    released command keeps its method."""
+    """Return whether a teacher gets the default method for images.
+
+    Any teacher that makes only images does, unless it is named by the folder of a run. Such a teacher never got that
+    default, and a command that worked in a released version must keep its method.
+    """
     named = teacher.alias_of or teacher
     is_run = Path(named.name, STUDENT) == named.folder
     return teacher.makes_only_images and not is_run
 
 
 def is_complete(stated: Mapping[str, Any], base: Mapping[str, Any]) -> bool:
-    """Whether the settings `stated` in a user's file replace the teacher's recipe `base` entirely."""
+    """Return whether the settings `stated` in a user's file replace the teacher's recipe `base` entirely."""
     return all(key in stated for key in COMPLETE_RECIPE_KEYS if key in base)
 
 
 def complete_recipe_defaults(stated: Mapping[str, Any]) -> dict[str, Any]:
-    """The defaults from the time when a complete recipe was written. Recipes have set `t_shift` since the version in
-    which the critic got several experts."""
+    """Return the defaults from the time when a complete recipe was written.
+
+    The key `t_shift` tells that time: recipes have set it since the version in which the critic got several experts.
+    """
     return FIXED_POOL if "t_shift" in stated else FIXED_POOL | SINGLE_CRITIC
 
 
 def with_missing_settings(stored: Any) -> Any:
-    """The settings in a run's config.json, completed with those that did not exist yet when the run began. Anything but
-    a dictionary is returned unchanged, for the caller to refuse."""
+    """Return the settings from a run's config.json, completed with those that did not exist yet when the run began.
+
+    Anything but a dictionary is returned unchanged, for the caller to refuse.
+    """
     return SINGLE_CRITIC | stored if isinstance(stored, dict) else stored
 
 
 def teacher_as_begun(teacher: ModelSource, identity: Any) -> ModelSource:
-    """The teacher of a resumed run with the defaults that the run began with. `identity` is what the run recorded of
-    its teacher. Settings that the teacher's pdmd.json states stay as they are, so that a change in it is noticed."""
+    """Return the teacher of a resumed run, with the default settings that the run began with.
+
+    `identity` is what the run has recorded about its teacher. Only a stock teacher is affected: it gets the recorded
+    values of its OTHER_STOCK_DEFAULTS. A value that the teacher's pdmd.json states is not overridden, so that a change
+    in that file is still noticed.
+    """
     if not isinstance(identity, dict) or identity.get("family") != "stock":
         return teacher
     model = teacher.pipeline

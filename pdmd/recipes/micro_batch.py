@@ -1,5 +1,8 @@
-"""How many images of a teacher like Stable Diffusion go into a micro-batch. It is decided from the small files alone,
-so a run has the same settings on every machine."""
+"""Decides how many images of a teacher like Stable Diffusion go into a micro-batch.
+
+The recipe `stable-diffusion` sets `accumulate` from this number. It depends only on the teacher's configuration files,
+and not on the GPU, so that a run has the same settings on every machine.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,10 @@ AUTOENCODER_SCALE = 8
 
 
 def images_at_once(teacher: ModelSource) -> int | None:
-    """The number of images in a micro-batch; None if the teacher does not make images from prompts."""
+    """Return the number of images in a micro-batch, or None if the teacher does not make images from prompts.
+
+    The images have the height and width in the teacher's pdmd.json, or else the size in its denoiser's configuration.
+    """
     if not teacher.makes_only_images:
         return None
     model = teacher.pipeline

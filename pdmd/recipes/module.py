@@ -1,4 +1,8 @@
-"""Default settings for a user's own module, and a check for settings that modules do not support."""
+"""Chooses default settings for a teacher that is a user's own torch module, and refuses settings that cannot apply.
+
+The user wraps such a module in a `FlowModel`, which states the `shape` of a sample. Its `betas` are None for a flow
+model, and the noise schedule for a network that was trained as in DDPM.
+"""
 
 from __future__ import annotations
 
@@ -16,34 +20,43 @@ NOT_FOR_MODULES = (
     *("context", "checkpointing", "keep_attention", "offload", "compile", "attention"),
     *("sizes", "size_shares", "frames", "image_every", "image_fits", "aspect_ratio", "prompt_count", "embeddings"),
 )
-#: Half of the updates of a network that was trained as in DDPM are a warm start (docs/python.md has the reason).
+#: If the teacher was trained as in DDPM, half of the updates are a warm start by regression. docs/python.md has the
+#: reason.
 FOR_DDPM = {"phased": {"warm_start": 100, "warm_start_lr": 2e-4}}
-#: The normaliser of a sample with one number can nearly vanish. Such samples then dominate, and the student collapses.
+#: The usual weight of the student's gradient, "normalised", divides by a normaliser for each sample. If a sample is a
+#: single number, that normaliser can nearly vanish. Such samples then dominate, and the student collapses.
 FOR_SCALARS = {"weight": "paper"}
 #: The high learning rates of vectors.toml are only for networks with at most this many parameters.
 SMALL_NETWORK = 10**6
 
 
 def suits_vector_recipe(module: FlowModel) -> bool:
-    """Whether the module is a small flow model of vectors, or of sequences of vectors. High learning rates made the
-    students of a DDPM and of scalars worse."""
+    """Return whether the module is a small flow model of vectors, or of sequences of vectors.
+
+    Only such a module gets the high learning rates of vectors.toml. They made the students of a DDPM and of scalars
+    worse.
+    """
     has_vectors = not module.has_pixels and len(module.shape) <= 2 and not has_scalars(module)
     is_small = sum(weights.numel() for weights in module.net.parameters()) <= SMALL_NETWORK
     return has_vectors and is_small and module.betas is None
 
 
 def has_scalars(module: FlowModel) -> bool:
+    """Return whether each sample of the module is a single number."""
     return not module.has_pixels and math.prod(module.shape) == 1
 
 
 def module_defaults(module: FlowModel) -> dict[str, Any]:
-    """The settings that a recipe leaves to the module."""
+    """Return the default settings that depend on the module, such as its device. A recipe may override them."""
     defaults = {"shift": module.shift, "device": module.device, "dtype": module.dtype, "image_every": 0}
     return defaults if module.betas is None else defaults | FOR_DDPM
 
 
 def check_module_settings(module: FlowModel, settings: Mapping[str, Any], defaults: Mapping[str, Any]) -> None:
-    """Raises UserError if one of the `settings` cannot apply to the module, and differs from its default."""
+    """Raise UserError if a run's `settings` change a setting that cannot apply to the module.
+
+    A setting counts as changed if it differs from its value in `defaults`, or in the module's own defaults.
+    """
     defaults = {**defaults, **module_defaults(module)}
     keys = NOT_FOR_MODULES if module.condition else (*NOT_FOR_MODULES, "prompts")
     unusable = [key for key in keys if settings[key] != defaults[key]]
