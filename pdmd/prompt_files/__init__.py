@@ -1,9 +1,10 @@
-"""Prompts as people keep them. Start with prompt_file.py, which picks the reader for a file or a folder.
+"""Reads prompts for training and for the benchmark, from the many kinds of file in which people keep them.
 
-prompt_table.py     CSV and other tables
-caption_folder.py   a caption beside each clip
-foreign_prompts.py  the files of other trainers, and formats that are refused
-image_columns.py    the columns that name a prompt's images
+prompt_file.py      picks the reader for a file or a folder, and reads text and JSON; start here
+prompt_table.py     reads CSV, TSV and Parquet
+caption_folder.py   reads a folder with a caption beside each clip
+foreign_prompts.py  separates a prompt from the options, tags and file names that other programs write around it
+image_columns.py    finds the columns that name a prompt's images
 prompt_set.py       the prompts of a benchmark, with their ids
 prompt_summary.py   the summary of its prompts that a run logs
 compat.py           how earlier versions read these files, for resumed runs

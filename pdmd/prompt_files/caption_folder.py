@@ -1,4 +1,8 @@
-"""Prompts in a folder: a caption beside each clip or image, or lists with one prompt per line."""
+"""Reads the prompts in a folder, for prompt_file.py.
+
+Usually the folder is a data set with a caption beside each clip or image, such as cat.txt beside cat.mp4. It may also
+hold text files alone: each is then one caption, or a list with one prompt per line.
+"""
 
 from __future__ import annotations
 
@@ -16,11 +20,13 @@ LIST_LINES = 3
 
 
 def folder_rows(folder: Path, recursive: bool = True, lists: bool = True) -> list[Row]:
-    """The prompts in a folder and, if `recursive`, in its subfolders.
+    """Return the prompts in a folder and, if `recursive`, in its subfolders.
 
-    If some text files have a clip or an image of the same name beside them, only those files count. Otherwise, with
-    `lists`, the files may have one prompt per line. Raises UserError if there is no prompt, or if a file cannot be
-    read.
+    Each row is a pair (where the prompt stands, its values). The prompt is the value "text", and "file_name" is the
+    path of its clip or image. If any text file has a clip or an image beside it, the text files without one are
+    ignored. With `lists` turned off, no file is read as a list.
+
+    Raises UserError if there is no prompt, or if a file cannot be read.
     """
     files = sorted(_visible_files(folder, recursive))
     media_by_stem = {path.with_suffix(""): path.absolute() for path in files if path.suffix.lower() in MEDIA}
@@ -71,7 +77,10 @@ def _read(path: Path) -> str:
 
 
 def _is_list(text: str) -> bool:
-    """Whether a text has a prompt in each line. A caption of several paragraphs has blank lines between them."""
+    """Return whether a text has a prompt in each line, and is not one caption of several paragraphs.
+
+    Paragraphs have blank lines between them, so that about every other line is blank. A list has fewer blank lines.
+    """
     lines = text.strip().split("\n")
     blank_lines = [line for line in lines if not line.strip()]
     return len(lines) >= LIST_LINES and 2 * len(blank_lines) < len(lines) - 1

@@ -1,4 +1,10 @@
-"""How earlier versions read files of prompts. A resumed run uses the reader that gives the prompts it began with."""
+"""Reads a file of prompts in the ways that earlier versions of pdmd did.
+
+Over time pdmd has learnt to leave out more of what is not a prompt, so the same file can give other prompts today. A
+resumed run must continue with the prompts that it began with. train/training_prompts.py therefore tries each of the
+READINGS, until one gives those prompts. Each reader returns rows, which are pairs (where the prompt stands, its
+values).
+"""
 
 from __future__ import annotations
 
@@ -27,42 +33,52 @@ OPTIONS_OF_0_2 = re.compile(
 
 
 def _earlier_rows(path: Path, filter_lines: LineFilter) -> list[Row]:
-    """The rows of a file or folder. Up to 0.3.0 pdmd knew no subfolders, no lists in a folder, and no title lines."""
+    """Return the rows of a file or folder as pdmd read them up to 0.3.0, before any cleaning of the prompts.
+
+    Those versions did not know subfolders, lists of prompts in a folder, or title lines above a table. `filter_lines`
+    selects the lines of a text file that are prompts.
+    """
     if path.is_dir():
         return folder_rows(path, recursive=False, lists=False)
     return raw_rows(prompt_content(path), str(path), filter_lines, titles=False)
 
 
 def _as_in_second_0_3(path: Path) -> list[Row]:
-    """The second 0.3.0 kept a file's name before its caption, unless a bar separated them."""
+    """Read as the later of the two versions called 0.3.0 did.
+
+    It kept a file's name before a caption as part of the prompt, unless a bar (|) separated them.
+    """
     return clean_prompts(raw_rows(prompt_content(path), str(path), without_notes), str(path), None)
 
 
 def _as_in_0_3(path: Path) -> list[Row]:
-    """The first 0.3.0 kept LoRA tags, odd spaces and empty prompts."""
+    """Read as the earlier of the two versions called 0.3.0 did. It kept LoRA tags, odd spaces and empty prompts."""
     return without_options(_earlier_rows(path, without_notes), str(path), None)
 
 
 def _as_in_0_2(path: Path) -> list[Row]:
-    """0.2.0 took some sentences for options, and kept the notes of image programs."""
+    """Read as 0.2.0 did. It took some sentences for options, and kept notes such as "Negative prompt: ..."."""
     rows = _earlier_rows(path, without_comments)
     return [(where, {**row, "text": OPTIONS_OF_0_2.sub("", row["text"])}) for where, row in rows]
 
 
 def _with_comments(path: Path) -> list[Row]:
-    """Before 0.2.0, comments and options were trained on."""
+    """Read as the versions before 0.2.0 did, which trained on comments and options too."""
     return _earlier_rows(path, lambda lines, *_: lines)
 
 
 def _all_lines(path: Path) -> list[Row]:
-    """The first release trained on each line of a table, with its byte order mark."""
+    """Read as the first release did. It took each line for a prompt, even in a table, and kept a byte order mark."""
     text = prompt_content(path).decode(errors="replace")
     lines = text.replace("\r\n", "\n").replace("\r", "\n").split("\n")
     return [("", {"text": line.strip()}) for line in lines if line.strip()]
 
 
 def with_only_image(rows: Sequence[Row]) -> list[Row]:
-    """Up to 0.4.0, a prompt's image was its `image`, or else its `file_name`, whatever other columns there were."""
+    """Return the rows with only their prompt and the image that pdmd chose up to 0.4.0.
+
+    That image was the column `image`, or else `file_name`, whatever other columns there were.
+    """
     return [(where, {"text": row["text"], "image": row.get("image") or row.get("file_name")}) for where, row in rows]
 
 

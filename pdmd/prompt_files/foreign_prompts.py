@@ -1,4 +1,9 @@
-"""What other programs write into a line of prompts: options, a negative prompt, the name of a clip."""
+"""Separates a prompt from what other programs write around it.
+
+People bring prompts from Midjourney, Stable Diffusion web UI and other trainers. Their lines may have options (`a cat
+--ar 16:9`), notes (`Negative prompt: ...`), LoRA tags (`<lora:ink:0.8>`), or a file's name before the caption. A
+teacher would read all of that as words, so prompt_file.py removes it with these patterns and functions.
+"""
 
 from __future__ import annotations
 
@@ -7,15 +12,18 @@ import shlex
 
 #: Where an option can begin: `--ar`, or `—ar` if a keyboard made one dash of the two.
 OPTION_START = re.compile(r"(?<!\S)(?:--|—)(?=[a-z])", re.IGNORECASE)
-#: `--tile`, `--w 832`, `--ar 16:9`, `—v 6.1` and `--n blurry, dark`, as Midjourney, sd-scripts and others have them. A
-#: dash is more often one of a sentence, so only Midjourney's options with numbers may begin with it.
+#: What is certainly an option, as Midjourney, sd-scripts and others write them. The pattern has three alternatives:
+#: - any name, alone or with a number or a quoted value: `--tile`, `--w 832`, `--ar 16:9`;
+#: - one of Midjourney's names with a number, after a long dash: `—v 6.1`. Any other long dash is probably punctuation;
+#: - one of the names that take free text: `--n blurry, dark`.
 OPTION = re.compile(
     r"--\w+([\s=]+(-?[\d.][\w.:*/%]*|\"[^\"]*\"))?|—(ar|c|chaos|iw|niji|q|s|seed|stylize|v|w)\s+[\d.][\d.:]*"
     r"|--(n|no|neg|negative_prompt|i|ei|ci|cn|ctr|style|[cs]ref)\s.*",
     re.IGNORECASE | re.DOTALL,
 )
-#: Also an option, if there is another one before it.
+#: Any name with one word as its value, such as `--sampler euler`. It counts only if an OPTION comes before it.
 UNKNOWN_OPTION = re.compile(r"--\w+[\s=]+\S+", re.ASCII)
+#: The prompt itself as an option, in a line that consists of a command's arguments.
 PROMPT_OPTION = re.compile(r"--prompt[\s=]+(.*)", re.DOTALL)
 #: What image programs write in the lines under a prompt.
 NOTE = re.compile(r"^\s*(?:Negative prompt:|Steps: \d+, )", re.IGNORECASE | re.MULTILINE)
@@ -27,9 +35,10 @@ WEIGHT = re.compile(
     r"\([^()]+:\s*-?\d?\.\d+\s*\)|\([^()]*[^()\d]:\s*-?[0-2]\s*\)|\(\([^()]+\)\)|\([^()]+\)(?:\d?\.\d+|\+\+)"
     r"|\[[^\[\]:]*:[^\[\]:]*:\s*\d?\.\d+\]"
 )
-#: `clip.mp4|what it shows`.
+#: The endings of clips and images, by which a file's name is recognised.
 MEDIA = (".mp4", ".mov", ".mkv", ".avi", ".webm", ".gif", ".png", ".jpg", ".jpeg", ".webp")
-#: The same with any separator. Flickr's lists number the captions of an image, as in `image.jpg#0`.
+#: A file's name and its caption, such as `clip.mp4|what it shows`, with any separator. Flickr's lists number the
+#: captions of an image, as in `image.jpg#0`.
 NAME_AND_CAPTION = re.compile(
     rf"\"?(?P<name>[^\t|\"]+?(?:{'|'.join(map(re.escape, MEDIA))}))(?:#\d+)?\"?[\s|,;:=]+(?:- )?(?P<caption>.*)",
     re.IGNORECASE,
@@ -37,7 +46,10 @@ NAME_AND_CAPTION = re.compile(
 
 
 def split_prompt(text: str) -> tuple[str, str]:
-    """The prompt in a text, and the options and notes of another program; empty if there are none."""
+    """Return the prompt in a text, and the options and notes that another program has added to it.
+
+    For example, "a cat --ar 16:9" gives ("a cat", "--ar 16:9"). The second string is empty if nothing was added.
+    """
     prompt, notes, options = text, "", ""
     note = NOTE.search(text) if ":" in text else None
     if note:
@@ -50,7 +62,10 @@ def split_prompt(text: str) -> tuple[str, str]:
 
 
 def split_tags(text: str) -> tuple[str, list[str]]:
-    """The prompt without its LoRA tags and the commas that they leave behind, and the tags."""
+    """Return the prompt without its LoRA tags and the commas that they leave behind, and the tags.
+
+    For example, "a cat, <lora:ink:0.8>, asleep" gives ("a cat, asleep", ["<lora:ink:0.8>"]).
+    """
     tags = TAG.findall(text)
     if not tags:
         return text, []
@@ -59,7 +74,10 @@ def split_tags(text: str) -> tuple[str, list[str]]:
 
 
 def _split_options(text: str) -> tuple[str, str]:
-    """The prompt and the options after it. An option counts only if nothing but options follows it."""
+    """Return the prompt, and the options after it. An option counts only if nothing but options follows it.
+
+    If the text is a command's arguments, as in `--prompt "a cat" --seed 1`, the second string is the whole text.
+    """
     prompt_option = PROMPT_OPTION.search(text) if text.startswith("--") else None
     if prompt_option:
         return _first_argument(prompt_option[1]), text
@@ -88,6 +106,6 @@ def _first_argument(arguments: str) -> str:
 
 
 def split_name(line: str) -> tuple[str, str] | None:
-    """The file's name and the caption in `clip.mp4|caption`; None for other lines."""
+    """Return the file's name and the caption in a line such as `clip.mp4|caption`, or None for any other line."""
     name, _, caption = (part.strip() for part in line.partition("|"))
     return (name, caption) if caption and name.lower().endswith(MEDIA) else None

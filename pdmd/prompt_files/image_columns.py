@@ -1,7 +1,12 @@
-"""Which columns of a file of prompts name the images that a model starts from.
+"""Finds the columns of a file of prompts that name the images that a model starts from.
 
-Trainers for editing keep the result of an edit in `image`, and what is edited in a column of their own. A student
-learns from its teacher, so it needs only the latter.
+Image-to-video models and editing models need an image with each prompt, and data sets have many names for that column.
+There are two kinds. A DESCRIBED column, such as `image`, names the image or clip that the prompt describes. A column in
+SOURCES, such as `edit_image`, names an image that is to be edited.
+
+Data sets for editing have both kinds, and their `image` is the result of the edit. A student learns from its teacher
+and not from that result, so it needs only the source. The rows are those of prompt_file.py: pairs of a place in the
+file and a dict of the values there.
 """
 
 from __future__ import annotations
@@ -17,17 +22,17 @@ from pdmd.prompt_files.prompt_table import TEXT, Row
 #: The images to edit, as DiffSynth-Studio, musubi-tuner and diffusers' scripts name them. Several references may have
 #: numbered columns, such as control_path_0 and control_path_1.
 SOURCES = ("edit_image", "kontext_images", "control_path", "input_image", "original_image", "source_image")
-#: The image or clip that a prompt describes. A row's first column in this order counts.
+#: The image or clip that a prompt describes. If a row has several of these columns, the first in this order counts.
 DESCRIBED = ("image", "file_name", "images", "input_image", "image_path", "video", "video_path")
 #: A name in a list that a table has as text, such as ["a.png", "b.png"].
 QUOTED = re.compile(r"\"([^\"]+)\"|'([^']+)'")
 
 
 def image_columns(rows: Sequence[Row], edits: bool) -> list[list[str]]:
-    """For each row, the columns that name its images. `edits`: the model edits images, and makes no clips.
+    """Return, for each row, the columns that name its images. `edits` is True for a model that edits images.
 
-    If any row has a source to edit, every row needs one: its `image` would be the result. Raises UserError with the
-    line if a row names no image.
+    For such a model, a column in SOURCES comes first. If any row has one, every row needs one, because a row's `image`
+    would be the result of the edit. Raises UserError with the line if a row names no image.
     """
     source = _source_name(rows) if edits else None
     columns_by_row = []
@@ -43,7 +48,7 @@ def image_columns(rows: Sequence[Row], edits: bool) -> list[list[str]]:
 
 
 def source_images(rows: Sequence[Row]) -> list[list[str]]:
-    """The names of each row's images to edit; empty if the rows have no column for such sources."""
+    """Return the file names of each row's images to edit, or an empty list if the rows have no column in SOURCES."""
     if _source_name(rows) is None:
         return []
     columns_by_row = image_columns(rows, edits=True)
@@ -51,12 +56,12 @@ def source_images(rows: Sequence[Row]) -> list[list[str]]:
 
 
 def described_images(rows: Sequence[Row]) -> list[list[str]]:
-    """The names of the images that each row's prompt describes; empty for a row that names none."""
+    """Return the file names of the images that each row's prompt describes. A row without any gets an empty list."""
     return [row_images(row, _columns_with_images(row, source=None)) for _, row in rows]
 
 
 def row_images(row: Mapping[str, Any], columns: Sequence[str]) -> list[str]:
-    """The file names in these columns of a row."""
+    """Return the file names in these columns of a row."""
     names = []
     for column in columns:
         names += file_names(row[column])
@@ -64,7 +69,7 @@ def row_images(row: Mapping[str, Any], columns: Sequence[str]) -> list[str]:
 
 
 def file_names(cell: Any) -> list[str]:
-    """The file names in a cell: one name, or a list of names. Empty if the cell holds anything else."""
+    """Return the file names in a cell, which holds one name or a list of names. Anything else gives an empty list."""
     if isinstance(cell, list):
         return cell if all(isinstance(name, str) and name for name in cell) else []
     if not isinstance(cell, str) or not cell:
@@ -75,7 +80,7 @@ def file_names(cell: Any) -> list[str]:
 
 
 def unused_columns(rows: Sequence[Row], used: Collection[str]) -> list[str]:
-    """The columns that name images or clips, besides those that are `used`."""
+    """Return the columns that name images or clips, apart from those that are `used`."""
     unused: list[str] = []
     for _, row in rows:
         for column, cell in row.items():
@@ -87,14 +92,18 @@ def unused_columns(rows: Sequence[Row], used: Collection[str]) -> list[str]:
 
 
 def _columns_with_images(row: Mapping[str, Any], source: str | None) -> list[str]:
-    """A row's columns that name images: all those of a `source`, or else the first one in DESCRIBED."""
+    """Return the columns in which a row names its images.
+
+    With a `source` such as "control_path", these are all filled columns of that name, with or without a number.
+    Otherwise only the first filled column in DESCRIBED counts.
+    """
     candidates = _numbered_columns(source, row) if source else _described_columns(row)
     filled = [column for column in candidates if file_names(row.get(column))]
     return filled if source else filled[:1]
 
 
 def _source_name(rows: Sequence[Row]) -> str | None:
-    """The first of the SOURCES that the rows have; None if they have none."""
+    """Return the first of the SOURCES that any row has filled in, or None if there is none."""
     filled_columns: set[str] = set()
     for _, row in rows:
         filled_columns.update(column for column, cell in row.items() if file_names(cell))
@@ -105,7 +114,10 @@ def _source_name(rows: Sequence[Row]) -> str | None:
 
 
 def _numbered_columns(name: str, columns: Collection[str]) -> list[str]:
-    """The columns that are called `name`, with or without a number, in the order of their numbers."""
+    """Return the columns that are called `name`, with or without a number, in the order of their numbers.
+
+    An example is ["control_path", "control_path_0", "control_path_1"].
+    """
     numbers = {}
     for column in columns:
         if match := re.fullmatch(rf"{_normalised(name)}(\d{{0,4}})", _normalised(column)):
@@ -114,7 +126,7 @@ def _numbered_columns(name: str, columns: Collection[str]) -> list[str]:
 
 
 def _described_columns(columns: Collection[str]) -> list[str]:
-    """The columns that have a name in DESCRIBED, in that order. Other spellings come last."""
+    """Return all names in DESCRIBED, followed by those `columns` that spell one of them in another way."""
     names = [_normalised(name) for name in DESCRIBED]
     other_spellings = [column for column in columns if _normalised(column) in names and column not in DESCRIBED]
     other_spellings.sort(key=lambda column: names.index(_normalised(column)))
@@ -122,5 +134,5 @@ def _described_columns(columns: Collection[str]) -> list[str]:
 
 
 def _normalised(column: str) -> str:
-    """A column's name without case and separators, so that Edit Image, edit-image and editImage mean edit_image."""
+    """Return a column's name without case and separators, so that Edit Image, edit-image and editImage are equal."""
     return re.sub(r"[\s_-]", "", column.casefold())

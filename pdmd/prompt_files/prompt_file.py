@@ -1,4 +1,14 @@
-"""Prompts as people keep them: a file of text with one per line, JSON, JSON Lines, a table, or a folder of captions."""
+"""Reads prompts from a text file with one per line, from JSON, JSON Lines or a table, or from a folder of captions.
+
+Training and the benchmark call `read_rows` with a path, or `parse_rows` with a file's bytes. Both return rows. A row is
+a pair of the prompt's place, for messages, and its values, among which "text" is the prompt:
+
+    ("prompts.csv, line 3", {"text": "a cat", "image": "cat.png"})
+
+Reading has two steps. `raw_rows` recognises the format and parses it. `clean_prompts` then removes what other programs
+write around a prompt, such as `--ar 16:9`. The steps are public because compat.py combines them as earlier versions
+did. Throughout, `name` is the file's name, and `log` gets a message about anything that is left out.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +26,7 @@ from pdmd.prompt_files.foreign_prompts import NAME_AND_CAPTION, NOTE, split_name
 from pdmd.prompt_files.prompt_table import PARQUET, TABLES, TEXT, Row, parquet_rows, table_rows, title_lines
 
 COMMENT = re.compile("#")  # what a comment of a text file begins with
-HEADER = re.compile(r"\w+ ?[\t,;|] ?\w+")  # above a list of file names and captions
+HEADER = re.compile(r"\w+ ?[\t,;|] ?\w+")  # a line such as "file,caption", above file names and captions
 #: The magic bytes of binary files, and the advice for each kind.
 BINARY = {
     b"PK\3\4": "a workbook or an archive: save it as .csv, or unpack it",
@@ -29,11 +39,12 @@ RICH_TEXT = b"{\\rtf"
 ODD_SPACES = str.maketrans({"\u00a0": " ", "\u202f": " ", "\u2007": " ", "\u200b": None})
 
 Log = Callable[[str], object]
+#: (a row for each line of a text file, the file's name, log) -> the rows that are prompts.
 LineFilter = Callable[[list[Row], str, Log | None], list[Row]]
 
 
 def read_rows(path: Path, log: Log | None = None) -> list[Row]:
-    """The prompts in a file, or the captions in a folder, without what other programs write around a prompt.
+    """Return the prompts in a file, or the captions in a folder, without what other programs write around a prompt.
 
     `log` gets a message about what is left out. Raises UserError if there is no prompt or the path cannot be read.
     """
@@ -43,30 +54,37 @@ def read_rows(path: Path, log: Log | None = None) -> list[Row]:
 
 
 def prompt_content(path: Path) -> bytes:
-    """A file's bytes, or a folder's captions as JSON Lines. Raises UserError if the path cannot be read."""
+    """Return a file's bytes, or a folder's captions as JSON Lines. Raises UserError if the path cannot be read."""
     try:
         if path.is_dir():
             return "".join(json.dumps(row) + "\n" for _, row in folder_rows(path)).encode()
         return read_content(path)
-    except (OSError, ValueError) as error:  # a NUL in its name
+    except (OSError, ValueError) as error:  # a NUL in the path raises ValueError
         raise UserError(f"cannot read prompts {path}: {getattr(error, 'strerror', None) or error}") from error
 
 
 def parse_rows(content: bytes, name: str, log: Log | None = None) -> list[Row]:
-    """The prompts in a file's content. The ending of its `name`, in any letter case, gives the format.
+    """Return the prompts in a file's content. The ending of its `name`, in any letter case, usually gives the format.
 
-    JSON Lines may have any ending but a table's. A file that is named like a table or JSON but holds prose has one
-    prompt per line. So has a .txt of JSON objects without a key for the prompt, since some models are prompted with
-    JSON. Blank lines are skipped. Comments (#) in text files and what other programs write around a prompt are left
-    out too, with a message to `log`.
+    In three cases the content decides instead:
 
-    Raises UserError, naming the file and the line, if there is no prompt or a prompt cannot be read.
+    - JSON Lines are recognised under any ending but a table's.
+    - A file that is named like a table or JSON, but holds prose, has one prompt per line.
+    - In a .txt of JSON objects that have no key for the prompt, each whole line is a prompt. Some models are prompted
+      with JSON.
+
+    Blank lines are skipped. Comments (#) in text files and what other programs write around a prompt are left out too,
+    with a message to `log`. Raises UserError, naming the file and the line, if there is no prompt or a prompt cannot be
+    read.
     """
     return clean_prompts(raw_rows(content, name, with_file_names, log), name, log)
 
 
 def clean_prompts(rows: Iterable[Row], name: str, log: Log | None) -> list[Row]:
-    """The rows that have a prompt, with nothing but the prompt in "text". Raises UserError if no row has one."""
+    """Return the rows without options, LoRA tags and odd spaces in their prompts. Rows without a prompt are dropped.
+
+    Raises UserError if no row has a prompt.
+    """
     prompts = []
     empty_places: list[str] = []
     first_tags: list[str] = []  # one for each prompt that has tags
@@ -88,7 +106,7 @@ def clean_prompts(rows: Iterable[Row], name: str, log: Log | None) -> list[Row]:
 
 
 def without_options(rows: Iterable[Row], name: str, log: Log | None) -> list[Row]:
-    """The rows without other programs' options after the prompt. Raises UserError if a row has only options."""
+    """Return the rows without other programs' options after the prompt. Raises UserError if a row has only options."""
     prompts = []
     left_out: list[str] = []
     for where, row in rows:
@@ -112,8 +130,11 @@ def count(n: int, noun: str) -> str:
 def raw_rows(
     content: bytes, name: str, filter_lines: LineFilter, log: Log | None = None, titles: bool = True
 ) -> list[Row]:
-    """The prompts in a file, still with other programs' options and tags. `filter_lines` selects the lines of a text
-    file that are prompts. With `titles`, a table may have lines above its header."""
+    """Recognise a file's format and return its prompts, still with other programs' options and tags.
+
+    `filter_lines` selects the lines of a text file that are prompts. With `titles`, a table may have lines above its
+    header.
+    """
     if content.startswith(PARQUET):
         return parquet_rows(content, name)
     text = _decode_text(content, name)
@@ -172,12 +193,15 @@ def _is_json(text: str, ending: str, name: str, log: Log | None) -> bool:
 
 
 def without_comments(rows: list[Row], name: str, log: Log | None) -> list[Row]:
+    """Return the lines of a text file that do not begin with #."""
     return _without_matching(rows, COMMENT, "comment", name, log)
 
 
 def without_notes(rows: list[Row], name: str, log: Log | None) -> list[Row]:
-    """The lines of a text file without comments, the notes that image programs write under a prompt, and file names
-    before captions."""
+    """Return the lines of a text file without comments, and without notes such as "Negative prompt: ...".
+
+    If every line has the form `clip.mp4|caption`, the caption becomes the prompt, and the name becomes "file_name".
+    """
     rows = without_comments(rows, name, log)
     rows = _without_matching(rows, NOTE, "line", name, log)
     captions: list[Row] = []
@@ -191,8 +215,11 @@ def without_notes(rows: list[Row], name: str, log: Log | None) -> list[Row]:
 
 
 def with_file_names(rows: list[Row], name: str, log: Log | None) -> list[Row]:
-    """The lines of a text file without notes. If all begin with a file's name, except for a header, the rest of each
-    line is its caption."""
+    """Return the lines of a text file as `without_notes` does, but accept any separator after a file's name.
+
+    If every line is like `clip.mp4, a cat`, the caption becomes the prompt, and the name becomes "file_name". Such a
+    list may begin with a header, which is dropped.
+    """
     rows = without_notes(rows, name, log)
     has_header = len(rows) > 1 and HEADER.fullmatch(rows[0][1]["text"])
     body = rows[1:] if has_header else rows
@@ -209,7 +236,10 @@ def with_file_names(rows: list[Row], name: str, log: Log | None) -> list[Row]:
 
 
 def _without_matching(rows: list[Row], start: re.Pattern[str], noun: str, name: str, log: Log | None) -> list[Row]:
-    """The rows whose text does not begin with the pattern `start`. Raises UserError if no row is left."""
+    """Return the rows whose text does not begin with the pattern `start`. Raises UserError if no row is left.
+
+    `noun` is what messages call a row that is left out.
+    """
     left_out = [row["text"] for _, row in rows if start.match(row["text"])]
     if not left_out:
         return rows
@@ -221,8 +251,10 @@ def _without_matching(rows: list[Row], start: re.Pattern[str], noun: str, name: 
 
 
 def _is_prose(text: str, ending: str) -> bool:
-    """Whether the first line of a file that ends like a table or JSON is a prompt: some words with at most a space
-    behind what could separate cells."""
+    """Return whether a file that is named like a table or JSON begins with a plain prompt instead.
+
+    "a cat, asleep" is prose, because it has several words and a space after each comma. "id,prompt" is not.
+    """
     first_line_of_text = text.strip().partition("\n")[0]
     if ending == ".json":
         return first_line_of_text[:1] not in '[{"'
@@ -233,8 +265,10 @@ def _is_prose(text: str, ending: str) -> bool:
 
 
 def _are_structured_prompts(text: str) -> bool:
-    """Return whether the lines of a text are prompts that are written in JSON. The first line must be an object, and no
-    object may have a key under which JSON Lines hold their prompt."""
+    """Return whether each line of a text is itself a prompt that is written in JSON, such as {"subject": "a cat"}.
+
+    The first line must be an object. No object may have a key such as "text", under which JSON Lines hold a prompt.
+    """
     object_by_line = {}
     for number, line in enumerate(text.strip().split("\n")):
         with suppress(ValueError):  # such as a comment, or a prompt in plain words
@@ -245,13 +279,18 @@ def _are_structured_prompts(text: str) -> bool:
 
 
 def _lines(text: str, name: str) -> Iterator[tuple[str, str]]:
+    """Yield the place and the text of each line that is not blank."""
     for i, line in enumerate(text.split("\n"), start=1):
         if line.strip():
             yield f"{name}, line {i}", line
 
 
 def _json_values(text: str, name: str, may_be_one_object: bool) -> Iterator[tuple[str, Any]]:
-    """The values of a list, or of JSON Lines; with `whole`, also one object over several lines."""
+    """Yield the place and the JSON value of each prompt in a JSON list, or in JSON Lines.
+
+    With `may_be_one_object`, the text may also be a single object over several lines. That object is one prompt, or has
+    captions under the names of files.
+    """
     is_list = text.lstrip().startswith("[")
     if may_be_one_object or is_list:
         try:
@@ -279,8 +318,11 @@ def _json_lines(text: str, name: str) -> Iterator[tuple[str, Any]]:
 
 
 def _captions_by_name(content: Any) -> list[Any]:
-    """The rows of an object that has a caption, a list of captions, or an object with a caption under each file's name.
-    Empty if the object is a single prompt."""
+    """Return an object for each caption in JSON such as {"cat.mp4": "a cat"}, with the key as its "file_name".
+
+    Each file may have a caption, an object with a caption, or a list of these. The result is empty for any other JSON,
+    such as a single prompt.
+    """
     if not isinstance(content, dict) or any(name in content for name in TEXT):
         return []
     rows = []
@@ -296,7 +338,11 @@ def _captions_by_name(content: Any) -> list[Any]:
 
 
 def _with_prompt_as_text(value: Any, where: str) -> dict[str, Any]:
-    """The object with its prompt as "text", which counts before other names for it."""
+    """Return a JSON value as an object that has its prompt under "text".
+
+    The value is the prompt itself, or an object with one of the keys in TEXT. If it has "text", the other keys do not
+    count. Raises UserError if the prompt is missing or ambiguous.
+    """
     if isinstance(value, str):
         return {"text": value}
     if not isinstance(value, dict):

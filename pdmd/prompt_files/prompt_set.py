@@ -1,4 +1,8 @@
-"""The prompts of a benchmark: how a file becomes prompts with ids, and what a result records about them."""
+"""Turns a file of prompts into the `PromptSet` of a benchmark, and describes that set for the benchmark's result.
+
+Unlike in training, each prompt needs an id, which goes into the names of its samples' files. A result records the hash
+of the prompts, so that pdmd can tell whether two results were measured on the same ones.
+"""
 
 from __future__ import annotations
 
@@ -14,12 +18,16 @@ from pdmd.io.checksums import json_sha256
 from pdmd.io.files import decode
 from pdmd.prompt_files.prompt_file import parse_rows
 
+#: The columns under which data sets name the file that a caption belongs to.
 FILE_COLUMNS = "file_name", "filename", "file", "path", "video", "video_path", "media_path", "image_path"
 
 
 @dataclass(frozen=True)
 class FirstFrame:
-    """The image that a sample starts from, the `further` references of an edit, and the sha256 of their files."""
+    """The image that a sample starts from.
+
+    An edit may have `further` reference images. `sha256` has the hash of each file, with spaces between them.
+    """
 
     path: Path
     sha256: str
@@ -28,10 +36,12 @@ class FirstFrame:
 
 @dataclass(frozen=True)
 class Prompt:
-    """One line of a prompt file. `number` is its place in the file, from 0; the seeds depend on it.
+    """One prompt of a benchmark.
 
-    For image-to-video, `image` describes the first frame (what is seen, not what moves), and `first_frame` is that
-    frame. `file` is the clip or image that a list of captions describes.
+    number       its place among the file's prompts, from 0; the seeds depend on it
+    image        for image-to-video: a description of the first frame (what is seen, not what moves)
+    first_frame  for image-to-video: that frame
+    file         in a list of captions: the clip or image that the caption describes
     """
 
     id: str
@@ -45,7 +55,10 @@ class Prompt:
 
 @dataclass(frozen=True)
 class PromptSet:
-    """A prompt file: its name, version, sha256, and its prompts."""
+    """The prompts of one file, with the file's name and hash.
+
+    `domain` says what the prompts are about. `version` is that of a suite's own prompts, and 0 for a user's file.
+    """
 
     file: str
     domain: str
@@ -60,7 +73,10 @@ class PromptSet:
 
 
 def parse_prompts(content: bytes, name: str, domain: str, version: int) -> PromptSet:
-    """The prompts in a file of text, JSON or a table. Raises UserError for a bad row, naming the file and the line."""
+    """Return the prompts in the content of the file `name`, which is text, JSON or a table.
+
+    Raises UserError for a bad row, naming the file and the line.
+    """
     rows = parse_rows(content, name)
     ids = _ids([row for _, row in rows])
     prompts: list[Prompt] = []
@@ -92,15 +108,22 @@ def _check_row(row: Mapping[str, Any], id: Any, where: str) -> None:
 
 
 def _sha256(content: bytes) -> str:
-    """The same hash whatever byte order mark and line ends a file was saved with. JSON Lines in plain UTF-8 are the
-    exception: results of pdmd 0.1 hold the hash of their bytes."""
+    """Return a hash of a file's text that does not depend on its byte order mark and its line ends.
+
+    JSON Lines in plain UTF-8 are hashed as they are, because results of pdmd 0.1 hold the hash of their bytes.
+    """
     is_plain_json_lines = content.lstrip().startswith(b"{") and json.detect_encoding(content) == "utf-8"
     return hashlib.sha256(content if is_plain_json_lines else decode(content).encode()).hexdigest()
 
 
 def _ids(rows: Sequence[Mapping[str, Any]]) -> list[Any]:
-    """The prompts' ids. If the file has no ids, they are the file names in its column file_name, with their folders if
-    names repeat. Without that column they are p001, p002 and so on."""
+    """Return an id for each row, from the first of these that works.
+
+    1. The column `id`, if any row has it. The caller checks these ids.
+    2. The stems of the column `file_name`, if they are valid ids and all differ: "cat" for clips/cat.mp4.
+    3. The same with their folders: "clips_cat".
+    4. The numbers p001, p002 and so on.
+    """
     if any("id" in row for row in rows):
         return [row.get("id") for row in rows]
     paths = [PurePosixPath(str(row.get("file_name", ""))) for row in rows]
@@ -114,7 +137,7 @@ def _ids(rows: Sequence[Mapping[str, Any]]) -> list[Any]:
 
 
 def _described_file(row: Mapping[str, Any]) -> str:
-    """The file that a caption belongs to, under any of the names that datasets have for it; empty if there is none."""
+    """Return the name of the file that a caption belongs to, or an empty string if the row names none."""
     for column in FILE_COLUMNS:
         name = row.get(column)
         if isinstance(name, str):
@@ -127,7 +150,7 @@ def _is_valid_id(text: str) -> bool:
 
 
 def prompts_record(prompts: PromptSet) -> dict[str, Any]:
-    """What a result says about its prompts."""
+    """Return what a benchmark result records about its prompts."""
     return {
         "file": prompts.file,
         "version": prompts.version,
@@ -138,16 +161,21 @@ def prompts_record(prompts: PromptSet) -> dict[str, Any]:
 
 
 def same_prompts(generation: Mapping[str, Any], prompts: PromptSet) -> bool:
-    """Whether a result's record names these prompts, whatever their file is called."""
+    """Return whether a result was measured on these prompts, whatever their file is called.
+
+    `generation` is the result's record of how its samples were made, which has a `prompts_record` under "prompts".
+    """
     recorded, wanted = generation.get("prompts", {}), prompts_record(prompts)
     return all(recorded.get(key) == wanted[key] for key in ("sha256", "domain", "n"))
 
 
 def first_frames_record(prompts: PromptSet) -> dict[str, Any]:
-    """What a result says about first frames; empty if the prompts have none.
+    """Return what a benchmark result records about first frames, or an empty dict if the prompts have none.
 
-    `of` has, by prompt id, the description, which may be empty, and the sha256 of the file; `sha256` is one hash over
-    all files. Both hashes are absent if the files are not known.
+        {"first_frames": {"sha256": ..., "of": {"p001": {"image": "a cat on a sofa", "sha256": ...}}}}
+
+    For each prompt's id, "of" has the frame's description, which may be empty, and the hash of its file. The outer
+    "sha256" is one hash over all files. The hashes are absent if the files are not known.
     """
     frame_by_id: dict[str, dict[str, str]] = {}
     hash_by_id = {}

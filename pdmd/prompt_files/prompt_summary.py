@@ -1,4 +1,4 @@
-"""What a user should know of a run's prompts before paying for it: how many, how long, and how often each is used."""
+"""Describes a run's prompts before the user pays for the run, and warns if they are too short."""
 
 from __future__ import annotations
 
@@ -8,14 +8,17 @@ from statistics import median_high
 
 #: Characters of languages that put no blanks between words: Japanese, and Chinese.
 UNSPACED = re.compile("[\u3040-\u30ff\u3400-\u9fff]")
-#: A student whose prompts have a lower median of words knows only short ones.
+#: If the median prompt has fewer words than this, the student learns to follow only short prompts.
 MIN_MEDIAN_WORDS = 30
-#: The tokens of the longest captions that `short_warning` advises.
+#: The length in tokens of the longest captions that `short_warning` advises adding.
 LONG_CAPTION_TOKENS = 200
 
 
 def summary(prompts: Sequence[str], draws: int) -> str:
-    """How many prompts there are, how long they are, and how often each is used in a run that draws `draws` prompts."""
+    """Describe the prompts of a run that draws a prompt `draws` times in all.
+
+    An example is "200 prompts of 5 to 80 words (median 40); each is used about 86 times".
+    """
     lengths = [count_words(prompt) for prompt in prompts]
     noun = "prompt" if len(lengths) == 1 else "prompts"
     shortest, longest = min(lengths), max(lengths)
@@ -25,7 +28,7 @@ def summary(prompts: Sequence[str], draws: int) -> str:
 
 
 def short_warning(prompts: Sequence[str]) -> str:
-    """A warning if a student would know only short sentences; else empty."""
+    """Return a warning if most prompts are short, and an empty string otherwise."""
     lengths = [count_words(prompt) for prompt in prompts]
     median = median_high(lengths)
     if median >= MIN_MEDIAN_WORDS:
@@ -41,6 +44,6 @@ def short_warning(prompts: Sequence[str]) -> str:
 
 
 def count_words(prompt: str) -> int:
-    """Two Chinese or Japanese characters count as one word."""
+    """Return the number of words in a prompt. Two Chinese or Japanese characters count as one word."""
     unspaced = len(UNSPACED.findall(prompt))
     return len(UNSPACED.sub(" ", prompt).split()) + (unspaced + 1) // 2

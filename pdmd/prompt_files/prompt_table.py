@@ -1,4 +1,9 @@
-"""Tables of prompts: from a spreadsheet, or Parquet."""
+"""Reads prompts from a table, for prompt_file.py: CSV or TSV as spreadsheets write them, or Parquet.
+
+A table needs a header with exactly one column for the prompt, under one of the names in TEXT. The readers return rows
+whose keys are the column names in lower case, with the prompt under "text". Throughout, `name` is the file's name, for
+messages.
+"""
 
 from __future__ import annotations
 
@@ -12,9 +17,12 @@ from pdmd.errors import UserError, first_line, visible, warn_once
 from pdmd.io.csv_file import as_written
 from pdmd.libraries.installed import install_command, version_of
 
-TABLES = {".csv": ",;\t", ".tsv": "\t,;"}  # by ending: what may stand between cells, the usual first
-PARQUET = b"PAR1"  # what such a file begins with
-TEXT = ("text", "prompt", "caption", "prompt_en", "cap")  # names for the prompt itself; VBench's, and Open-Sora's
+#: A table's file ending -> the characters that may separate its cells, with the usual one first.
+TABLES = {".csv": ",;\t", ".tsv": "\t,;"}
+#: The bytes that a Parquet file begins with.
+PARQUET = b"PAR1"
+#: The names of a column or a JSON key that holds the prompt. The last two are VBench's and Open-Sora's.
+TEXT = ("text", "prompt", "caption", "prompt_en", "cap")
 MAX_TITLE_LINES = 10  # above a table's header
 MAX_HEADER_WORDS = 3  # in the name of a column
 
@@ -50,14 +58,16 @@ def parquet_rows(content: bytes, name: str) -> list[Row]:
 
 
 def _may_name_files(field: Any) -> bool:
-    """Whether a column of Parquet may hold the names of images. Other columns are not read, since they can be large."""
+    """Return whether a column of Parquet holds strings or lists of strings, under a name that suggests files."""
     is_text = re.fullmatch(r"(\w*list<\w+: )?\w*string>?", str(field.type))
     return bool(is_text and re.search("image|video|file.?name|control.?path", field.name.casefold()))
 
 
 def title_lines(text: str, separators: str) -> int:
-    """How many lines stand above a table's header, which is the first line with a cell named like a column of prompts.
-    0 if there is none among the first lines."""
+    """Return how many lines of a title stand above a table's header, or 0 if no header is among the first lines.
+
+    Blank lines and Excel's hint "sep=;" alone do not count as a title, because `table_rows` skips them.
+    """
     first_lines = text.split("\n", MAX_TITLE_LINES + 1)[: MAX_TITLE_LINES + 1]
     for index, line in enumerate(first_lines):
         if _is_header(line, separators):
@@ -74,8 +84,10 @@ def _is_header(line: str, separators: str) -> bool:
 
 
 def table_rows(text: str, name: str, separators: str) -> list[Row]:
-    """The rows of a table that has a column for the prompt. The separators are tried in order. If none works, raises
-    the UserError of the separator that is most frequent in the first row."""
+    """Return the rows of a CSV or TSV table, read with the first of the `separators` that works.
+
+    If none works, raises the UserError of the likeliest separator: the one that is most frequent in the first line.
+    """
     dialects: list[tuple[str, str | None]] = [(separator, '"') for separator in separators]
     if separators[0] == "\t" or "\t" in text:  # between tabs, a quotation mark may be text, as in PartiPrompts
         dialects.append(("\t", None))
@@ -129,7 +141,10 @@ def _check_cells(cells: list[str], column_count: int, separator: str, quote: str
 
 
 def _prompt_column(header: list[str], original_names: list[str], name: str) -> str:
-    """The column of the prompt. Raises UserError, with all columns, unless there is exactly one."""
+    """Return the name of the prompt's column in a lower-case `header`.
+
+    Raises UserError unless there is exactly one such column. The message lists all columns by their `original_names`.
+    """
     candidates = [column for column in header if column in TEXT]
     if len(candidates) == 1:
         return candidates[0]
