@@ -2,7 +2,7 @@
 
 advice.py turns these numbers into warnings and into the dry run. Most functions take the teacher's `size` (its
 parameter counts, activations and FLOPs), the run's `config`, and the number of `processes`, one for each GPU. Start
-with `step_memory`; `needs` puts all memory together. A bare factor of 4 or 2 is the bytes of a float32 or a bfloat16.
+with `step_memory`; `needs` puts all memory together. A bare factor of 4 is usually the bytes of a float32.
 
 - An expert is one of a model's networks, each of which serves a range of noise levels. `size.bounds` are the noise
   levels between the teacher's experts, so the teacher has `len(size.bounds) + 1` of them.
