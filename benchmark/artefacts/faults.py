@@ -96,7 +96,12 @@ _ROWS = (
     # Artefacts, the most serious first. The first four arguments are `name`, `description`, `diagnosis` and `detector`.
     Fault(BLANK, "show nothing", UNSTABLE, Detector(find.blank, unambiguous=True, rare=True), cause=SCENE, rank=1),
     Fault(
-        STATIC, "are pure noise", UNFINISHED, Detector(find.pure_noise, unambiguous=True, rare=True), cause=SCENE, rank=1
+        STATIC,
+        "are pure noise",
+        UNFINISHED,
+        Detector(find.pure_noise, unambiguous=True, rare=True),
+        cause=SCENE,
+        rank=1,
     ),
     Fault("twin", "look like another prompt's", ALIKE, Detector(find.twins, in_twos=True)),
     Fault(

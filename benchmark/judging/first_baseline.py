@@ -2,8 +2,8 @@
 
 A baseline is a stored result that the user has accepted as the reference for later students. Each accepted baseline may
 have lost a little against the one before, and these losses add up. So judge.py also judges a student against the first
-baseline that was ever accepted. It does so with the gates from `gates_for_first_baseline`, and merges the two comparisons with
-`with_first`.
+baseline that was ever accepted. It does so with the gates from `gates_for_first_baseline`, and merges the two
+comparisons with `with_first`.
 
 A gate limits the loss in one metric. `is_early` means that the benchmark runs in rounds, and that more prompts can
 follow.

@@ -1,8 +1,8 @@
 """Keeps only one model in memory at a time, so that a benchmark can compare models that do not fit there together.
 
-`pdmd bench` makes one Memory, and a Group for each set of models that are loaded together. `Memory.lazy_models_of` loads a
-group once, and returns a LazyModel for each of its models. A LazyModel stands in for the real model: it knows the
-model's name, size and identity, and loads the model again when a sample is needed.
+`pdmd bench` makes one Memory, and a Group for each set of models that are loaded together. `Memory.lazy_models_of`
+loads a group once, and returns a LazyModel for each of its models. A LazyModel stands in for the real model: it knows
+the model's name, size and identity, and loads the model again when a sample is needed.
 
 The functions at the end take any model. A model that is not a LazyModel is always in memory.
 """

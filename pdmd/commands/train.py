@@ -153,9 +153,9 @@ def _check_resume(job: Job) -> None:
 def _train(job: Job, gpus: int) -> None:
     """Run the job, and print what the user can do next."""
     if gpus > 1 and not job.continues:
-        from pdmd.memory.advice import many_gpus
+        from pdmd.memory.advice import processes_advice
 
-        print(f"--gpus only counts with --dry-run. {many_gpus(gpus)}")
+        print(f"--gpus only counts with --dry-run. {processes_advice(gpus)}")
     try:
         run, task = run_job(job)
     except Interrupted:
@@ -190,7 +190,7 @@ def _dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool = Fal
     size_settings(config, source)  # raises UserError for a teacher that takes no sizes
     if source.kind not in DRY_RUNS:
         raise UserError(NEEDS_NO_GPU.format(source.name))
-    if sharing := processes.check_shares(config.batch, config.context, gpus):
+    if sharing := processes.check_batch_split(config.batch, config.context, gpus):
         warn_on_rank_0(sharing)
     return DRY_RUNS[source.kind](source, config, gpus, resumed)
 
@@ -220,7 +220,7 @@ def _computed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: b
     if warning := experts_warning(config, size.bounds):
         warn_on_rank_0(warning)
     print(advice.dry_run(size, config, gpus, resumed))
-    if line := advice.free_student(config):
+    if line := advice.published_student_advice(config):
         print(line, file=sys.stderr)
     return advice.requirements(size, config, gpus)
 

@@ -284,7 +284,7 @@ def own_share(missing: Sequence[T], folder: Path, advice: str = "") -> Sequence[
     return missing[sharing.index(rank()) :: len(sharing)]
 
 
-def check_shares(batch: int, context: int, processes: int) -> str:
+def check_batch_split(batch: int, context: int, processes: int) -> str:
     """Check that a batch can be split among the processes. Return a note for the user, which is usually empty.
 
     The processes form groups of `context`, which share the tokens of a sample. Usually the batch is a multiple of the

@@ -27,7 +27,7 @@ from pdmd.errors import UserError
 
 from .array_file import holds_array
 from .image_file import opened_image
-from .kinds import frame_files, holds_images
+from .kinds import frame_files, is_read_by_pillow
 from .reading import FOLDER_FPS, Clip, Frames, read_video
 from .video_file import opened_video
 from .writing import Encoder, encode_video
@@ -59,7 +59,7 @@ def compression_of(sample: Frames) -> Compression | None:
     if not isinstance(sample, Clip) or holds_array(sample.path):
         return None
     file = frame_files(sample.path)[0] if sample.path.is_dir() else sample.path
-    return _image_compression(file, sample) if holds_images(file) else _video_compression(sample)
+    return _image_compression(file, sample) if is_read_by_pillow(file) else _video_compression(sample)
 
 
 def _image_compression(file: Path, sample: Clip) -> Compression | None:

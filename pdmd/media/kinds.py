@@ -62,7 +62,7 @@ def _kind_by_content(path: Path) -> Kind:
     return kind_by_ffmpeg(path)
 
 
-def holds_images(path: Path) -> bool:
+def is_read_by_pillow(path: Path) -> bool:
     """Return whether the file is one for Pillow to decode, and not for FFmpeg.
 
     A file with an ending in VIDEOS is recognised by its first bytes, because many files named .gif are really videos.

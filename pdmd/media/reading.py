@@ -1,6 +1,6 @@
 """Reads a sample as frames, whether it is a video, an image, an animation, a .npy file or a folder of frames.
 
-`read_video` returns all frames as one array. `read_through` lends a function a `Clip`, which decodes its frames while
+`read_video` returns all frames as one array. `measure_lazily` lends a function a `Clip`, which decodes its frames while
 the function iterates over them, so that a long clip needs little memory.
 
 Both give the frames at a constant rate. If a file stores a frame once but shows it for longer, the frame is repeated.
@@ -22,7 +22,7 @@ from pdmd.errors import UserError
 
 from .array_file import array_frames, holds_array
 from .image_file import image_frames, image_times
-from .kinds import check_file, frame_files, holds_images, holds_tensors
+from .kinds import check_file, frame_files, holds_tensors, is_read_by_pillow
 from .timing import STILL_FPS, Times, resample_evenly
 from .video_file import OtherTimesError, seen_times, stated_times, video_frames
 
@@ -117,7 +117,7 @@ class Clip:
             return read_frames(self.path, numbers)
         if holds_array(self.path):
             return (frame for number, frame in enumerate(array_frames(self.path)) if number in numbers)
-        if not holds_images(self.path):
+        if not is_read_by_pillow(self.path):
             return video_frames(self.path, self.times, numbers)
         return (frame for number, frame in enumerate(image_frames(self.path)) if number in numbers)
 
@@ -135,7 +135,7 @@ class Clip:
         return frames
 
 
-def read_through(path: Path, measure: Callable[[Clip], T], moving: bool = False, size: Size | None = None) -> T:
+def measure_lazily(path: Path, measure: Callable[[Clip], T], moving: bool = False, size: Size | None = None) -> T:
     """Call `measure` with the file as a lazily decoded clip, and return its result. Memory does not grow with the clip.
 
     `measure` may be called twice. A video's timestamps are first read from its packets, which is quick. If decoding
@@ -170,7 +170,7 @@ def _read_times(path: Path) -> Times:
             f"{path} is in a format for tensors that pdmd does not read; load it yourself, and pass the tensor in "
             "Python or save it as .npy"
         )
-    return image_times(path) if holds_images(path) else stated_times(path)
+    return image_times(path) if is_read_by_pillow(path) else stated_times(path)
 
 
 def _resampled_clip(path: Path, times: Times, size: Size | None) -> Clip:
@@ -188,7 +188,7 @@ def _resampled_clip(path: Path, times: Times, size: Size | None) -> Clip:
 def read_video(path: Path, size: Size | None = None) -> Video:
     """Decode a whole clip, or an image as one frame. Raises UserError if the file cannot be read, is cut short, exceeds
     the limits or takes too much memory."""
-    return read_through(path, lambda clip: Video(clip.whole(), clip.fps, clip.still), size=size)
+    return measure_lazily(path, lambda clip: Video(clip.whole(), clip.fps, clip.still), size=size)
 
 
 def read_frames(folder: Path, numbers: Collection[int]) -> Iterator[np.ndarray]:

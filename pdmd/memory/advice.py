@@ -192,7 +192,7 @@ def _busy_processes(config: Config, processes: int) -> int:
     return min(processes, config.batch * config.context)
 
 
-def free_student(config: Config) -> str | None:
+def published_student_advice(config: Config) -> str | None:
     """Return a line that suggests trying an already published student of the teacher.
 
     Return None if pdmd knows of no such student, or if the run starts from the user's own LoRA or student.
@@ -418,7 +418,7 @@ def dry_run(size: Size, config: Config, processes: int, resumed: bool = False) -
         *_suggestions(size, config, processes, typical_gpu(gpus), needed, resumed),
     ]
     if processes > 1:
-        lines += ["", many_gpus(processes)]
+        lines += ["", processes_advice(processes)]
     if config.teacher in HUB_IDS:
         lines += ["", f"To train, leave out --dry-run and set --teacher {HUB_IDS[config.teacher]} --device cuda"]
     return "\n".join(lines)
@@ -501,7 +501,7 @@ def _suggestions(
     return lines
 
 
-def many_gpus(processes: int) -> str:
+def processes_advice(processes: int) -> str:
     """Return the line that says how to train on as many GPUs as a dry run was asked about."""
     return f"To train on {processes} GPUs, use --processes {processes} in place of --gpus"
 

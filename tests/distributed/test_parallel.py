@@ -250,7 +250,7 @@ def test_a_damaged_checkpoint_or_one_of_another_teacher_is_one_line(folder, two_
 def test_a_batch_that_does_not_split_evenly_is_one_line(monkeypatch):
     monkeypatch.setattr(processes, "world_size", lambda: 2)
     with pytest.raises(UserError, match="batch = 3 cannot be split evenly over 2 processes"):
-        processes.check_shares(3, 1, processes.world_size())
+        processes.check_batch_split(3, 1, processes.world_size())
 
 
 def test_more_processes_than_samples_compute_each_sample_equally_often(monkeypatch):
@@ -261,8 +261,8 @@ def test_more_processes_than_samples_compute_each_sample_equally_often(monkeypat
         monkeypatch.setattr(processes, "rank", lambda rank=rank: rank)
         rows += list(range(4))[processes.RowSplit().own(4)]
     assert rows == [0, 1, 2, 3, 0, 1, 2, 3]
-    assert "2 of them compute each sample" in processes.check_shares(4, 1, 8)
-    assert processes.check_shares(8, 1, 8) == ""
+    assert "2 of them compute each sample" in processes.check_batch_split(4, 1, 8)
+    assert processes.check_batch_split(8, 1, 8) == ""
 
 
 def test_neighbours_that_share_tokens_have_the_same_rows(monkeypatch):
@@ -274,7 +274,7 @@ def test_neighbours_that_share_tokens_have_the_same_rows(monkeypatch):
         rows.append(list(range(6))[split.own(6)])
     assert rows == [[0, 1, 2], [0, 1, 2], [3, 4, 5], [3, 4, 5]]
     with pytest.raises(UserError, match="batch = 3 cannot be split evenly over 2 groups of 2 processes"):
-        processes.check_shares(3, 2, 4)
+        processes.check_batch_split(3, 2, 4)
 
 
 def test_a_process_reads_only_its_own_prompts(wan_folder, monkeypatch):

@@ -89,15 +89,15 @@ def test_only_batches_that_split_evenly_are_taken(count, context):
         uses = np.bincount(np.concatenate(shares), minlength=batch)
         if np.ptp(uses):
             with pytest.raises(UserError, match=rf"batch = {batch}\b.* {groups}$"):
-                processes.check_shares(batch, context, count)
+                processes.check_batch_split(batch, context, count)
             continue
-        note = processes.check_shares(batch, context, count)
+        note = processes.check_batch_split(batch, context, count)
         assert f" {uses[0] // context} of them" in note if uses[0] > context else note == ""
         for accumulate in 1, 2, 3:
             largest = len(np.array_split(shares[0], accumulate)[0])
             assert Config(batch=batch, context=context, accumulate=accumulate).rows_at_once(count) == largest
     with pytest.raises(UserError, match=f"context = 5 .* {count} processes"):
-        processes.check_shares(60, 5, count)
+        processes.check_batch_split(60, 5, count)
 
 
 @pytest.mark.parametrize("count", COUNTS)

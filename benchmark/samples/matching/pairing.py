@@ -1,8 +1,8 @@
 """Builds the table of samples, which says which file belongs to which prompt and seed. A result keeps it in items.csv.
 
-`table_from_names` builds the table for one folder whose prompts are unknown, from the file names alone. `joint_table` pairs
-the samples of the two sides of a comparison, the base and the student, and gives partners the same id. For example, it
-pairs the base's a_red_fox-0.png with the student's "A red fox_seed0.png".
+`table_from_names` builds the table for one folder whose prompts are unknown, from the file names alone. `joint_table`
+pairs the samples of the two sides of a comparison, the base and the student, and gives partners the same id. For
+example, it pairs the base's a_red_fox-0.png with the student's "A red fox_seed0.png".
 
 The most reliable source for a sample's prompt is a manifest or the user's pattern. Next comes the id or text of a
 prompt in the file's name (prompts.py), and last the name alone (name_rule.py). Pairing takes three steps:

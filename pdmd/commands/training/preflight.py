@@ -151,7 +151,7 @@ def _show_costs(job: Job, config: Config, source: ModelSource, size: Size) -> No
     from pdmd.memory import advice
 
     folder = job.out or RUNS
-    for line in [*advice.outlook(size, config), advice.free_student(config)]:
+    for line in [*advice.outlook(size, config), advice.published_student_advice(config)]:
         if line:
             job.log(line)
     disk_warnings = [
