@@ -34,8 +34,10 @@ def as_dtype(name: str, value: object) -> str:
     if isinstance(value, str) or _is_torch(value, "dtype"):
         return str(value).removeprefix("torch.")
     numpy = sys.modules.get("numpy")
-    if numpy and (isinstance(value, numpy.dtype) or (isinstance(value, type) and issubclass(value, numpy.generic))):
-        return str(numpy.dtype(value))
+    if numpy:
+        is_scalar_type = isinstance(value, type) and issubclass(value, numpy.generic)  # such as numpy.float32
+        if is_scalar_type or isinstance(value, numpy.dtype):
+            return str(numpy.dtype(value))
     raise refusal(name, value, 'a dtype, such as "bfloat16" or torch.float32')
 
 
@@ -113,14 +115,15 @@ def as_request(
     usage = 'give a list of prompts and a list with a seed for each, as in generate(["a", "b"], [0, 1])'
     if isinstance(prompts, str) or isinstance(_scalar(seeds), int):
         raise UserError(usage)
-    texts = as_items("prompts", prompts, as_text) if only_text else as_items("prompts", prompts, unchanged)
-    numbers = as_items("seeds", seeds, as_int)
-    if not numbers or len(texts) not in (1, len(numbers)):
+    prompt_list = as_items("prompts", prompts, as_text) if only_text else as_items("prompts", prompts, unchanged)
+    seed_list = as_items("seeds", seeds, as_int)
+    if not seed_list or len(prompt_list) not in (1, len(seed_list)):
         raise UserError(usage)
-    if len(texts) == 1:
-        texts *= len(numbers)
-        images = [images[0]] * len(numbers) if images is not None and len(images) == 1 else images
-    return texts, numbers, optional(as_int, "frames", frames), images
+    if len(prompt_list) == 1:
+        prompt_list *= len(seed_list)
+        if images is not None and len(images) == 1:
+            images = [images[0]] * len(seed_list)
+    return prompt_list, seed_list, optional(as_int, "frames", frames), images
 
 
 def optional(convert: Callable[[str, Any], T], name: str, value: object) -> T | None:

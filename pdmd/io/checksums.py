@@ -37,7 +37,8 @@ def sums(folder: Path, names: Iterable[str]) -> str:
 def write_sums(folder: Path, *skip: str) -> None:
     """Write SUMS into a folder: the checksums of all files in it and below, except hidden ones and those in `skip`."""
     paths = (path.relative_to(folder).as_posix() for path in folder.rglob("[!.]*") if path.is_file())
-    (folder / SUMS).write_text(sums(folder, sorted({*paths} - {SUMS, *skip})), encoding="utf-8")
+    names = sorted(set(paths) - {SUMS, *skip})
+    (folder / SUMS).write_text(sums(folder, names), encoding="utf-8")
 
 
 def changed_file(listing: Path) -> Path | None:
@@ -47,6 +48,8 @@ def changed_file(listing: Path) -> Path | None:
         lines = listing.read_text(encoding="utf-8").splitlines(keepends=True)
     except (OSError, UnicodeDecodeError):
         return listing
+    if not lines:
+        return listing
     for line in lines:
         name = line.rstrip("\n").partition("  ")[2]
         try:
@@ -55,7 +58,7 @@ def changed_file(listing: Path) -> Path | None:
             same = False
         if not same:
             return listing.parent / name
-    return None if lines else listing
+    return None
 
 
 def listed_in(listing: Path) -> list[str]:
@@ -95,8 +98,7 @@ def cached_sha256(path: Path) -> str:
         return known
     if path.stat().st_size < LARGE:
         return sha256(path)
-    key = " ".join(map(str, [path.resolve(), *state(path)[1:]]))
-    entry = cache_folder("checksums") / hashlib.sha256(key.encode("utf-8", "surrogateescape")).hexdigest()
+    entry = _cache_entry(path)
     with suppress(OSError, UnicodeDecodeError):
         cached = entry.read_text(encoding="utf-8")
         if re.fullmatch(r"[0-9a-f]{64}", cached):
@@ -105,6 +107,13 @@ def cached_sha256(path: Path) -> str:
     with suppress(UserError):  # the cache cannot be written
         write_text(entry, checksum)
     return checksum
+
+
+def _cache_entry(path: Path) -> Path:
+    """Return the cache file for a file's checksum. Its name depends on the file's path, inode, size and times."""
+    state_without_device = state(path)[1:]
+    key = " ".join(map(str, [path.resolve(), *state_without_device]))
+    return cache_folder("checksums") / hashlib.sha256(key.encode("utf-8", "surrogateescape")).hexdigest()
 
 
 def json_sha256(content: object, sort_keys: bool = False) -> str:
@@ -118,7 +127,8 @@ def state(path: Path) -> tuple[int, ...]:
     stat = os.stat(path)
     numbers = [stat.st_dev, stat.st_ino, stat.st_size, stat.st_mtime_ns, stat.st_ctime_ns]
     if path.is_dir():
-        numbers.append(hash(tuple(state(file) for file in sorted(path.iterdir()) if file.is_file())))
+        file_states = tuple(state(file) for file in sorted(path.iterdir()) if file.is_file())
+        numbers.append(hash(file_states))
     return tuple(numbers)
 
 

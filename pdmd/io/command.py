@@ -45,54 +45,72 @@ def arguments() -> list[str]:
 
 def is_debugging() -> bool:
     """Whether the user has asked for tracebacks."""
-    return len(arguments()) < len(sys.argv[1:]) or os.environ.get("PDMD_DEBUG", "") not in ("", "0")
+    has_debug_option = len(arguments()) < len(sys.argv[1:])  # `arguments` leaves out nothing else
+    return has_debug_option or os.environ.get("PDMD_DEBUG", "") not in ("", "0")
 
 
 def run_command(command: Callable[[], object]) -> None:
-    """Run a command. Bad input and errors of the operating system exit with 2, defects with 3, and Ctrl-C and
-    SIGTERM with 130.
+    """Set up the process, and run a command. If the command fails or is stopped, print one line and exit."""
+    _let_threads_sleep_if_busy()
+    _prepare_standard_streams()
+    _set_library_variables()
 
-    On a busy machine, OpenMP's waiting threads sleep instead of spinning, which makes small operations many times
-    faster. On an idle machine it would make them slower. OpenMP reads the variable when torch is imported. A value that
-    the user has set is kept.
+    was_stopped = False
+
+    def stop(*_: object) -> None:
+        nonlocal was_stopped
+        was_stopped = True
+        raise Stopped
+
+    previous_handlers = {}
+    if "LOCAL_RANK" not in os.environ:  # torchrun ends the other processes after the first one has reported its error
+        for number in signal.SIGINT, signal.SIGTERM:
+            previous_handlers[number] = signal.signal(number, stop)
+    try:
+        command()
+    except (Stopped, KeyboardInterrupt):
+        _exit("interrupted", INTERRUPTED)
+    except Exception as error:
+        if was_stopped:  # a library that Stopped leaves half imported can raise anything
+            _exit("interrupted", INTERRUPTED)
+        _report_and_exit(error)
+    finally:
+        for number, handler in previous_handlers.items():
+            signal.signal(number, handler)
+
+
+def _let_threads_sleep_if_busy() -> None:
+    """On a busy machine, make OpenMP's waiting threads sleep instead of spinning.
+
+    That makes small operations many times faster there, but would make them slower on an idle machine. OpenMP reads the
+    variable when torch is imported. A value that the user has set is kept.
     """
     if machine_is_busy():
         os.environ.setdefault("OMP_WAIT_POLICY", "passive")
+
+
+def _prepare_standard_streams() -> None:
+    """Make standard output and standard error accept any character, flush each line, and survive a closed pipe."""
     for name in ("stdout", "stderr"):
         stream = getattr(sys, name)
-        if isinstance(stream, io.TextIOWrapper):  # a notebook has another kind of stream
-            # Windows writes files in a code page that lacks most letters; a log shows each line at once
-            stream.reconfigure(errors="backslashreplace", line_buffering=True)
-            windows_console = os.name == "nt" and stream.isatty()
-            if stream is getattr(sys, f"__{name}__") and not windows_console:
-                setattr(sys, name, _tolerant_stream(stream))
+        if not isinstance(stream, io.TextIOWrapper):  # a notebook has another kind of stream
+            continue
+        # Windows writes files in a code page that lacks most letters. A log should show each line at once.
+        stream.reconfigure(errors="backslashreplace", line_buffering=True)
+        is_windows_console = os.name == "nt" and stream.isatty()
+        is_original_stream = stream is getattr(sys, f"__{name}__")
+        if is_original_stream and not is_windows_console:
+            setattr(sys, name, _tolerant_stream(stream))
+
+
+def _set_library_variables() -> None:
+    """Set the environment variables of torch and Hugging Face that the user has not set."""
     if sys.platform == "linux" and "PYTORCH_CUDA_ALLOC_CONF" not in os.environ:
         os.environ.setdefault("PYTORCH_ALLOC_CONF", "expandable_segments:True")  # offloading fragments the memory
     if not is_before("transformers", "5.25"):  # from then on it brings `kernels`, and runs code from the hub unasked
         os.environ.setdefault("USE_HUB_KERNELS", "NO")
     if not sys.stderr.isatty():
         os.environ.setdefault("HF_HUB_DISABLE_PROGRESS_BARS", "1")  # they write control characters into a log
-    stopped = False
-
-    def stop(*_: object) -> None:
-        nonlocal stopped
-        stopped = True
-        raise Stopped
-
-    handlers = {}
-    if "LOCAL_RANK" not in os.environ:  # torchrun ends the other processes after the first one has reported its error
-        handlers = {number: signal.signal(number, stop) for number in (signal.SIGINT, signal.SIGTERM)}
-    try:
-        command()
-    except (Stopped, KeyboardInterrupt):
-        _exit("interrupted", INTERRUPTED)
-    except Exception as error:
-        if stopped:  # a library that Stopped leaves half imported can raise anything
-            _exit("interrupted", INTERRUPTED)
-        _report(error)
-    finally:
-        for number, handler in handlers.items():
-            signal.signal(number, handler)
 
 
 class _Pipe(io.FileIO):
@@ -107,7 +125,8 @@ class _Pipe(io.FileIO):
         try:
             return super().write(content)
         except OSError as error:
-            if not (isinstance(error, BrokenPipeError) or (self.was_terminal and error.errno == errno.EIO)):
+            terminal_is_closed = self.was_terminal and error.errno == errno.EIO
+            if not (isinstance(error, BrokenPipeError) or terminal_is_closed):
                 raise
             devnull = os.open(os.devnull, os.O_WRONLY)
             os.dup2(devnull, self.fileno())
@@ -128,7 +147,9 @@ def machine_is_busy() -> bool:
     report its load."""
     try:
         for _ in range(LOAD_SAMPLES):
-            if int(LOAD.read_text(encoding="ascii").split()[3].partition("/")[0]) < 2:  # one of them is this program
+            threads = LOAD.read_text(encoding="ascii").split()[3]  # RUNNING/ALL, such as 3/812
+            running_threads = int(threads.partition("/")[0])
+            if running_threads < 2:  # one of them is this program
                 return False
             time.sleep(0.01)
         return True
@@ -136,7 +157,7 @@ def machine_is_busy() -> bool:
         return False
 
 
-def _report(error: Exception) -> None:
+def _report_and_exit(error: Exception) -> None:
     """Exit with 2 and one line if the user can do something about the error, and with DEFECT otherwise. The traceback
     is shown for a defect, and on request."""
     line = _line_for(error)

@@ -43,31 +43,40 @@ def _is_number(text: str) -> bool:
 
 
 def read_csv(path: Path, needed: Sequence[str], plain: bool = False) -> list[dict[str, str]]:
-    """The rows of a CSV file that pdmd wrote, without the apostrophes that escape formulas. `plain` is for files of
-    pdmd 0.1, which escaped nothing.
+    """Return the rows of a CSV file that pdmd wrote, each as a dict from column to text.
+
+    The apostrophes that escape formulas are removed, and so is the column ROW_NUMBER. With `plain` the apostrophes
+    stay, which is right for the files of pdmd 0.1, because that version escaped nothing. The file may have been saved
+    again by a spreadsheet, with semicolons and decimal commas.
 
     Raises UserError if the file is damaged or lacks a `needed` column.
     """
-    try:
-        with path.open(encoding="utf-8-sig", newline="") as f:
-            header = f.readline()
-            semicolons = header.count(";") > header.count(",")  # saved by a spreadsheet with decimal commas
-            reader = csv.DictReader(chain([header], f), delimiter=";" if semicolons else ",", strict=True)
-            names, rows = reader.fieldnames or (), list(reader)
-    except OSError as error:
-        raise UserError(f"cannot read {path}: {error.strerror or error}; a result needs this file") from error
-    except (UnicodeDecodeError, csv.Error) as error:
-        raise UserError(f"{path} is not a valid CSV file ({error}); run the benchmark again") from error
-    if missing := [key for key in needed if key not in names]:
+    columns, rows, has_semicolons = _read_table(path)
+    if missing := [column for column in needed if column not in columns]:
         raise UserError(f"{path} has no column {missing[0]!r}; run the benchmark again")
+    # DictReader puts surplus cells under the key None, and gives missing cells the value None.
     if any(None in row or None in row.values() for row in rows):
         raise UserError(f"{path} is cut short or ragged; run the benchmark again")
     for row in rows:
         row.pop(ROW_NUMBER, None)
-        for key, cell in row.items():
-            text = _with_decimal_point(cell) if semicolons else cell
-            row[key] = text if plain else as_written(text)
+        for column, cell in row.items():
+            text = _with_decimal_point(cell) if has_semicolons else cell
+            row[column] = text if plain else as_written(text)
     return rows
+
+
+def _read_table(path: Path) -> tuple[Sequence[str], list[dict[str, str]], bool]:
+    """Return a CSV file's columns, its unchanged rows, and whether semicolons separate its cells."""
+    try:
+        with path.open(encoding="utf-8-sig", newline="") as f:
+            header = f.readline()
+            has_semicolons = header.count(";") > header.count(",")  # saved by a spreadsheet with decimal commas
+            reader = csv.DictReader(chain([header], f), delimiter=";" if has_semicolons else ",", strict=True)
+            return reader.fieldnames or (), list(reader), has_semicolons
+    except OSError as error:
+        raise UserError(f"cannot read {path}: {error.strerror or error}; a result needs this file") from error
+    except (UnicodeDecodeError, csv.Error) as error:
+        raise UserError(f"{path} is not a valid CSV file ({error}); run the benchmark again") from error
 
 
 def _with_decimal_point(cell: str) -> str:
@@ -83,7 +92,9 @@ def spreadsheet_text(rows: Sequence[Sequence[object]]) -> str:
     text = csv_text(rows)
     if text.isascii():
         return text
-    return "\ufeff" + csv_text([number or ROW_NUMBER, *row] for number, row in enumerate(rows))
+    header, *body = rows
+    numbered_rows = [[number, *row] for number, row in enumerate(body, start=1)]
+    return "\ufeff" + csv_text([[ROW_NUMBER, *header], *numbered_rows])
 
 
 def as_written(cell: str) -> str:

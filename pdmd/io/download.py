@@ -67,7 +67,8 @@ def _chunks(url: str, update: Update, is_whole: Callable[[], bool]) -> Iterator[
 
     try:
         with urlopen(Request(url, headers={"User-Agent": USER_AGENT}), timeout=TIMEOUT) as response:
-            size, received = int(response.headers.get("Content-Length", 0)), 0
+            size = int(response.headers.get("Content-Length", 0))
+            received = 0
             while chunk := response.read(MEGABYTE):
                 yield chunk
                 received += len(chunk)

@@ -26,7 +26,8 @@ LOCK = ".lock"
 LOCKED_BYTE = 2**20  # Windows locks a byte of the file for readers too; programs that copy a folder read the first ones
 LOCK_RETRY_SECONDS = 0.2  # between two attempts to lock a folder
 HOME = re.compile(r"(?<![^=,])~(?=/)")
-LFS, LFS_SIZE = b"version https://git-lfs.github.com/", 1024  # how a pointer of Git LFS begins; it has fewer bytes
+LFS = b"version https://git-lfs.github.com/"  # how a Git LFS pointer begins
+LFS_SIZE = 1024  # a pointer has fewer bytes than this
 LFS_PROBLEM = "is only a Git LFS pointer; get the files with: git lfs pull"
 CLUTTER = frozenset({"@eaDir", "#recycle", "#snapshot", "@Recycle", "__MACOSX", "$RECYCLE.BIN"})
 CACHE_EXPIRY_SECONDS = 30 * 24 * 3600  # a cached file that is unused for this long is deleted
@@ -94,14 +95,16 @@ def cache_folder(name: str) -> Path:
     If the home is unknown or read-only, as in many containers, it falls back to the temporary folder. Raises UserError
     if the cache there belongs to another user.
     """
-    cache = Path(os.path.expanduser(os.environ.get("PDMD_CACHE") or "~/.cache/pdmd"))
-    if os.environ.get("PDMD_CACHE") or (cache.is_absolute() and os.access(nearest_existing(cache), os.W_OK)):
-        return cache / name
-    cache = Path(tempfile.gettempdir(), f"pdmd-{os.getuid()}")
-    cache.mkdir(mode=0o700, exist_ok=True)
-    if cache.lstat().st_uid != os.getuid():
-        raise UserError(f"{cache} belongs to another user; set PDMD_CACHE to a folder for what pdmd computes")
-    return cache / name
+    if chosen_folder := os.environ.get("PDMD_CACHE"):
+        return Path(os.path.expanduser(chosen_folder)) / name
+    in_home = Path(os.path.expanduser("~/.cache/pdmd"))  # it stays relative if the home is unknown
+    if in_home.is_absolute() and os.access(nearest_existing(in_home), os.W_OK):
+        return in_home / name
+    fallback = Path(tempfile.gettempdir(), f"pdmd-{os.getuid()}")
+    fallback.mkdir(mode=0o700, exist_ok=True)
+    if fallback.lstat().st_uid != os.getuid():
+        raise UserError(f"{fallback} belongs to another user; set PDMD_CACHE to a folder for what pdmd computes")
+    return fallback / name
 
 
 def nearest_existing(path: Path) -> Path:
@@ -155,7 +158,7 @@ def check_new(folder: Path) -> None:
     """Raises UserError if a new run cannot write into a folder, or would overwrite something there. The lock and the
     temporary files of a killed process do not count."""
     check_no_checkpoint(folder)
-    if folder.exists() and (not folder.is_dir() or any(not _is_leftover(path) for path in folder.iterdir())):
+    if folder.exists() and not _is_unused_folder(folder):
         resume = "add --resume to continue it, or " if (folder / "config.json").is_file() else ""
         raise UserError(f"{folder} already exists; {resume}choose another --out")
     check_place("--out", folder, folder=True)
@@ -170,9 +173,9 @@ def check_no_checkpoint(folder: Path) -> None:
         )
 
 
-def _is_leftover(path: Path) -> bool:
-    """Whether a process that was killed at its start left this file."""
-    return path.name == LOCK or path.match(PART)
+def _is_unused_folder(folder: Path) -> bool:
+    """Return whether a folder is empty, or has only what a process that was killed at its start leaves behind."""
+    return folder.is_dir() and all(path.name == LOCK or path.match(PART) for path in folder.iterdir())
 
 
 def temporary_path(path: Path) -> Path:
@@ -208,7 +211,8 @@ def write_atomically(path: Path, write: Callable[[Path], object], advice: str = 
                 os.fsync(f.fileno())
         os.replace(part, path)
     except OSError as error:
-        raise UserError(f"cannot write {path}: {error.strerror or error}{advice and f'; {advice}'}") from error
+        ending = f"; {advice}" if advice else ""
+        raise UserError(f"cannot write {path}: {error.strerror or error}{ending}") from error
     finally:
         with contextlib.suppress(OSError):
             part.unlink()
@@ -234,19 +238,26 @@ def check_place(option: str, path: Path, folder: bool = False) -> None:
 
     Atomic writes rename files, so a file system that cannot rename is refused too.
     """
-    path, what = path.absolute(), "folder" if folder else "file"
+    path = path.absolute()
     if is_device(path) and not folder:
         return
     try:
         if path.is_dir() and not folder:
             raise IsADirectoryError(errno.EISDIR, os.strerror(errno.EISDIR))
-        with tempfile.TemporaryDirectory(dir=nearest_existing(path if folder else path.parent)) as place:
-            test_file = Path(place, "tried")
-            test_file.touch()
-            os.replace(test_file, Path(place, "renamed"))
+        _try_writing_in(nearest_existing(path if folder else path.parent))
     except OSError as error:
-        reason = "it renames no files, as mounted buckets do not" if error.filename2 else error.strerror
+        what = "folder" if folder else "file"
+        renaming_failed = bool(error.filename2)  # only that operation has a second file
+        reason = "it renames no files, as mounted buckets do not" if renaming_failed else error.strerror
         raise UserError(f"{option} {path}: no {what} can be written there ({reason}); name another") from error
+
+
+def _try_writing_in(folder: Path) -> None:
+    """Create, rename and delete a test file below a folder. Raises OSError if that fails."""
+    with tempfile.TemporaryDirectory(dir=folder) as test_folder:
+        test_file = Path(test_folder, "tried")
+        test_file.touch()
+        os.replace(test_file, Path(test_folder, "renamed"))
 
 
 @contextlib.contextmanager
@@ -274,8 +285,9 @@ def is_pointer(path: Path) -> bool:
 
 def refuse_pointers(paths: Iterable[Path]) -> None:
     """Raises UserError if one of the files is a Git LFS pointer."""
-    for path in filter(is_pointer, paths):
-        raise UserError(f"{path} {LFS_PROBLEM}")
+    for path in paths:
+        if is_pointer(path):
+            raise UserError(f"{path} {LFS_PROBLEM}")
 
 
 def without_path(identity: Mapping[str, Any]) -> dict[str, Any]:

@@ -102,8 +102,9 @@ def split(name: str) -> tuple[str, str]:
 def pinned(name: str, pin: str) -> str:
     """The hub id `name` at the commit of an earlier `Snapshot.pin`, unless it names another repository or a commit."""
     repository, revision = split(name)
-    is_pin_of_name = HUB_ID.fullmatch(pin) and split(pin)[0] == repository
-    return pin if is_pin_of_name and not COMMIT.fullmatch(revision) else name
+    is_same_repository = HUB_ID.fullmatch(pin) and split(pin)[0] == repository
+    names_commit = COMMIT.fullmatch(revision)
+    return pin if is_same_repository and not names_commit else name
 
 
 def is_offline() -> bool:
@@ -122,7 +123,10 @@ def cache_of(repository: str) -> Path:
 
 def cache_variable() -> str:
     """The environment variable that moves the hub's cache. HF_HOME has no effect if one of the others is set."""
-    return next((name for name in ("HF_HUB_CACHE", "HUGGINGFACE_HUB_CACHE") if name in os.environ), "HF_HOME")
+    for name in "HF_HUB_CACHE", "HUGGINGFACE_HUB_CACHE":
+        if name in os.environ:
+            return name
+    return "HF_HOME"
 
 
 def download_file(repository: str, file: str, revision: str = MAIN) -> None:
@@ -187,25 +191,38 @@ def in_cache(name: str, failure: str = "") -> Snapshot | None:
 def _cached_commit(repository: str, revision: str) -> str:
     """The commit that a revision stands for in the cache; empty if there is none."""
     ref = cache_of(repository) / "refs" / revision
-    commit = ref.read_text(encoding="ascii", errors="replace").strip() if ref.is_file() else revision
-    return commit if ref.is_file() or COMMIT.fullmatch(commit) else ""
+    if ref.is_file():
+        return ref.read_text(encoding="ascii", errors="replace").strip()
+    return revision if COMMIT.fullmatch(revision) else ""
 
 
 def _without_listing(repository: str, revision: str) -> Snapshot | None:
-    """A snapshot from a mirror that lists no files, and so is asked for the usual ones. None if it has none of them."""
-    commits = (_commit_of_file(repository, revision, file) for file in (*USUAL_AT_TOP, *USUAL_IN_FOLDER))
-    commit = next(filter(None, commits), None)
+    """Return a snapshot from a mirror that does not list its files, or None if it has none of the usual files.
+
+    The mirror is asked for each of the usual files, and then for the files that those name, such as shards of weights.
+    """
+    commit = _commit_of_any_usual_file(repository, revision)
     if commit is None:
         return None
-    snapshot = Snapshot(repository, revision, commit, ())
-    files, asked, to_ask = [], set(), [*USUAL_AT_TOP, *USUAL_IN_FOLDER]
+    empty_snapshot = Snapshot(repository, revision, commit, ())  # enough to download files
+    files = []
+    asked = set()
+    to_ask = [*USUAL_AT_TOP, *USUAL_IN_FOLDER]
     while to_ask:
         file = to_ask.pop()
         if file not in asked and _commit_of_file(repository, commit, file):
             files.append(file)
-            to_ask += _files_named_in(snapshot, file)
+            to_ask += _files_named_in(empty_snapshot, file)
         asked.add(file)
     return Snapshot(repository, revision, commit, tuple(sorted(files)))
+
+
+def _commit_of_any_usual_file(repository: str, revision: str) -> str | None:
+    """Return a revision's commit, as the first usual file that exists reports it. Returns None if none exists."""
+    for file in *USUAL_AT_TOP, *USUAL_IN_FOLDER:
+        if commit := _commit_of_file(repository, revision, file):
+            return commit
+    return None
 
 
 def _commit_of_file(repository: str, revision: str, file: str) -> str | None:
@@ -228,22 +245,34 @@ def _commit_of_file(repository: str, revision: str, file: str) -> str | None:
 
 
 def _files_named_in(snapshot: Snapshot, file: str) -> list[str]:
-    """The files that one file leads to: a pipeline's parts, the shards of weights, or a student's files."""
-    if file not in (INDEX, MODULAR_INDEX, SUMS) and not file.endswith(".index.json"):
+    """Return the further files that a mirror should be asked for because it has `file`.
+
+    A pipeline's index leads to the usual files of each part, an index of weights to its shards, and a student's SUMS to
+    the student's files. Such a file is downloaded to be read. Any other file leads to nothing.
+    """
+    is_pipeline_index = file in (INDEX, MODULAR_INDEX)
+    is_shard_index = file.endswith(".index.json")
+    if not (is_pipeline_index or is_shard_index or file == SUMS):
         return []
     snapshot.download([file])
     path = snapshot.folder / file
-    if file == SUMS:
-        return listed_in(path)
-    if file not in (INDEX, MODULAR_INDEX):
+    if is_pipeline_index:
+        files = []
+        for part in _parts_in(path):
+            files += [f"{part}/{usual}" for usual in USUAL_IN_FOLDER]
+        return files
+    if is_shard_index:
         return [Path(file).with_name(shard).as_posix() for shard in shards_in(path)]
+    return listed_in(path)
+
+
+def _parts_in(index: Path) -> list[str]:
+    """Return the names of the parts that a pipeline's index lists, such as "vae". Raises UserError if it is damaged."""
     try:
-        parts = [
-            part for part, entry in parse_json(path.read_bytes()).items() if isinstance(entry, list) and any(entry)
-        ]
+        entries = parse_json(index.read_bytes()).items()
+        return [part for part, entry in entries if isinstance(entry, list) and any(entry)]  # not [null, null]
     except (ValueError, AttributeError) as error:
-        raise UserError(f"{path} is damaged: {first_line(error)}") from error
-    return [f"{part}/{usual}" for part in parts for usual in USUAL_IN_FOLDER]
+        raise UserError(f"{index} is damaged: {first_line(error)}") from error
 
 
 def shards_in(index: Path) -> list[str]:
@@ -277,26 +306,41 @@ def _ask(
 
 
 def _reason(repository: str, error: Exception) -> tuple[str, int | None]:
-    """What the hub said, with advice, and the status for a HubError. huggingface_hub reports most failures as a file
-    that is not in the cache, and keeps the answer as the cause."""
+    """Return why a request failed, with advice, and the `status` for its HubError.
+
+    huggingface_hub reports most failures as a file that is not in the cache. It keeps the hub's answer as the cause of
+    that error, so the causes are searched for an answer.
+    """
+    for cause in causes(error):
+        if has_answer(cause):
+            return _reason_in_answer(repository, cause)
+    return _reason_without_answer(error), None
+
+
+def _reason_in_answer(repository: str, answer: Any) -> tuple[str, int | None]:
+    """Return the reason and the status for an HTTP error that holds the hub's response."""
     from huggingface_hub import constants, errors
 
-    chain = list(causes(error))
-    answer: Any = next(filter(has_answer, chain), None)
     if isinstance(answer, errors.GatedRepoError):
         return f"it is gated; accept its terms at {constants.ENDPOINT}/{repository}, then log in: hf auth login", None
     if isinstance(answer, errors.RepositoryNotFoundError):
         return "there is no such folder, and no public model on the hub; for a private one, log in: hf auth login", None
     if isinstance(answer, errors.RevisionNotFoundError):
         return "the hub has no such branch, tag or commit", NOT_FOUND
-    if answer is not None:
-        status, said = answer.response.status_code, server_message(answer)
-        return f"the hub answered {status} ({said[:200]})", status
+    status = answer.response.status_code
+    return f"the hub answered {status} ({server_message(answer)[:200]})", status
+
+
+def _reason_without_answer(error: Exception) -> str:
+    """Return the reason for a request that got no answer: an invalid name, offline mode, the disk or the network."""
+    from huggingface_hub import constants, errors
+
     if isinstance(error, errors.HFValidationError):
-        return "it is neither a folder here nor a valid hub id (owner/name)", None
+        return "it is neither a folder here nor a valid hub id (owner/name)"
     if is_offline():
-        return "it is not in the cache, and the hub cannot be reached while HF_HUB_OFFLINE is set", None
+        return "it is not in the cache, and the hub cannot be reached while HF_HUB_OFFLINE is set"
     if isinstance(error, OSError) and error.errno and not isinstance(error, ConnectionError):
-        return f"{error.strerror} in {constants.HF_HUB_CACHE}; {cache_variable()} moves that cache", None
+        return f"{error.strerror} in {constants.HF_HUB_CACHE}; {cache_variable()} moves that cache"
+    root_cause = list(causes(error))[-1]
     advice = "" if is_transient(error) else "; check the connection, and try again"
-    return f"the hub cannot be reached, or the connection broke ({first_line(chain[-1])}){advice}", None
+    return f"the hub cannot be reached, or the connection broke ({first_line(root_cause)}){advice}"

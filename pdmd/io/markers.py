@@ -20,7 +20,8 @@ from pdmd.io.files import is_device, parse_json, write_bytes
 COMPARISON, REPORT, SAMPLE, NUMBERS, RESULT = "comparison", "report", "sample", "numbers", "result"
 TEXT_MARKER = re.compile(rb"<!-- pdmd-output: (comparison|report) (\d{1,12}) ([0-9a-f]{8}) -->")
 BINARY_MARKER = re.compile(rb"Comment\0pdmd-output: (report|sample)")
-PNG, PNG_END = b"\x89PNG", 12  # how a PNG begins, and the bytes of its last chunk
+PNG = b"\x89PNG"  # how a PNG begins
+PNG_END = 12  # the length of a PNG's last chunk, in bytes
 #: A marker is sought in this many bytes at either end of a file. Pages may have many megabytes of clips.
 END_BYTES = 2**20
 
@@ -34,7 +35,7 @@ PAPER_COLUMNS = b"section,ordering,metric,n,lead (95 % interval),d,"
 
 
 @dataclass(frozen=True)
-class Owned:
+class Ownership:
     """What a file is to pdmd. The `kind` of a user's file is empty. A file `is_marked` if it has a marker and is
     mostly pdmd's work, which notes that quote a comment are not."""
 
@@ -56,7 +57,8 @@ def marked_text(text: str, kind: str) -> str:
 
 def add_marker(file: Path, kind: str) -> None:
     """Add the marker to a PNG, an MP4 or a numpy file, where their readers skip it."""
-    content, marker = file.read_bytes(), f"Comment\0pdmd-output: {kind}".encode()
+    content = file.read_bytes()
+    marker = f"Comment\0pdmd-output: {kind}".encode()
     if content.startswith(PNG):
         chunk = len(marker).to_bytes(4) + b"tEXt" + marker + zlib.crc32(b"tEXt" + marker).to_bytes(4)
         write_bytes(file, content[:-PNG_END] + chunk + content[-PNG_END:])
@@ -64,12 +66,12 @@ def add_marker(file: Path, kind: str) -> None:
         write_bytes(file, content + (8 + len(marker)).to_bytes(4) + b"free" + marker)
 
 
-def owned(path: Path) -> Owned:
+def owned(path: Path) -> Ownership:
     """What the file at a path is. One that cannot be read counts as the user's."""
     try:
-        return _owned(path) if is_file(path) else Owned()
+        return _read_ownership(path) if is_file(path) else Ownership()
     except OSError:
-        return Owned()
+        return Ownership()
 
 
 def is_file(path: Path) -> bool:
@@ -77,25 +79,42 @@ def is_file(path: Path) -> bool:
     return os.path.isfile(path) and not is_device(path)
 
 
-def _owned(path: Path) -> Owned:
+def _read_ownership(path: Path) -> Ownership:
+    """Recognise a file by its JSON keys, by its marker, or else by its wording."""
     with path.open("rb") as file:
         head = file.read(END_BYTES)
         file.seek(max(len(head), path.stat().st_size - END_BYTES))
-        ends = head + file.read()
-    if head.startswith(b"{") and (kind := _kind_of_json(path)):
-        return Owned(kind)
-    if marker := TEXT_MARKER.search(ends):
-        kind, content = marker[1].decode(), path.read_bytes()
-        text = content.removesuffix(marker[0] + b"\n")
-        is_edited = text == content or zlib.crc32(text) != int(marker[3], 16)
-        return Owned(kind, is_edited, is_marked=len(content) - len(marker[0]) <= 2 * int(marker[2]))
-    if marker := BINARY_MARKER.search(ends[-64:]):
-        return Owned(marker[1].decode(), is_marked=True)
+        head_and_tail = head + file.read()
+    if head.startswith(b"{"):
+        kind = _kind_of_json(path)
+        if kind:
+            return Ownership(kind)
+    if marker := TEXT_MARKER.search(head_and_tail):
+        return _from_text_marker(path.read_bytes(), marker)
+    if marker := BINARY_MARKER.search(head_and_tail[-64:]):
+        return Ownership(marker[1].decode(), is_marked=True)
+    return _from_wording(head)
+
+
+def _from_text_marker(content: bytes, marker: re.Match[bytes]) -> Ownership:
+    """Compare a file's content with the length and the checksum that its marker has recorded."""
+    kind, written_length, written_checksum = marker.groups()
+    marker_line = marker[0] + b"\n"
+    text = content.removesuffix(marker_line)
+    is_edited = not content.endswith(marker_line) or zlib.crc32(text) != int(written_checksum, 16)
+    is_mostly_pdmds = len(content) - len(marker[0]) <= 2 * int(written_length)
+    return Ownership(kind.decode(), is_edited, is_marked=is_mostly_pdmds)
+
+
+def _from_wording(head: bytes) -> Ownership:
+    """Recognise a file without a marker by how it begins: a report of an early version, or the paper's CSV table."""
     if compat.matches(head, compat.COMPARISONS):
-        return Owned(COMPARISON)
+        return Ownership(COMPARISON)
     if compat.matches(head, compat.OTHER_REPORTS) or head.startswith(PAPER_COLUMNS):
-        return Owned(REPORT)
-    return Owned(COMPARISON, is_edited=True) if compat.matches(head, compat.EDITED_COMMENTS) else Owned()
+        return Ownership(REPORT)
+    if compat.matches(head, compat.EDITED_COMMENTS):
+        return Ownership(COMPARISON, is_edited=True)
+    return Ownership()
 
 
 def _kind_of_json(path: Path) -> str:
@@ -105,13 +124,16 @@ def _kind_of_json(path: Path) -> str:
         return ""
     if _has_keys(content, SETS_KEYS):
         return NUMBERS if "teacher" in content else COMPARISON
-    if _has_keys(content, SAME_SEED_KEYS):
+    if _has_keys(content, SAME_SEED_KEYS) or _has_keys(content, COMPARISON_KEYS):
         return COMPARISON
-    for keys, kind in (COMPARISON_KEYS, COMPARISON), (RESULT_KEYS, RESULT), (DRY_RUN_KEYS, REPORT):
-        if _has_keys(content, keys):
-            return kind
-    of_models = [_has_keys(value, RESULT_KEYS) or _has_keys(value, MIXTURE_KEYS) for value in content.values()]
-    return NUMBERS if of_models and all(of_models) else ""
+    if _has_keys(content, RESULT_KEYS):
+        return RESULT
+    if _has_keys(content, DRY_RUN_KEYS):
+        return REPORT
+    # `pdmd bench --json` writes a result for each model.
+    if content and all(_has_keys(value, RESULT_KEYS) or _has_keys(value, MIXTURE_KEYS) for value in content.values()):
+        return NUMBERS
+    return ""
 
 
 def _has_keys(content: object, keys: set[str]) -> bool:

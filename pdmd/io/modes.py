@@ -14,6 +14,8 @@ from dataclasses import dataclass, field
 from functools import partial
 
 AUTOCAST_DEVICES = ("cpu", "cuda", "mps", "xpu")
+#: The saved states of the global random generators. Each is a function that puts its generator back into that state.
+GeneratorStates = list[Callable[[], None]]
 
 
 @contextmanager
@@ -21,8 +23,9 @@ def ordinary_modes(*, undo_draws: bool = True, keep_autocast: bool = False) -> I
     """Run this block, or a decorated function, in the modes of a new process. Afterwards the caller has its own modes
     and threads again, and with `undo_draws` its random generators are as they were."""
     caller = Caller(Modes.current(), _generator_states() if undo_draws else [])
+    autocast = caller.modes.autocast if keep_autocast else {}
     try:
-        with Modes(autocast=caller.modes.autocast if keep_autocast else {}).applied():
+        with Modes(autocast=autocast).applied():
             yield caller
     finally:
         _restore(caller.generator_states)
@@ -41,20 +44,20 @@ class Caller:
     """The state of the program that has entered `ordinary_modes`."""
 
     modes: Modes
-    generator_states: list[Callable[[], None]]
+    generator_states: GeneratorStates
 
     @contextmanager
     def resumed(self) -> Iterator[None]:
         """Run a callback in the caller's modes and with the caller's generators, which keep its draws."""
-        inner_states = _generator_states() if self.generator_states else []
+        pdmds_states = _generator_states() if self.generator_states else []
         _restore(self.generator_states)
         try:
             with self.modes.applied():
                 yield
         finally:
-            if inner_states:
+            if pdmds_states:
                 self.generator_states = _generator_states()
-                _restore(inner_states)
+                _restore(pdmds_states)
 
 
 @dataclass(frozen=True)
@@ -72,16 +75,22 @@ class Modes:
         torch = sys.modules.get("torch")
         if torch is None:
             return Modes()
-        dtype, device = _name_of(torch.get_default_dtype()), str(torch.get_default_device())
-        return Modes(torch.is_grad_enabled(), torch.is_inference_mode_enabled(), dtype, device, autocast_dtypes())
+        return Modes(
+            gradients=torch.is_grad_enabled(),
+            inference=torch.is_inference_mode_enabled(),
+            dtype=_name_of(torch.get_default_dtype()),
+            device=str(torch.get_default_device()),
+            autocast=autocast_dtypes(),
+        )
 
     @contextmanager
     def applied(self) -> Iterator[None]:
         """Run a block in these modes. Afterwards the modes and the number of threads are as they were."""
-        torch, before = sys.modules.get("torch"), Modes.current()
+        torch = sys.modules.get("torch")
         if torch is None:
             yield
             return
+        before = Modes.current()
         with ExitStack() as stack:
             stack.callback(_set_threads, torch.get_num_threads())
             stack.callback(torch.set_default_dtype, torch.get_default_dtype())
@@ -118,9 +127,9 @@ def _set_threads(count: int) -> None:
         torch.set_num_threads(count)
 
 
-def _generator_states() -> list[Callable[[], None]]:
+def _generator_states() -> GeneratorStates:
     """For each global random generator, a function that restores its present state."""
-    states: list[Callable[[], None]] = [partial(random.setstate, random.getstate())]
+    states: GeneratorStates = [partial(random.setstate, random.getstate())]
     if numpy := sys.modules.get("numpy"):
         states.append(partial(numpy.random.set_state, numpy.random.get_state()))
     if torch := sys.modules.get("torch"):
@@ -130,7 +139,7 @@ def _generator_states() -> list[Callable[[], None]]:
     return states
 
 
-def _restore(generator_states: list[Callable[[], None]]) -> None:
+def _restore(generator_states: GeneratorStates) -> None:
     for restore in generator_states:
         restore()
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 
 import filecmp
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
 from pdmd.errors import UserError, warn_once
 from pdmd.io.files import relative_path
-from pdmd.io.python_imports import folders_among, imports_in, imports_of, is_installed, users_imports
+from pdmd.io.python_imports import Import, folders_among, imports_in, imports_of, is_installed, users_imports
 from pdmd.io.reached_imports import reached_modules, statements_that_run
 
 
@@ -33,26 +33,42 @@ class UserFile:
 def user_file(
     file: Path, folders: Sequence[Path], added: Sequence[Path], earlier: Sequence[UserFile], called: Sequence[str] = ()
 ) -> UserFile:
-    """Describe a file that has just run, and that looks for its modules in these `folders` first."""
-    of_others = {folder for other in earlier for folder in other.added}
-    search_path = [*folders, *(folder for folder in _sys_path() if folder not in of_others)]
+    """Describe a file that has just run, after the `earlier` files. The other arguments become UserFile's fields."""
+    search_path = _search_path_if_alone(folders, earlier)
     statements = statements_that_run(file, called)
     imports = imports_in(statements)
-    for importer in users_imports(file, find=partial(folders_among, folders), imports=list(imports)):
-        imports += imports_of(importer)
+    for users_module in users_imports(file, find=partial(folders_among, folders), imports=list(imports)):
+        imports += imports_of(users_module)
 
-    modules: dict[str, Path] = {}
-    for parts in dict.fromkeys(parts for parts, level in imports if not level):
-        if parts[0] != "pdmd" and parts[0] not in sys.stdlib_module_names and parts[0] not in modules:
-            modules |= _locate(parts, search_path)
+    modules = _locate_absolute_imports(imports, search_path)
     for folder in folders:  # the package around the file, from which it imports relatively
         if folder in file.parents[1:] and any(level for _, level in imports_of(file)):
             modules |= _locate(file.relative_to(folder).parts[:1], [folder])
 
-    at_top = [statement for statement in statements if not hasattr(statement, "body")]
-    imported = {parts[0] for parts, _ in imports_in(at_top)}
+    # An import outside any function or block has run already. Any other import may still come.
+    plain_statements = [statement for statement in statements if not hasattr(statement, "body")]
+    imported = {parts[0] for parts, _ in imports_in(plain_statements)}
     deferred = [name for name in modules if name not in sys.modules and name.partition(".")[0] not in imported]
     return UserFile(file, added, modules, deferred, folders, called)
+
+
+def _search_path_if_alone(folders: Sequence[Path], earlier: Sequence[UserFile]) -> list[Path]:
+    """Return where a file would look for modules if the `earlier` files had not extended `sys.path`."""
+    added_by_others: set[Path] = set()
+    for other in earlier:
+        added_by_others.update(other.added)
+    return [*folders, *(folder for folder in _sys_path() if folder not in added_by_others)]
+
+
+def _locate_absolute_imports(imports: Sequence[Import], search_path: Sequence[Path]) -> dict[str, Path]:
+    """Return the path of each imported module or package, by name. pdmd and the standard library are left out."""
+    modules: dict[str, Path] = {}
+    absolute_names = dict.fromkeys(parts for parts, level in imports if not level)
+    for parts in absolute_names:
+        top_name = parts[0]
+        if top_name != "pdmd" and top_name not in sys.stdlib_module_names and top_name not in modules:
+            modules |= _locate(parts, search_path)
+    return modules
 
 
 def check_no_clash(new: UserFile, earlier: Sequence[UserFile]) -> None:
@@ -66,15 +82,25 @@ def check_no_clash(new: UserFile, earlier: Sequence[UserFile]) -> None:
             names_to_check.append((other, list(other.deferred)))
 
     for file, names in names_to_check:
-        clashes = {}
-        for name in names:
-            needed, in_use = file.modules[name], _in_use(name)
-            if in_use is None or in_use == needed or (is_installed(needed) and is_installed(in_use)):
-                continue
-            if (name in imported_by_others or not is_installed(in_use)) and not _are_equal(needed, in_use):
-                clashes[name] = in_use
+        clashes = _clashes_of(file, names, imported_by_others)
         if clashes:
             _refuse_or_warn(file, clashes)
+
+
+def _clashes_of(file: UserFile, names: Sequence[str], imported_by_others: Set[str]) -> dict[str, Path]:
+    """Return the wrong module that the file would get for each of these `names`. Names without a clash are left out."""
+    clashes = {}
+    for name in names:
+        needed = file.modules[name]
+        in_use = _in_use(name)
+        if in_use is None or in_use == needed:
+            continue
+        # An installed library counts only if another user's file imports it, and this file has its own version.
+        if is_installed(in_use) and (is_installed(needed) or name not in imported_by_others):
+            continue
+        if not _are_equal(needed, in_use):
+            clashes[name] = in_use
+    return clashes
 
 
 def _refuse_or_warn(file: UserFile, clashes: Mapping[str, Path]) -> None:
@@ -114,7 +140,8 @@ def _locate(parts: Sequence[str], folders: Sequence[Path]) -> dict[str, Path]:
 def _in_use(name: str) -> Path | None:
     """The module or package that an import of this name gets now."""
     if name not in sys.modules:
-        return next(iter(_locate(name.split("."), _sys_path()).values()), None)
+        paths = list(_locate(name.split("."), _sys_path()).values())
+        return paths[0] if paths else None
     file = getattr(sys.modules[name], "__dict__", {}).get("__file__")  # lazy modules stay unloaded
     if not isinstance(file, str):
         return None
@@ -125,9 +152,12 @@ def _are_equal(module: Path, other: Path) -> bool:
     """Whether two modules or packages have the same files. Code that uses `__file__` is never equal to a copy, since it
     may load the weights of its own checkout."""
     files = _files_in(module)
-    if files != _files_in(other) or not all(filecmp.cmp(module / file, other / file, shallow=False) for file in files):
+    if files != _files_in(other):
         return False
-    return not any(b"__file__" in (module / file).read_bytes() for file in files if (module / file).suffix == ".py")
+    if not all(filecmp.cmp(module / file, other / file, shallow=False) for file in files):
+        return False
+    sources = [module / file for file in files if (module / file).suffix == ".py"]
+    return not any(b"__file__" in source.read_bytes() for source in sources)
 
 
 def _files_in(module: Path) -> set[Path]:

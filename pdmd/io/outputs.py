@@ -16,7 +16,6 @@ import re
 import sys
 import zlib
 from collections.abc import Callable, Iterator, Mapping
-from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -40,13 +39,16 @@ def check_output(option: str, path: Path) -> None:
 
 
 def remove_output(path: Path, kind: str | None = None) -> None:
-    """Delete a report, or only one of this `kind`. If it was edited, it moves aside. Raises UserError if that fails."""
-    file = owned(path)
-    if kind not in (None, file.kind):
+    """Delete the file at a path if it is disposable, and move it aside if it is an edited report. Other files stay.
+
+    With a `kind`, only a file of that kind is touched. Raises UserError if the file cannot be deleted or moved.
+    """
+    ownership = owned(path)
+    if kind is not None and ownership.kind != kind:
         return
-    if file.is_edited:
+    if ownership.is_edited:
         _keep_as_earlier(path)
-    elif file.is_disposable:
+    elif ownership.is_disposable:
         try:
             path.unlink(missing_ok=True)
         except OSError as error:
@@ -75,10 +77,11 @@ def is_set_aside(path: Path) -> bool:
 
 def free_place(path: Path, ending: str = "", may_go: Callable[[Path], bool] = lambda place: False) -> Path:
     """The path with this `ending`, or with the first of -2, -3 and so on after it that is unused or `may_go`."""
-    for number in count(1):
-        place = path.with_name(_with_ending(path.name, f"{ending}-{number}" if number > 1 else ending))
-        if not os.path.lexists(place) or may_go(place):
-            break
+    place = path.with_name(_with_ending(path.name, ending))
+    number = 1
+    while os.path.lexists(place) and not may_go(place):
+        number += 1
+        place = path.with_name(_with_ending(path.name, f"{ending}-{number}"))
     return place
 
 
@@ -92,8 +95,12 @@ def _with_ending(name: str, ending: str) -> str:
 
 
 def _keep_as_earlier(path: Path) -> None:
-    file = owned(path)
-    earlier = free_place(path, f".{EARLIER}", may_go=lambda place: file.is_marked and owned(place) == file)
+    ownership = owned(path)
+
+    def is_older_copy(place: Path) -> bool:
+        return ownership.is_marked and owned(place) == ownership
+
+    earlier = free_place(path, f".{EARLIER}", may_go=is_older_copy)
     replacing = ", in place of an older copy" if os.path.lexists(earlier) else ""
     move_aside({path: earlier})
     warn(f"{path} had other content, which is now in {earlier}{replacing}")
@@ -117,7 +124,8 @@ def keeping_earlier(path: Path, kind: str = "") -> Iterator[Path]:
         yield new
         if kind:
             add_marker(new, kind)
-        if is_file(path) and path.stat().st_size and not owned(path).is_disposable:
+        is_worth_keeping = is_file(path) and path.stat().st_size > 0 and not owned(path).is_disposable
+        if is_worth_keeping:
             if _have_same_bytes(path, new):
                 return
             _keep_as_earlier(path)
@@ -158,7 +166,8 @@ def json_output(path: Path | None) -> Iterator[Callable[[str], None]]:
         stdout = sys.stdout
         with contextlib.redirect_stdout(sys.stderr):
             yield lambda text: print(text, end="", file=stdout)
-        return
-    if path:
+    elif path:
         check_output("--json", path)
-    yield lambda text: write_output(path, text, kind="") if path else None
+        yield lambda text: write_output(path, text, kind="")
+    else:
+        yield lambda text: None

@@ -45,7 +45,7 @@ def no_bars(text: str, sizes: Sequence[int]) -> Sequence[Update]:
 
 
 @dataclass(frozen=True)
-class Label:
+class ShortenedLine:
     """One line that loses its middle where it has no room. The names of a sweep differ only at their ends."""
 
     text: str
@@ -54,18 +54,20 @@ class Label:
         return Measurement(1, cell_len(self.text))
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
-        text, width = self.text, options.max_width
+        text = self.text
+        width = options.max_width
         if cell_len(text) > width:
-            end = set_cell_size(text[::-1], 3 * width // 5)[::-1]
-            text = f"{set_cell_size(text, width - cell_len(end) - 1)}…{end}"
+            end = set_cell_size(text[::-1], 3 * width // 5)[::-1]  # rich cuts only on the right, so reverse the text
+            start = set_cell_size(text, width - cell_len(end) - 1)
+            text = f"{start}…{end}"
         yield Text(text, no_wrap=True)
 
 
 class Description(ProgressColumn):
     """What is being done. In a narrow window it is cut, so that the numbers have room."""
 
-    def render(self, task: Task) -> Label:
-        return Label(task.description)
+    def render(self, task: Task) -> ShortenedLine:
+        return ShortenedLine(task.description)
 
 
 class TimeLeft(TimeRemainingColumn):
@@ -73,12 +75,12 @@ class TimeLeft(TimeRemainingColumn):
     take minutes and several steps may end together."""
 
     def render(self, task: Task) -> Text:
-        begun = task.fields.get("begun")
-        if begun is None or task.total is None or task.finished:
+        done_before = task.fields.get("done_before")  # the items that took none of the bar's time; see _BarPart
+        if done_before is None or task.total is None or task.finished:
             return super().render(task)
-        if task.completed <= begun or not task.elapsed:
+        if task.completed <= done_before or not task.elapsed:
             return Text("-:--:--", style="progress.remaining")
-        seconds = task.elapsed * (task.total - task.completed) / (task.completed - begun)
+        seconds = task.elapsed * (task.total - task.completed) / (task.completed - done_before)
         return Text(str(timedelta(seconds=round(seconds))), style="progress.remaining")
 
 
@@ -102,13 +104,13 @@ class TerminalBars(Progress):
                 yield Text(f"  {line}")
 
 
-class Lines(Progress):
+class LogBars(Progress):
     """Progress bars for a log file. A bar writes a line at its start and its end, and in between whenever a tenth of
     its elapsed time has passed, clamped to MIN_INTERVAL and MAX_INTERVAL. No line is repeated."""
 
     def __init__(self, *columns: ProgressColumn, console: Console, get_time: Callable[[], float] | None = None) -> None:
         super().__init__(*columns, console=console, get_time=get_time, disable=True)
-        self.written: dict[TaskID, tuple[float, str]] = {}  # the time and the count of each bar's last line
+        self.last_lines: dict[TaskID, tuple[float, str]] = {}  # the time and the count of each bar's last line
 
     def stop(self) -> None:
         """There is no live display to stop. rich 13 would write an empty line."""
@@ -118,13 +120,16 @@ class Lines(Progress):
         task = self._tasks[task_id]
         if task.total is None or "completed" not in changes:
             return
-        now, reached = task.elapsed or 0.0, f"{task.completed:.0f}/{task.total:.0f}"
-        last_time, last_reached = self.written.get(task_id, (-MAX_INTERVAL, ""))
-        due = last_time + min(max(MIN_INTERVAL, now / 10), MAX_INTERVAL)
-        if reached != last_reached and (now >= due or task.completed >= task.total):
-            self.written[task_id] = now, reached
-            parts = [f"{task.description} {reached}", f"{TimeLeft().render(task)} left", *_metrics(task)]
-            log_line(self, ", ".join(part for part in parts if not part.startswith("-")))
+        elapsed = task.elapsed or 0.0
+        count = f"{task.completed:.0f}/{task.total:.0f}"
+        last_time, last_count = self.last_lines.get(task_id, (-MAX_INTERVAL, ""))  # the first line is always due
+        interval = min(max(MIN_INTERVAL, elapsed / 10), MAX_INTERVAL)
+        is_due = elapsed >= last_time + interval or task.completed >= task.total
+        if is_due and count != last_count:
+            self.last_lines[task_id] = elapsed, count
+            parts = [f"{task.description} {count}", f"{TimeLeft().render(task)} left", *_metrics(task)]
+            known_parts = [part for part in parts if not part.startswith("-")]  # an unknown time is -:--:--
+            log_line(self, ", ".join(known_parts))
 
 
 def log_line(bars: Progress, text: str) -> None:
@@ -137,7 +142,7 @@ def progress_bars(quiet: bool = False) -> Progress:
     no_wrap = Column(no_wrap=True)
     columns = (Description(), BarColumn(24), MofNCompleteColumn(table_column=no_wrap), TimeLeft(table_column=no_wrap))
     if not (quiet or sys.stderr.isatty()):  # whatever FORCE_COLOR says: a log has no use for control characters
-        return Lines(*columns, console=Console(stderr=True, force_terminal=False))
+        return LogBars(*columns, console=Console(stderr=True, force_terminal=False))
     return TerminalBars(*columns, console=Console(stderr=True, quiet=quiet), disable=quiet)
 
 
@@ -146,30 +151,38 @@ def add_bar(bars: Progress, text: str) -> Update:
 
     The first call starts the bar's clock, so work that was done before the run does not shorten the time left.
     """
-    return _Part(bars, bars.add_task(visible(text), total=None))
+    return _BarPart(bars, bars.add_task(visible(text), total=None))
 
 
 def add_joint_bar(bars: Progress, text: str, sizes: Sequence[int]) -> list[Update]:
     """Add one bar for consecutive parts of these sizes. Returns a function `update(done, total)` for each part."""
     task = bars.add_task(visible(text), total=None)
-    return [_Part(bars, task, sum(sizes[:i]), size, sum(sizes)) for i, size in enumerate(sizes)]
+    return [_BarPart(bars, task, sum(sizes[:i]), size, sum(sizes)) for i, size in enumerate(sizes)]
 
 
-class _Part:
-    """Moves a bar through the range from `offset` to `offset + size`, out of `bar_total`. Without a size, the part is
-    the whole bar."""
+class _BarPart:
+    """The `Update` of one part of a bar. It moves the bar from `offset` to `offset + size`, out of `bar_total`.
 
-    def __init__(self, bars: Progress, task: TaskID, offset: int = 0, size: int = 0, bar_total: int = 0) -> None:
-        self.bars, self.task = bars, task
-        self.offset, self.size, self.bar_total = offset, size, bar_total
-        self.started = False
+    Without a size, the part is the whole bar. What a part reports in its first call counts as done earlier, for example
+    by a run that is resumed. The bar adds these items up in its field "done_before", for TimeLeft to leave them out.
+    """
+
+    def __init__(self, bars: Progress, task_id: TaskID, offset: int = 0, size: int = 0, bar_total: int = 0) -> None:
+        self.bars = bars
+        self.task_id = task_id
+        self.offset = offset
+        self.size = size
+        self.bar_total = bar_total
+        self.has_started = False
 
     def __call__(self, done: float, total: int) -> None:
-        size, task = self.size or total, self.bars.tasks[self.task]
+        task = self.bars.tasks[self.task_id]
+        size = self.size or total
         position = done * size / total if total else size
-        if task.total is None:
-            self.bars.reset(self.task, total=self.bar_total or total, **task.fields | {"begun": position})
-        elif not self.started:
-            self.bars.update(self.task, begun=task.fields["begun"] + position)
-        self.started = True
-        self.bars.update(self.task, completed=self.offset + position)
+        if task.total is None:  # the first call for the whole bar, which starts its clock
+            fields = task.fields | {"done_before": position}
+            self.bars.reset(self.task_id, total=self.bar_total or total, **fields)
+        elif not self.has_started:  # the first call of a later part
+            self.bars.update(self.task_id, done_before=task.fields["done_before"] + position)
+        self.has_started = True
+        self.bars.update(self.task_id, completed=self.offset + position)

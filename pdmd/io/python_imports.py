@@ -54,30 +54,59 @@ def users_imports(
     imports: Iterable[Import] | None = None,
     with_packages: bool = True,
 ) -> list[Path]:
-    """The modules that a file imports, also indirectly, if they are not installed and lie `below` a folder. By default,
-    modules are found as Python finds them now, and all of the file's `imports` count. Importing a dotted name also runs
-    the packages along it, which count `with_packages`."""
-    file, find = file.resolve(), cache(find or folders_with)
-    files, seen, files_of = [file], {file}, cache(_files_of)
+    """Return the files of the user's modules that a file imports, also indirectly. Installed libraries do not count.
+
+    Args:
+        below: Count only the modules below this folder.
+        find: Finds a top-level module. By default, modules are found as Python would find them now.
+        imports: The file's imports to follow; by default all of them. The imports of other modules are all followed.
+        with_packages: Also count the packages along a dotted name, since Python runs them too. For `import a.b`, that
+            is a/__init__.py besides a/b.py.
+    """
+    file = file.resolve()
+    cached_find = cache(find or folders_with)
+    cached_files_of = cache(_files_of)
+    files = [file]
+    seen = {file}
     for importer in files:  # the list grows
-        for parts, level in imports if importer is file and imports is not None else imports_of(importer):
-            if level:  # a relative name starts at a package that contains the file
-                starts = [(folder.parent, (folder.name, *parts)) for folder in importer.parents[level - 1 : level]]
-            else:
-                starts = [(folder, parts) for folder in find(parts[0])]
-            for root, name in starts:
-                stem, along = str(root), []
-                for part in name:
-                    stem = os.path.join(stem, part)
-                    along += files_of(stem)
-                new = [module for module in (along if with_packages else along[-1:]) if module not in seen]
-                seen.update(new)
-                files += [module for module in new if _is_users_module(module, below)]
+        if importer is file and imports is not None:
+            imports_to_follow = imports
+        else:
+            imports_to_follow = imports_of(importer)
+        for imported in imports_to_follow:
+            for folder, parts in _where_to_look(imported, importer, cached_find):
+                modules = _files_along(folder, parts, cached_files_of)
+                if not with_packages:
+                    modules = modules[-1:]
+                new_modules = [module for module in modules if module not in seen]
+                seen.update(new_modules)
+                files += [module for module in new_modules if _is_users_module(module, below)]
     return files[1:]
 
 
+def _where_to_look(imported: Import, importer: Path, find: Finder) -> list[tuple[Path, tuple[str, ...]]]:
+    """Return each folder in which an imported name may start, with the parts of the name as seen from that folder."""
+    parts, level = imported
+    if not level:
+        return [(folder, parts) for folder in find(parts[0])]
+    if level > len(importer.parents):
+        return []
+    package = importer.parents[level - 1]  # a relative name starts at a package that contains the file
+    return [(package.parent, (package.name, *parts))]
+
+
+def _files_along(folder: Path, parts: Sequence[str], files_of: Callable[[str], list[Path]]) -> list[Path]:
+    """Return the files of the packages and modules along a dotted name in a folder, from the outermost inwards."""
+    files = []
+    stem = str(folder)
+    for part in parts:
+        stem = os.path.join(stem, part)
+        files += files_of(stem)
+    return files
+
+
 def is_installed(module: Path) -> bool:
-    return module.is_relative_to(STANDARD_LIBRARY) or bool({"site-packages", "dist-packages"} & set(module.parts))
+    return module.is_relative_to(STANDARD_LIBRARY) or "site-packages" in module.parts or "dist-packages" in module.parts
 
 
 def _is_users_module(module: Path, folder: Path | None) -> bool:
@@ -134,15 +163,18 @@ def without_unused(
     defined: Mapping[ast.stmt, set[str]], wanted: Iterable[str], names_in: Callable[[list[ast.stmt]], set[str]]
 ) -> list[ast.stmt]:
     """The statements without those whose `defined` names are neither `wanted` nor used by a remaining statement."""
-    used, unused = {*wanted, "*"}, set(defined)
+    used_names = {*wanted, "*"}  # `from module import *` may define any name
+    unused = set(defined)
 
     def is_needed(statement: ast.stmt) -> bool:
         names = defined[statement]
-        return not names or not names.isdisjoint(used) or "globals" in used
+        if not names or "globals" in used_names:  # code that calls globals() may use any name
+            return True
+        return not names.isdisjoint(used_names)
 
-    while needed := list(filter(is_needed, unused)):
+    while needed := [statement for statement in unused if is_needed(statement)]:
         unused.difference_update(needed)
-        used |= names_in(needed)
+        used_names |= names_in(needed)
     return [statement for statement in defined if statement not in unused]
 
 
@@ -172,14 +204,18 @@ def _imports_of(file: Path, state: tuple[int, ...]) -> list[Import]:
 
 def imports_in(statements: Sequence[ast.AST]) -> list[Import]:
     """What these statements, and the statements inside them, import."""
-    imports, nodes = [], list(statements)
+    imports = []
+    nodes = list(statements)
     for node in nodes:  # the list grows; expressions are skipped, since they are most of a file
         for field in "body", "orelse", "finalbody", "handlers", "cases":
             nodes += getattr(node, field, ())
-        if isinstance(node, ast.Import | ast.ImportFrom):
-            package, level = (node.module or "", node.level) if isinstance(node, ast.ImportFrom) else ("", 0)
+        if isinstance(node, ast.Import):
             for alias in node.names:
-                imports.append(Import(tuple(f"{package}.{alias.name}".strip(".").split(".")), level))
+                imports.append(Import(tuple(alias.name.split("."))))
+        elif isinstance(node, ast.ImportFrom):
+            for alias in node.names:
+                name = f"{node.module}.{alias.name}" if node.module else alias.name
+                imports.append(Import(tuple(name.split(".")), node.level))
     return imports
 
 
@@ -193,19 +229,26 @@ def package_root(file: Path) -> Path:
 
 def folders_with(name: str) -> list[Path]:
     """The folders in which Python finds a top-level module or package; none for pdmd itself."""
+    if name == "pdmd":
+        return []
     try:
-        spec = None if name == "pdmd" else find_spec(name)
+        spec = find_spec(name)
     except (ImportError, ValueError):  # such as __main__, which has no spec
         return []
     if spec is None:
         return []
-    places = spec.submodule_search_locations or ([spec.origin] if spec.origin and spec.has_location else [])
-    return [Path(place).parent.resolve() for place in places]
+    if spec.submodule_search_locations:  # a package
+        return [Path(package).parent.resolve() for package in spec.submodule_search_locations]
+    if spec.origin and spec.has_location:  # a module in a single file
+        return [Path(spec.origin).parent.resolve()]
+    return []
 
 
 def folders_among(folders: Sequence[Path], name: str) -> list[Path]:
     """The `folders` that have a top-level module or package of this name; none for pdmd itself."""
-    return [path for path in folders if name != "pdmd" and ((path / name).is_dir() or (path / f"{name}.py").is_file())]
+    if name == "pdmd":
+        return []
+    return [folder for folder in folders if (folder / name).is_dir() or (folder / f"{name}.py").is_file()]
 
 
 def _files_of(stem: str) -> list[Path]:

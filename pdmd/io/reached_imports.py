@@ -27,7 +27,8 @@ def statements_that_run(file: Path, called: Sequence[str]) -> list[ast.stmt]:
     statements = without_main_block(syntax_tree(file))
     if not called:
         return statements
-    return without_unused({statement: _names_to_call(statement) for statement in statements}, called, words_in)
+    triggers = {statement: _names_to_call(statement) for statement in statements}
+    return without_unused(triggers, called, words_in)
 
 
 def reached_modules(file: Path, folders: Sequence[Path], called: Sequence[str]) -> set[str]:
@@ -37,15 +38,17 @@ def reached_modules(file: Path, folders: Sequence[Path], called: Sequence[str]) 
     does a function or a method. It parses all those modules, which takes seconds for a large repository.
     """
     statements = statements_that_run(file, called)
-    defined = _by_name(statements, module_names=set())
+    triggers = _triggers_by_statement(statements, module_names=set())
     for module in users_imports(file, find=partial(folders_among, folders), imports=imports_in(statements)):
         name = module.parent.name if module.stem == "__init__" else module.stem
-        defined |= _by_name(without_main_block(syntax_tree(module)), module_names={name})
+        triggers |= _triggers_by_statement(without_main_block(syntax_tree(module)), module_names={name})
 
     own_packages = file.relative_to(package_root(file)).parts[:-1]  # a relative import runs them without naming them
-    reached = without_unused(defined, [*own_packages, *(called or words_in(statements))], words_in)
+    first_names = called or words_in(statements)
+    reached = without_unused(triggers, [*own_packages, *first_names], words_in)
     reached = _without_type_checking(reached)
-    return {*own_packages, *(parts[0] for parts, level in imports_in(reached) if not level)}
+    imported_names = [parts[0] for parts, level in imports_in(reached) if not level]
+    return {*own_packages, *imported_names}
 
 
 def _without_type_checking(statements: Sequence[ast.stmt]) -> list[ast.stmt]:
@@ -59,22 +62,22 @@ def _without_type_checking(statements: Sequence[ast.stmt]) -> list[ast.stmt]:
     return running
 
 
-def _by_name(statements: Sequence[ast.stmt], module_names: set[str]) -> dict[ast.stmt, set[str]]:
+def _triggers_by_statement(statements: Sequence[ast.stmt], module_names: set[str]) -> dict[ast.stmt, set[str]]:
     """Map each statement of a module to the names that make it run. Without `module_names`, the module always runs.
 
     The methods of a class are listed separately, unless the class has a base or a decorator. Either may call a method
     that the user's code never names, as torch calls `forward`.
     """
-    defined: dict[ast.stmt, set[str]] = {}
+    triggers: dict[ast.stmt, set[str]] = {}
     for statement in statements:
         if isinstance(statement, ast.ClassDef) and _is_plain_class(statement):
             without_methods = copy(statement)
             without_methods.body = []
-            defined[without_methods] = module_names
-            defined |= _by_name(statement.body, module_names)
+            triggers[without_methods] = module_names
+            triggers |= _triggers_by_statement(statement.body, module_names)
         else:
-            defined[statement] = _names_to_call(statement) or module_names
-    return defined
+            triggers[statement] = _names_to_call(statement) or module_names
+    return triggers
 
 
 def _is_plain_class(statement: ast.ClassDef) -> bool:

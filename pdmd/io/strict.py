@@ -31,8 +31,9 @@ class Range:
     def __str__(self) -> str:
         if not self.without:
             return f"{self.low} to {self.high}"
-        low = "more than" if self.low in self.without else "at least"
-        return f"{low} {self.low} and {'less than' if self.high in self.without else 'at most'} {self.high}"
+        above = "more than" if self.low in self.without else "at least"
+        below = "less than" if self.high in self.without else "at most"
+        return f"{above} {self.low} and {below} {self.high}"
 
 
 Count = Annotated[int, Range(1)]
@@ -60,7 +61,8 @@ def read(kind: type[T], values: Any, where: str) -> T:
         raise UserError(f"{where}: expected a table, got {_short(values)}")
     checked = check(kind, values, where)
     for field in fields(kind):  # type: ignore[arg-type]
-        if field.name not in checked and field.default is field.default_factory is MISSING:
+        is_required = field.default is MISSING and field.default_factory is MISSING
+        if is_required and field.name not in checked:
             raise UserError(f"{where}: {field.name} is missing")
     return kind(**checked)
 
@@ -80,38 +82,58 @@ def _field_types(kind: type) -> Mapping[str, Any]:
 
 
 def _checked(value: Any, kind: Any, key: str, where: str) -> Any:
-    """A value in the type `kind`; what a list or a table holds is checked too."""
+    """Return a value converted to the type `kind`. Raises UserError if it has another type, or is out of range."""
+    # Reduce the annotation to one type and its range.
     if get_origin(kind) in (Union, UnionType):
-        kind = next((choice for choice in get_args(kind) if type(value) in _parsed_types(choice)), get_args(kind)[0])
-    kind, limits = get_args(kind) if get_origin(kind) is Annotated else (kind, ANY)
+        kind = _member_for(value, kind)
+    limits = ANY
+    if get_origin(kind) is Annotated:
+        kind, limits = get_args(kind)
+
     if kind in (Any, NoneType):
         return value
     if get_origin(kind) is Literal:
         if value not in get_args(kind):
             raise UserError(f"{where}: {key} = {_short(value)}; {suggest(str(value), get_args(kind))}")
         return value
+
     if kind is int and type(value) is float and value.is_integer():  # as other programs write them: 42.0, 1e3
         value = int(value)
     if type(value) not in _parsed_types(kind):
         raise UserError(f"{where}: {key} = {_short(value)} is not {TYPE_NAMES[_parsed_types(kind)[0]]}")
-    if is_dataclass(kind):
-        return read(kind, value, f"{where}, {key}")  # type: ignore[arg-type]
-    if isinstance(value, list):
-        items = [_checked(x, get_args(kind)[0], f"{key}[{i}]", where) for i, x in enumerate(value)]
-        return tuple(items) if get_origin(kind) is tuple else items
-    if isinstance(value, dict):
-        return {name: _checked(x, get_args(kind)[1], f"{key}.{name}", where) for name, x in value.items()}
     if kind in (int, float):
         if value not in limits:
             raise UserError(f"{where}: {key} = {_short(value)} is out of range: {limits}")
         return kind(value)
+    if isinstance(value, list | dict):
+        return _checked_container(value, kind, key, where)
     return value
+
+
+def _member_for(value: Any, union: Any) -> Any:
+    """Return the first member of a union that suits the value's type, or else the union's first member."""
+    members = get_args(union)
+    for member in members:
+        if type(value) in _parsed_types(member):
+            return member
+    return members[0]
+
+
+def _checked_container(container: list[Any] | dict[str, Any], kind: Any, key: str, where: str) -> Any:
+    """Return a list or a table as the list, tuple, dict or dataclass `kind`, with each of its items checked."""
+    if is_dataclass(kind):
+        return read(kind, container, f"{where}, {key}")  # type: ignore[arg-type]
+    if isinstance(container, list):
+        items = [_checked(item, get_args(kind)[0], f"{key}[{i}]", where) for i, item in enumerate(container)]
+        return tuple(items) if get_origin(kind) is tuple else items
+    return {name: _checked(item, get_args(kind)[1], f"{key}.{name}", where) for name, item in container.items()}
 
 
 def _parsed_types(kind: Any) -> tuple[type, ...]:
     """The types that a JSON or TOML parser may return for a field of this type; 5 may stand for 5.0."""
-    kind = get_args(kind)[0] if get_origin(kind) is Annotated else kind
-    plain = get_origin(kind) or kind
+    if get_origin(kind) is Annotated:
+        kind = get_args(kind)[0]
+    plain = get_origin(kind) or kind  # list for list[int]
     if plain is Literal:
         return (type(get_args(kind)[0]),)
     if is_dataclass(plain) or plain in (dict, Mapping):

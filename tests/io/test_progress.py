@@ -10,7 +10,7 @@ from rich.cells import cell_len
 from rich.console import Console
 from rich.progress import Progress
 
-from pdmd.io.progress import Lines, TerminalBars, add_bar, add_joint_bar, progress_bars
+from pdmd.io.progress import LogBars, TerminalBars, add_bar, add_joint_bar, progress_bars
 
 
 @pytest.fixture
@@ -65,7 +65,7 @@ def test_what_was_there_before_does_not_shorten_the_time_left(bars, clock) -> No
 def test_a_log_has_a_line_at_once_and_now_and_then(clock, monkeypatch) -> None:
     monkeypatch.setenv("FORCE_COLOR", "1")
     log = io.StringIO()
-    bars = Lines(console=Console(file=log, force_terminal=False, width=20), get_time=lambda: clock.now)
+    bars = LogBars(console=Console(file=log, force_terminal=False, width=20), get_time=lambda: clock.now)
     with bars:
         update = add_bar(bars, "sprites: clips that have a long name")
         for done in range(1001):
@@ -97,6 +97,6 @@ def test_metrics_stand_below_their_bar_and_other_bars_need_none(clock) -> None:
 
 def test_a_log_has_the_metrics_in_its_lines(clock) -> None:
     log = io.StringIO()
-    bars = Lines(console=Console(file=log, force_terminal=False), get_time=lambda: clock.now)
+    bars = LogBars(console=Console(file=log, force_terminal=False), get_time=lambda: clock.now)
     bars.update(bars.add_task("step", total=4), completed=4, metrics=["critic 0.5", "validation: good"])
     assert log.getvalue() == "step 4/4, 0:00:00 left, critic 0.5, validation: good\n"
