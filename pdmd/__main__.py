@@ -24,7 +24,13 @@ def _collect_garbage_rarely() -> None:
     and again at the exit, would take a third of a short command's time. Young objects are collected as usual."""
     young, middle, _ = gc.get_threshold()
     gc.set_threshold(young, middle, FULL_COLLECTION_THRESHOLD)
-    atexit.register(lambda: None if "triton" in sys.modules else gc.freeze())  # triton would report them as leaks
+    atexit.register(_skip_last_collection)
+
+
+def _skip_last_collection() -> None:
+    """Exempt all existing objects from the garbage collection at the exit."""
+    if "triton" not in sys.modules:  # triton would report them as leaks
+        gc.freeze()
 
 
 def _command_line() -> None:

@@ -60,10 +60,13 @@ def distill(
         )
     if on_step is not None and not callable(on_step):
         raise refusal("on_step", on_step, "a function of the metrics and the step")
-    overrides = {key: CONVERTERS.get(key, as_setting)(key, value) for key, value in settings.items()}
+    overrides = {}
+    for key, value in settings.items():
+        convert = CONVERTERS.get(key, as_setting)
+        overrides[key] = convert(key, value)
     job = Job(
         optional(as_text, "method", method),
-        _checked(teacher),
+        _as_teacher(teacher),
         optional(as_path, "recipe", recipe),
         overrides,
         optional(as_path, "out", out),
@@ -101,21 +104,26 @@ def load_student(
     from pdmd.train.teacher_option import check_is_used, read_teacher_option
     from pdmd.train.trained import find_trained
 
-    name, device = as_name("run", run), optional(as_device, "device", device)
+    name = as_name("run", run)
+    device = optional(as_device, "device", device)
     with restoring_bars():
-        own, moved = read_teacher_option(None if teacher is None else _checked(teacher))
-        module = own.module if own else None
-        compute = compute_in(device or module.device, module.dtype) if module else compute_in(device or "cpu")
-        source = find_trained(name, compute.device, find_model, module, moved)
+        # `teacher` is either the user's own module, or the new place of a teacher that has moved.
+        own_teacher, moved_teacher = read_teacher_option(None if teacher is None else _as_teacher(teacher))
+        module = own_teacher.module if own_teacher else None
+        if module:
+            compute = compute_in(device or module.device, module.dtype)
+        else:
+            compute = compute_in(device or "cpu")
+        source = find_trained(name, compute.device, find_model, module, moved_teacher)
         if not source.student:
             raise UserError(f"{run} is not a student; load any model with pdmd.sample.load_model")
-        check_is_used(moved, [source])
+        check_is_used(moved_teacher, [source])
         student = load_source(source, compute)
     assert isinstance(student, Student)
     return student
 
 
-def _checked(teacher: object) -> FlowModel | str:
+def _as_teacher(teacher: object) -> FlowModel | str:
     if isinstance(teacher, FlowModel):
         return teacher
     if isinstance(teacher, str | os.PathLike):

@@ -28,8 +28,9 @@ from pdmd.reproduce.command import reproduce
 from pdmd.teachers.sources.single_file import MayBeLora
 from pdmd.version import __version__
 
+PACKAGE = Path(__file__).parent
 #: The manual: in the package, or beside it in a checkout.
-DOCS = next(iter(Path(__file__).parent.glob("docs")), Path(__file__).parents[1] / "docs")
+DOCS = PACKAGE / "docs" if (PACKAGE / "docs").exists() else PACKAGE.parent / "docs"
 
 app = typer.Typer(
     no_args_is_help=True,
@@ -55,7 +56,8 @@ def _advice_on_loras(command: str) -> Iterator[None]:
 
 
 for command in train, sample, bench, report, compare, history, prompts, reproduce, export, doctor:
-    app.command(command.__name__, cls=GroupedCommand)(_advice_on_loras(command.__name__)(command))
+    with_advice = _advice_on_loras(command.__name__)(command)
+    app.command(command.__name__, cls=GroupedCommand)(with_advice)
 
 
 def app_for(words: Sequence[str]) -> typer.Typer:

@@ -165,46 +165,73 @@ class Config:
         return with_options(self.method_plan(), **{name: getattr(self, name) for name in names})
 
     def method_plan(self) -> Plan:
-        """The plan with this run's steps, phases and warm start, and otherwise the method's own values."""
+        """Return the plan with this run's steps, phases and warm start, and otherwise the method's own values."""
         if self.method not in METHODS and self.method in PAPER_NAMES:
             raise UserError(f"no method {self.method!r}: in Phased DMD that is --method {PAPER_NAMES[self.method]}")
         check_known(f"no method {self.method!r}", self.method, METHODS)
         make_plan = METHODS[self.method]
-        options: dict[str, Any] = {"phases": self.phases, "boundary": self.boundary, "interval": self.interval}
-        options |= {"random_stop": self.sgts, "steps": self.steps, "shift": self.shift, "points": self.points}
-        options = {name: value for name, value in options.items() if value is not None}
+        arguments, network_boundary = self._arguments_for(make_plan)
+        try:
+            plan = make_plan(**arguments)
+            if network_boundary:
+                plan = with_two_networks(plan, network_boundary)
+            if len(self.grid) not in (0, len(plan.grid)):
+                raise ValueError(f"grid needs {len(plan.grid)} noise levels; leave it out")
+            if self.grid:
+                plan = on_grid(plan, self.grid)
+            if self.t_floor:
+                plan = with_floor(plan, self.t_floor)
+        except ValueError as error:
+            raise UserError(f"method {self.method}: {error}") from error
+        plan = self._with_warm_start(plan)
+        self._check_lengths(len(plan.stages))
+        return plan
+
+    def _arguments_for(self, make_plan: Callable[..., Plan]) -> tuple[dict[str, Any], int | None]:
+        """Return the keyword arguments for a method's function, and the boundary between two networks, if any.
+
+        The setting `boundary` has two meanings. A method that splits its steps into phases gets it as an argument. Any
+        other method gets a second network after that many steps. Raises UserError for a setting that the function does
+        not take.
+        """
+        settings = {
+            "phases": self.phases,
+            "boundary": self.boundary,
+            "interval": self.interval,
+            "random_stop": self.sgts,
+            "steps": self.steps,
+            "shift": self.shift,
+            "points": self.points,
+        }
+        arguments: dict[str, Any] = {name: value for name, value in settings.items() if value is not None}
         parameters = signature(make_plan).parameters
         takes_all = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values())
         splits_phases = (takes_all or "boundary" in parameters) and self.phases != 1
-        network_boundary = None if splits_phases else options.pop("boundary", None)
-        unsupported = [] if takes_all else [name for name in options if name not in parameters]
+        network_boundary = None if splits_phases else arguments.pop("boundary", None)
+        unsupported = [] if takes_all else [name for name in arguments if name not in parameters]
         for name in unsupported:
-            del options[name]
             if name not in ("steps", "shift"):  # these always have a value, so the user may not have set them
-                raise UserError(f"method {self.method} takes no {'sgts' if name == 'random_stop' else name}")
-        try:
-            plan = make_plan(**options)
-            plan = with_two_networks(plan, network_boundary) if network_boundary else plan
-            if len(self.grid) not in (0, len(plan.grid)):
-                raise ValueError(f"grid needs {len(plan.grid)} noise levels; leave it out")
-            plan = on_grid(plan, self.grid) if self.grid else plan
-            plan = with_floor(plan, self.t_floor) if self.t_floor else plan
-        except ValueError as error:
-            raise UserError(f"method {self.method}: {error}") from error
-        if self.warm_start:
-            if not plan.has_fake:
-                raise UserError(f"method {self.method} is a regression already and takes no warm_start")
-            plan = replace(plan, warm_start=WarmStart(self.warm_start, METHODS[self.warm_start_method]()))
-        else:  # the setting decides, because it counts towards generator_steps
-            plan = replace(plan, warm_start=None)
-        self._check_lengths(len(plan.stages))
-        return plan
+                setting = "sgts" if name == "random_stop" else name
+                raise UserError(f"method {self.method} takes no {setting}")
+            del arguments[name]
+        return arguments, network_boundary
+
+    def _with_warm_start(self, plan: Plan) -> Plan:
+        """Return the plan with the warm start that the settings ask for, in place of any that the method has. The
+        settings decide, because a warm start counts towards `generator_steps`."""
+        if not self.warm_start:
+            return replace(plan, warm_start=None)
+        if not plan.has_fake:
+            raise UserError(f"method {self.method} is a regression already and takes no warm_start")
+        regression_plan = METHODS[self.warm_start_method]()
+        return replace(plan, warm_start=WarmStart(self.warm_start, regression_plan))
 
     def _check_lengths(self, stages: int) -> None:
         """Raises UserError unless the updates can be divided among the warm start and the stages."""
         remaining = self.generator_steps - self.warm_start
         total = f"generator_steps {self.generator_steps}"
-        total += f", less warm_start {self.warm_start}," if self.warm_start else ""
+        if self.warm_start:
+            total += f", less warm_start {self.warm_start},"
         if not self.phase_steps:
             if remaining < stages:
                 raise UserError(f"{total} are fewer than the phases, {stages}")
@@ -223,9 +250,14 @@ class Config:
     @property
     def stage_lengths(self) -> tuple[int, ...]:
         """The number of updates in each of the plan's stages. The last stage gets all remaining updates."""
-        stages, remaining = len(self.plan().stages), self.generator_steps - self.warm_start
-        early = self.phase_steps or (self.early_steps or remaining // stages,) * (stages - 1)
-        return (*early, remaining - sum(early))
+        stages = len(self.plan().stages)
+        remaining = self.generator_steps - self.warm_start
+        if self.phase_steps:
+            early_lengths = self.phase_steps
+        else:
+            length = self.early_steps or remaining // stages
+            early_lengths = (length,) * (stages - 1)
+        return (*early_lengths, remaining - sum(early_lengths))
 
     @property
     def guidance_weights(self) -> Guidance | None:
@@ -245,7 +277,9 @@ class Config:
 
     def rows_at_once(self, processes: int) -> int:
         """The size of the largest micro-batch on a rank, if this many `processes` share the batch."""
-        return -(-self.batch * self.context // (processes * self.accumulate))
+        rows = self.batch * self.context  # each sample is on `context` ranks
+        micro_batches = processes * self.accumulate
+        return -(-rows // micro_batches)  # rounded up
 
     @property
     def lora_files(self) -> list[str]:
@@ -289,33 +323,48 @@ def choose(
     overrides: Overrides,
     find: Callable[[str], ModelSource] = find_planned,
 ) -> Choice:
-    """The work of `make_config`. `find` resolves the teacher's name."""
-    options, reason = _options(method, teacher, overrides), ""
+    """Return the configuration that `make_config` describes, with its recipe and what to tell the user about it. `find`
+    resolves the teacher's name."""
+    options = _options(method, teacher, overrides)
     layers = find_recipe(recipe, options.get("teacher"), find, options)
+    reason = ""
     if "method" not in options:
         options["method"], reason = layers.default_method(options)
+
     user = for_method(layers.stated, options["method"], str(recipe)) | options
-    defaults = for_method(layers.base, options["method"], layers.name)
+    defaults = _defaults_for(layers, options["method"], user)
+    settings = defaults | user
+    config = resolved(Config(**settings))
+    check_files(config)
+    if "t_shift" not in settings:
+        config = replace(config, t_shift=config.method_plan().t_shift)
+    return Choice(config, layers, reason, _warning_of_ignored_steps(config, user))
+
+
+def _defaults_for(recipe: Recipe, method: str, user: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the built-in recipe's settings for a method, adapted to the settings that the `user` has made."""
+    defaults = for_method(recipe.base, method, recipe.name)
     defaults = _with_learning_rates_for(defaults, user)
     defaults = _with_warm_start_for(defaults, user)
-    defaults = layers.with_accumulate_for(defaults, user)
+    defaults = recipe.with_accumulate_for(defaults, user)
     if user.keys() & {"steps", "phases"}:  # a recipe's boundary holds only for its own numbers of steps and phases
         defaults.pop("boundary", None)
     if "sizes" in user:
         defaults.pop("size_shares", None)
     if user.keys() & {"attention", "compile", "keep_attention"}:
         defaults["tune"] = False
-    config = resolved(Config(**defaults | user))
-    check_files(config)
-    if "t_shift" not in defaults | user:
-        config = replace(config, t_shift=config.method_plan().t_shift)
-    steps, warning = len(config.plan().experts), ""
-    if user.get("steps", steps) != steps:
-        warning = (
-            f"method {config.method} ignores steps={config.steps} and has {steps}; for DMD with {config.steps} steps, "
-            "use --method few-step"
-        )
-    return Choice(config, layers, reason, warning)
+    return defaults
+
+
+def _warning_of_ignored_steps(config: Config, user: Mapping[str, Any]) -> str:
+    """Return a warning if the `user` has set `steps` and the method has another number, as `dmd` has. Else ""."""
+    steps = len(config.plan().experts)
+    if "steps" not in user or user["steps"] == steps:
+        return ""
+    return (
+        f"method {config.method} ignores steps={config.steps} and has {steps}; for DMD with {config.steps} steps, "
+        "use --method few-step"
+    )
 
 
 def _options(method: str | None, teacher: str | None, overrides: Overrides) -> dict[str, Any]:
@@ -323,7 +372,8 @@ def _options(method: str | None, teacher: str | None, overrides: Overrides) -> d
     named = {key: value for key, value in (("method", method), ("teacher", teacher)) if value is not None}
     if isinstance(overrides, Mapping):
         return named | _checked_settings(overrides, "pdmd.distill")
-    return named | _checked_settings(dict(map(_parse_override, overrides)), "--set")
+    parsed = dict(_parse_override(text) for text in overrides)
+    return named | _checked_settings(parsed, "--set")
 
 
 def _checked_settings(settings: Mapping[str, Any], where: str) -> dict[str, Any]:
@@ -343,16 +393,23 @@ def _with_learning_rates_for(recipe: Mapping[str, Any], user: Mapping[str, Any])
     """The recipe with learning rates that suit the `user`'s settings. A learning rate that the user sets is used
     unchanged, and does not affect the other network's learning rate."""
     recipe = dict(recipe)
+
+    # A learning rate follows the user's change between LoRA and full fine-tuning. For the student, only one to `full`.
     critic_training = recipe.get("fake", Config.fake)
     if "fake_lr" in recipe and user.get("fake", critic_training) != critic_training:
         recipe["fake_lr"] *= 1 / ADAPTER_RATE if critic_training == "lora" else ADAPTER_RATE
-    if "lr" in recipe and (recipe.get("student"), user.get("student")) == ("lora", "full"):
+    if "lr" in recipe and recipe.get("student") == "lora" and user.get("student") == "full":
         recipe["lr"] /= ADAPTER_RATE
+
+    # Only the recipe's learning rates are scaled by the transformer's width. A width of 0 turns the scaling off.
     if recipe.get("lr_width") and "lr_width" not in user:
-        if ("lr" in user) != ("fake_lr" in user):
-            recipe["fake_lr_width"] = 0 if "fake_lr" in user else recipe["lr_width"]
-        if "lr" in user:
+        if "lr" in user and "fake_lr" in user:
             recipe["lr_width"] = 0
+        elif "lr" in user:
+            recipe["fake_lr_width"] = recipe["lr_width"]
+            recipe["lr_width"] = 0
+        elif "fake_lr" in user:
+            recipe["fake_lr_width"] = 0
     return recipe
 
 
@@ -365,18 +422,32 @@ def _with_warm_start_for(recipe: Mapping[str, Any], user: Mapping[str, Any]) -> 
     recipe = dict(recipe)
     if "warm_start" not in recipe:
         return recipe
-    total = user.get("generator_steps", recipe.get("generator_steps", Config.generator_steps))
-    scaled_length = math.ceil(recipe["warm_start"] * total / recipe.get("generator_steps", Config.generator_steps))
     if user.keys() & {"early_steps", "phases"}:
         recipe.pop("phase_steps", None)
-    early_phases = (user.get("phases") or 2) - 1
-    early_lengths = (
-        user.get("phase_steps") or recipe.get("phase_steps") or [user.get("early_steps") or 1] * early_phases
-    )
-    recipe["warm_start"] = 0 if user.get("start_from") else max(0, min(scaled_length, total - sum(early_lengths) - 1))
-    if not user.get("warm_start", recipe["warm_start"]):
+
+    if user.get("start_from"):
+        recipe["warm_start"] = 0
+    else:
+        recipes_total = recipe.get("generator_steps", Config.generator_steps)
+        total = user.get("generator_steps", recipes_total)
+        scaled_length = math.ceil(recipe["warm_start"] * total / recipes_total)
+        room = total - _updates_of_early_phases(recipe, user) - 1  # the last phase needs an update too
+        recipe["warm_start"] = max(0, min(scaled_length, room))
+
+    has_warm_start = bool(user.get("warm_start", recipe["warm_start"]))
+    if not has_warm_start:  # the recipe's lengths of the early phases assume its warm start
         recipe.pop("phase_steps", None)
     return recipe
+
+
+def _updates_of_early_phases(recipe: Mapping[str, Any], user: Mapping[str, Any]) -> int:
+    """Return how many updates the phases before the last need at least, together."""
+    phase_steps = user.get("phase_steps") or recipe.get("phase_steps")
+    if phase_steps:
+        return sum(phase_steps)
+    phases: int = user.get("phases") or 2
+    updates_per_phase: int = user.get("early_steps") or 1
+    return updates_per_phase * (phases - 1)
 
 
 def resolved(config: Config) -> Config:
@@ -438,16 +509,17 @@ def _parse_override(text: str) -> tuple[str, Any]:
     key, equals, value = (part.strip() for part in text.partition("="))
     if not equals:
         raise UserError(f"--set {text!r}: expected key=value")
-    if value == "None" and getattr(Config, key, None) in ("", ()):  # a script's way to leave it unset
-        return key, [] if getattr(Config, key) == () else ""
-    if value and getattr(Config, key, None) == () and not value.startswith(("[", "(")):  # a list needs no brackets
+    default = getattr(Config, key, None)
+    is_list = default == ()
+    if value == "None" and (is_list or default == ""):  # a script's way to leave it unset
+        return key, [] if is_list else ""
+    if is_list and value and not value.startswith(("[", "(")):  # a list needs no brackets
         value = f"[{value}]"
-    is_text = key not in Config.__annotations__ or Config.__annotations__[key].startswith("str")
     try:
-        parsed = parse_toml(f"v = {value}")["v"]
+        return key, parse_toml(f"v = {value}")["v"]
     except ValueError:
-        parsed = value if is_text else _python_value(value)
-    return key, parsed
+        is_text = key not in Config.__annotations__ or Config.__annotations__[key].startswith("str")
+        return key, value if is_text else _python_value(value)
 
 
 def _python_value(text: str) -> Any:
@@ -457,7 +529,7 @@ def _python_value(text: str) -> Any:
         return [_python_value(item) for item in items if item]
     if text in PYTHON_WORDS:
         return PYTHON_WORDS[text]
-    for number in int, float:
+    for number_type in int, float:
         with suppress(ValueError):
-            return number(text)
+            return number_type(text)
     return text

@@ -111,16 +111,18 @@ MAX_LISTED_NAMES = 12  # a hint with a similar name also lists the known names, 
 
 def nearest(name: str, known: Iterable[str]) -> str:
     """A hint that names the most similar known name; empty if none is similar."""
-    return "".join(f"did you mean {similar!r}?" for similar in difflib.get_close_matches(name, list(known), n=1))
+    similar_names = difflib.get_close_matches(name, list(known), n=1)
+    return f"did you mean {similar_names[0]!r}?" if similar_names else ""
 
 
 def suggest(name: str, known: Iterable[str]) -> str:
     """A hint for an unknown name: the most similar known name, and the list of known names unless it is long."""
     known = list(known)
     listing = f"known: {', '.join(known)}"
-    if hint := nearest(name, known):
-        return hint + f" ({listing})" * (len(known) <= MAX_LISTED_NAMES)
-    return listing
+    hint = nearest(name, known)
+    if not hint:
+        return listing
+    return f"{hint} ({listing})" if len(known) <= MAX_LISTED_NAMES else hint
 
 
 def check_known(what: str, name: str | None, known: Iterable[str]) -> None:
@@ -132,7 +134,8 @@ def check_known(what: str, name: str | None, known: Iterable[str]) -> None:
 
 def check_number(option: str, number: float | None, low: float = 1, high: float | None = None) -> None:
     """Raises UserError, with the range, if an option's number lies outside it. None is allowed."""
-    if number is not None and not low <= number <= (math.inf if high is None else high):
+    highest = math.inf if high is None else high
+    if number is not None and not low <= number <= highest:
         limits = f"at least {low}" if high is None else f"from {low} to {high}"
         raise UserError(f"{option} {number}: it must be {limits}")
 
@@ -157,7 +160,15 @@ JOINERS = "\u200c\u200d"  # they only change how letters and emoji join
 
 def visible(value: object) -> str:
     """Text in which control and invisible characters can be seen: line feed as ↵, tab as ⇥, others as ⟨U+202E⟩."""
-    return "".join(map(_visible, str(value)))
+    return "".join(map(_visible_character, str(value)))
+
+
+def _visible_character(character: str) -> str:
+    # These categories are control and format characters, surrogates, and separators of lines and paragraphs.
+    is_invisible = unicodedata.category(character) in ("Cc", "Cf", "Cs", "Zl", "Zp")
+    if not is_invisible or character in JOINERS:
+        return character
+    return {"\n": "↵", "\t": "⇥"}.get(character, f"⟨U+{ord(character):04X}⟩")
 
 
 def warn(text: str) -> None:
@@ -169,12 +180,6 @@ def warn(text: str) -> None:
 def warn_once(text: str) -> None:
     """Print a warning unless this process has printed it already."""
     warn(text)
-
-
-def _visible(c: str) -> str:
-    if unicodedata.category(c) not in ("Cc", "Cf", "Cs", "Zl", "Zp") or c in JOINERS:
-        return c
-    return {"\n": "↵", "\t": "⇥"}.get(c, f"⟨U+{ord(c):04X}⟩")
 
 
 def check_choices(settings: object) -> None:

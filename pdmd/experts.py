@@ -25,11 +25,24 @@ def network_of(expert: nn.Module, phase: Phase, step: int) -> nn.Module:
     index = str(phase.experts[step])
     if isinstance(expert, Experts):
         return expert[index]
-    if not isinstance(expert, nn.ModuleDict) or not all(str(k) in expert for k in phase.experts):
-        return expert
-    has_forward = type(expert).forward is not nn.Module.forward
-    are_copies = len({_shapes(net) for net in expert.values()}) == 1
-    return expert[index] if phase.boundary or (are_copies and not has_forward) else expert
+    if isinstance(expert, nn.ModuleDict) and _holds_experts(expert, phase):
+        return expert[index]
+    return expert
+
+
+def _holds_experts(modules: nn.ModuleDict, phase: Phase) -> bool:
+    """Return whether a user's ModuleDict holds the phase's experts, and not the layers of a single network.
+
+    Its keys must include the experts' indices. That is enough if the phase has a boundary, and so needs two experts.
+    Otherwise its members must also have the same shapes, and it must have no `forward` of its own.
+    """
+    if not all(str(index) in modules for index in phase.experts):
+        return False
+    if phase.boundary:
+        return True
+    has_forward = type(modules).forward is not nn.Module.forward
+    are_copies = len({_shapes(net) for net in modules.values()}) == 1
+    return are_copies and not has_forward
 
 
 def _shapes(net: nn.Module) -> tuple[torch.Size, ...]:
@@ -38,10 +51,13 @@ def _shapes(net: nn.Module) -> tuple[torch.Size, ...]:
 
 def velocity_at(velocity: Velocity, expert: nn.Module, phase: Phase, step: int, x: Tensor, cond: Cond) -> Tensor:
     """The student's velocity (n, ...) at the start of a step."""
-    t, index = x.new_full((len(x),), phase.times[step]), str(phase.experts[step])
+    t = x.new_full((len(x),), phase.times[step])
+    index = str(phase.experts[step])
     if type(expert) is not nn.ModuleDict or phase.boundary or index not in expert:
         return velocity(network_of(expert, phase, step), x, t, cond)
-    try:  # numbered layers may look like experts, but only a velocity for layers can use the whole ModuleDict
+    # A plain ModuleDict with numbered members may hold layers or experts. If `velocity` can use all of it, they are
+    # layers.
+    try:
         return velocity(expert, x, t, cond)
     except (NotImplementedError, AttributeError, KeyError, TypeError):
         return velocity(expert[index], x, t, cond)

@@ -107,12 +107,13 @@ class FlowModel:
 
     def _check_schedule(self) -> None:
         check_known(f"FlowModel: predicts cannot be {self.predicts!r}", self.predicts, PREDICTIONS)
+        if self.predicts == VELOCITY:
+            if self.betas is not None:
+                raise UserError('FlowModel: betas need predicts="epsilon", "v_prediction" or "sample"')
+            return
         if self.betas is None:
-            if self.predicts != VELOCITY:
-                raise UserError(f"FlowModel: predicts={self.predicts!r} needs the betas that the net was trained with")
-        elif self.predicts == VELOCITY:
-            raise UserError('FlowModel: betas need predicts="epsilon", "v_prediction" or "sample"')
-        elif len(self.betas) < 2 or not all(0 < beta <= 1 for beta in self.betas) or self.betas[0] > self.betas[-1]:
+            raise UserError(f"FlowModel: predicts={self.predicts!r} needs the betas that the net was trained with")
+        if len(self.betas) < 2 or not all(0 < beta <= 1 for beta in self.betas) or self.betas[0] > self.betas[-1]:
             raise UserError(
                 "FlowModel: betas must rise from above 0 to at most 1, such as torch.linspace(1e-4, 0.02, 1000); give "
                 "the betas, not the alphas"

@@ -45,6 +45,8 @@ def on_gradient(loss: Tensor, x_s: Tensor, receive: Callable[[Tensor], None]) ->
 
 def factor_between(gradient: Tensor, plain_gradient: Tensor) -> float | None:
     """The factor by which a gradient is a multiple of the plain one; None if it has another direction."""
-    own, plain = gradient.cpu().double(), plain_gradient.cpu().double()
-    factor = float((own * plain).sum() / plain.square().sum()) if plain.any() else 1.0
-    return factor if (own - factor * plain).norm() <= SAME_GRADIENT * own.norm() else None
+    users = gradient.cpu().double()
+    plain = plain_gradient.cpu().double()
+    factor = float((users * plain).sum() / plain.square().sum()) if plain.any() else 1.0  # by least squares
+    is_multiple = (users - factor * plain).norm() <= SAME_GRADIENT * users.norm()
+    return factor if is_multiple else None

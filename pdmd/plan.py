@@ -25,6 +25,7 @@ small steps lead, as SFD does, arXiv 2409.19681, but starts these steps from the
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import accumulate, pairwise
@@ -240,11 +241,11 @@ def split(
         raise ValueError(f"phases must lie between 1 and the number of steps ({steps}), got {phases}")
     check_known(f"no interval {interval!r}", interval, get_args(Interval))
     grid = time_grid(steps, shift)
-    borders = [-(-k * steps // phases) for k in range(phases + 1)]
+    borders = _even_borders(0, steps, phases)
     if boundary is not None:
         if phases == 1 or not 1 <= boundary <= steps - phases + 1:
             raise ValueError(f"no boundary after step {boundary} of {steps} leaves each of {phases} phases a step")
-        borders = [0, *(boundary - (boundary - steps) * k // (phases - 1) for k in range(phases))]
+        borders = [0, *_even_borders(boundary, steps, phases - 1)]
     split_phases = []
     for k, (first, last) in enumerate(pairwise(borders)):
         times = grid[first : last + 1]
@@ -253,6 +254,11 @@ def split(
         can_stop_early = random_stop and len(times) > 2
         split_phases.append(Phase(times, times[-1], high, expert, full_graph, can_stop_early, each_step))
     return tuple(split_phases)
+
+
+def _even_borders(first: int, last: int, parts: int) -> list[int]:
+    """Return the borders that cut the steps from `first` to `last` into even parts: [0, 3, 5] for 0, 5 and 2 parts."""
+    return [first + math.ceil(k * (last - first) / parts) for k in range(parts + 1)]
 
 
 def dmd(*, shift: float = DEFAULT_SHIFT) -> Plan:
@@ -324,7 +330,8 @@ PAPER_NAMES = {"dmd2": "sgts"}
 def training_schedule(plan: Plan, updates: int | Sequence[int]) -> dict[int, range]:
     """The updates of each stage, beginning with WARM_START. `updates` is a total, whose rest after the warm start is
     split evenly, or has a number for each of the plan's stages. Raises UserError if it does not fit the plan."""
-    warm_start, stages = plan.warm_start.updates if plan.warm_start else 0, len(plan.stages)
+    warm_start = plan.warm_start.updates if plan.warm_start else 0
+    stages = len(plan.stages)
     if not isinstance(updates, Iterable):
         check_number("updates", updates, warm_start + stages)
         each, rest = divmod(updates - warm_start, stages)

@@ -154,7 +154,8 @@ def in_groups(
     """Split the batch into `parts` micro-batches. They form a single group if the teacher's network for `nets.level`,
     or else for any of `levels`, is offloaded. Otherwise each micro-batch is its own group."""
     micro_batches, shares = zip(*batch.parts(parts), strict=True)
-    if any(map(nets.teacher.is_offloaded, levels if nets.level is None else [nets.level])):
+    used_levels = levels if nets.level is None else [nets.level]
+    if any(nets.teacher.is_offloaded(level) for level in used_levels):
         return [Group(micro_batches, shares, before_part)]
     weighted = zip(micro_batches, shares, strict=True)
     return [Group([micro_batch], [share], before_part) for micro_batch, share in weighted]

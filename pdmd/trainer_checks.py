@@ -38,7 +38,8 @@ def _check_positive(name: str, number: Any) -> None:
 
 def check_arguments(trainer: Any) -> None:
     """Check all arguments of a new Trainer."""
-    plan, loss = trainer.plan, vars(trainer).get("loss", dmd_loss)
+    plan = trainer.plan
+    loss = vars(trainer).get("loss", dmd_loss)  # the argument loss=, and not a subclass's method
     check_plan(plan)
     check_teacher(trainer.teacher, plan)
     check_numbers(vars(trainer))
@@ -49,14 +50,14 @@ def check_arguments(trainer: Any) -> None:
     require(loss is dmd_loss or plan.has_fake, "a plan without a critic would not use loss=; leave it out")
     if trainer.warm_start_lr:
         require(plan.warm_start, "a plan without a warm start would not use warm_start_lr=; leave it out")
-    _check_shift(trainer.teacher, plan)
+    _warn_of_default_shift(trainer.teacher, plan)
 
 
-def _check_shift(teacher: Any, plan: Plan) -> None:
+def _warn_of_default_shift(teacher: Any, plan: Plan) -> None:
     """The default shift is Wan's. With it, the student of a small model hardly beats the undistilled baseline."""
     shift = getattr(teacher, "shift", None)
-    has_default = plan.grid[1] < 1 and math.isclose(shift_of(plan.grid), DEFAULT_SHIFT, rel_tol=1e-3)
-    if not (has_default and isinstance(shift, int | float)):
+    has_default_shift = plan.grid[1] < 1 and math.isclose(shift_of(plan.grid), DEFAULT_SHIFT, rel_tol=1e-3)
+    if not (has_default_shift and isinstance(shift, int | float)):
         return
     if not 1 / MAX_SHIFT_RATIO <= shift / DEFAULT_SHIFT <= MAX_SHIFT_RATIO:
         warn(
@@ -125,7 +126,8 @@ def check_numbers(arguments: Mapping[str, Any]) -> None:
     for name, lowest in ("batch", 1), ("accumulate", 1), ("seed", 0):
         _check_count(name, arguments[name], lowest)
     updates = arguments["updates"]
-    for count in updates if isinstance(updates, list | tuple) else [updates]:
+    counts = updates if isinstance(updates, list | tuple) else [updates]
+    for count in counts:
         _check_count("updates", count, 0)
     for name in "lr", "critic_lr":
         _check_positive(name, arguments[name])

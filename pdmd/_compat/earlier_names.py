@@ -29,15 +29,15 @@ def also_accepts(earlier_form: str, **types: type) -> Callable[[Function], Funct
 
     def decorate(today: Function) -> Function:
         @functools.wraps(today)
-        def either(*arguments: Any, **keywords: Any) -> Any:
+        def dispatch(*arguments: Any, **keywords: Any) -> Any:
             if not _fits(today, arguments, keywords, types):
                 earlier = resolve_name(earlier_form)
                 if _fits(earlier, arguments, keywords, {}):
                     return earlier(*arguments, **keywords)
             return today(*arguments, **keywords)
 
-        vars(either)["earlier_form"] = earlier_form
-        return cast(Function, either)
+        vars(dispatch)["earlier_form"] = earlier_form
+        return cast(Function, dispatch)
 
     return decorate
 
@@ -56,7 +56,8 @@ def earlier_keywords(**todays_names: str) -> Callable[[Function], Function]:
     def decorate(today: Function) -> Function:
         @functools.wraps(today)
         def renaming(*arguments: Any, **keywords: Any) -> Any:
-            return today(*arguments, **{todays_names.get(name, name): value for name, value in keywords.items()})
+            renamed = {todays_names.get(name, name): value for name, value in keywords.items()}
+            return today(*arguments, **renamed)
 
         vars(renaming)["earlier_keywords"] = todays_names
         return cast(Function, renaming)

@@ -39,12 +39,14 @@ def declare_missing_operators() -> Any:
     import torch
 
     spec = importlib.util.find_spec("torchvision")
-    for location in (spec and spec.submodule_search_locations) or []:
-        for path in Path(location).glob("_C*"):  # _C.so, _C_stable.so since 0.29, _C.pyd
+    if spec is None:
+        return None
+    for folder in spec.submodule_search_locations or []:
+        for path in Path(folder).glob("_C*"):  # _C.so, _C_stable.so since 0.29, _C.pyd
             with contextlib.suppress(OSError):
                 torch.ops.load_library(path)
     missing = [name for name in SCHEMAS if not hasattr(torch.ops.torchvision, name)]
-    if spec is None or not missing:
+    if not missing:
         return None
     library = torch.library.Library("torchvision", "FRAGMENT")
     for name in missing:
