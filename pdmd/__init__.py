@@ -1,9 +1,14 @@
 """Few-step distillation of diffusion models by distribution matching, and its measurement.
 
+This file offers the Python interface, such as `pdmd.distill` and `pdmd.bench`. To learn the method, open trainer.py
+first. In this map of the package, a name with a slash is a folder, and any other name is a Python file.
+
 The core, in reading order:    trainer, plan, step, rollout, loss, flow
-Its helpers:                   draw, experts, trainees, protocol, errors; regression (methods without a critic)
-Its checks:                    trainer_checks (the arguments), overrides (a user's subclass), loss_graph (a user's loss)
-The entrances:                 cli, commands/, habits; api and flow_model in Python; config and recipes/ (settings)
+The core's helpers:            draw, experts, trainees, protocol, errors; regression (methods without a critic)
+The core's checks:             trainer_checks (the arguments), overrides (a user's subclass), loss_graph (a user's loss)
+The command line:              __main__, cli, commands/, habits (hints for other tools' options)
+The Python interface:          api, flow_model (a user's own module as a teacher), version
+A run's settings:              config, recipes/
 A run:                         train/, distributed/ (many processes), memory/ (estimates of memory and cost)
 Using a student:               sample/, export/
 The models:                    teachers/; domains/ (what prompts are about), sprites/ and pans/ (the test worlds)
@@ -11,6 +16,8 @@ Files:                         io/, media/ (videos and images), prompt_files/
 Plumbing:                      libraries/ (the user's versions), _startup/, _compat/ (earlier versions)
 Experiments:                   reproduce/ (the paper's claims), gpu_test/ (the first minutes on a GPU)
 The benchmark:                 pdmd.benchmark, which is the folder benchmark/ of a checkout
+
+The modules `compat`, `_imports` and `_benchmark_compat` are imported for their side effect: each installs import hooks.
 """
 
 from pdmd._compat import compat

@@ -1,4 +1,8 @@
-"""The program `pdmd`, also started by `python -m pdmd`."""
+"""The entry point of the program `pdmd`, which is also started by `python -m pdmd`.
+
+It tunes the process for speed, and then runs the command line of cli.py inside `run_command`, which turns errors and
+signals into exit codes.
+"""
 
 import atexit
 import gc
@@ -13,15 +17,18 @@ FULL_COLLECTION_THRESHOLD = 1000
 
 
 def main() -> None:
-    """Run the command line. Ctrl-C ends it in one line even while it is imported."""
+    """Run the program. cli.py is imported inside `run_command`, so Ctrl-C ends in one line even during that import."""
     _collect_garbage_rarely()
     reuse_freed_memory()
     run_command(_command_line)
 
 
 def _collect_garbage_rarely() -> None:
-    """torch and diffusers create 600,000 objects that live to the end. Searching them for garbage, during the imports
-    and again at the exit, would take a third of a short command's time. Young objects are collected as usual."""
+    """Make full garbage collections rare, and skip the collection at the exit. Young objects are collected as usual.
+
+    torch and diffusers create 600,000 objects that live to the end. Searching them for garbage, during the imports and
+    again at the exit, would take a third of a short command's time.
+    """
     young, middle, _ = gc.get_threshold()
     gc.set_threshold(young, middle, FULL_COLLECTION_THRESHOLD)
     atexit.register(_skip_last_collection)
@@ -38,7 +45,7 @@ def _command_line() -> None:
     from pdmd.commands.pointers import check_command
 
     words = arguments()
-    check_command(words)
+    check_command(words)  # gives a hint for another tool's command, such as `pdmd eval`
     with yielding_to_other_work():
         app_for(words)(args=words)
 

@@ -1,4 +1,8 @@
-"""Training in Python, as `import pdmd` offers it. It is the same run as that of `pdmd train`."""
+"""The Python functions `pdmd.distill`, which trains a student, and `pdmd.load_student`, which loads a trained student.
+
+`distill` converts its arguments into a Job, and runs it with commands/job.py, just as `pdmd train` does. The heavy
+modules are imported inside the functions, so that `import pdmd` does not load torch.
+"""
 
 from __future__ import annotations
 
@@ -75,11 +79,12 @@ def distill(
         trainer=trainer,
         quiet=as_flag("quiet", quiet),
     )
-    # While a module trains, only the user's code draws from the global generators.
+    # The run gets torch's default modes, whatever the caller has set. With a FlowModel as the teacher, only the user's
+    # own code draws from the global random generators, so those draws are not undone.
     with restoring_bars(), ordinary_modes(undo_draws=not isinstance(teacher, FlowModel)) as caller:
-        if trainer is not None:
+        if trainer is not None:  # the methods of the user's subclass run in the caller's autocast
             job = replace(job, autocast=caller.modes.autocast)
-        if on_step is not None:
+        if on_step is not None:  # the callback runs in the caller's modes
             job = replace(job, on_step=caller.resumed()(on_step))
         run = run_job(job)[0]
     gc.collect()  # pipelines have reference cycles, and the student needs the GPU now
@@ -91,12 +96,18 @@ def distill(
 def load_student(
     run: str | Path, teacher: FlowModel | str | None = None, device: str | torch.device | None = None
 ) -> Student:
-    """The student of a run, of a checkpoint, or in a student's folder. `student.generate(prompts, seeds)` returns its
-    pixels, `student.latents(prompts, seeds)` its samples before decoding, and `student.experts` are its networks.
+    """Load the student of a run, of a checkpoint, or in a student's folder.
 
-    The student of your own module needs that `teacher`, since no code is stored with it. Any other student needs
-    `teacher` only if its teacher has moved, and takes the new folder. `device` is by default the module's, or else the
-    CPU. Raises UserError if there is no such student, or if it has another teacher.
+    `student.generate(prompts, seeds)` returns its pixels, `student.latents(prompts, seeds)` returns its samples before
+    decoding, and `student.experts` are its networks.
+
+    Args:
+        run: The folder of the run, the checkpoint or the student.
+        teacher: Usually not needed. The student of your own module needs that FlowModel, since no code is stored with
+            it. If any other student's teacher has moved, give the teacher's new folder.
+        device: By default the device of your module, or else the CPU.
+
+    Raises UserError if there is no such student, or if it has another teacher.
     """
     from pdmd.sample import Student, load_source
     from pdmd.teachers import compute_in

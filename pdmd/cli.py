@@ -1,6 +1,8 @@
-"""The command line. Exit codes: 0 done, 1 a gate failed, 2 bad input, 3 a defect, 130 interrupted and saved.
+"""Builds the typer app of the program `pdmd` from its commands. `__main__.py` runs it.
 
-Each command has a file in commands/ or in benchmark/commands/.
+Each command is a function with its own file in commands/ or in benchmark/commands/. The exit codes are 0 when a command
+is done, 1 if a gate (a limit on how much worse a metric may get) has failed, 2 for bad input, 3 for a defect in pdmd,
+and 130 if the command was interrupted and has saved its state.
 """
 
 from __future__ import annotations
@@ -40,13 +42,13 @@ app = typer.Typer(
     help="Distil image and video diffusion models into few steps, and measure what was kept.",
     epilog=f"Documentation: {DOCS}",
 )
-#: How each command that takes a LoRA is given one.
+#: The option with which each command takes a LoRA.
 LORA_OPTIONS = {"train": "--set teacher_lora=FILE", "sample": "--lora FILE", "bench": "--lora FILE"}
 
 
 @contextmanager
 def _advice_on_loras(command: str) -> Iterator[None]:
-    """Name the command's own option for a LoRA that was given as a model."""
+    """Wrap a command. If the user gives a LoRA in place of a model, add the command's option for LoRAs to the error."""
     try:
         yield
     except MayBeLora as error:
@@ -61,8 +63,10 @@ for command in train, sample, bench, report, compare, history, prompts, reproduc
 
 
 def app_for(words: Sequence[str]) -> typer.Typer:
-    """The app with only the command that the arguments begin with, or else with all commands. Typer builds the options
-    of every command before it runs any, which is slow."""
+    """Return the app for these command-line arguments. If they begin with a command, the app has only that command.
+
+    That saves time, because typer builds the options of every command before it runs any.
+    """
     narrowed = copy(app)
     named = [command for command in app.registered_commands if command.name in words[:1]]
     narrowed.registered_commands = named or app.registered_commands

@@ -1,4 +1,17 @@
-"""The configuration of a training run: a frozen dataclass, TOML recipes, strict overrides."""
+"""The settings of a training run (`Config`), and how they are put together from recipes and the user's options.
+
+`make_config` takes each setting from the last of these layers that has it:
+
+1. The defaults in `Config`.
+2. The built-in recipe for the teacher. A recipe is a TOML file of settings, and pdmd/recipes has the built-in ones.
+3. The user's own recipe file, from --recipe.
+4. The overrides: `--set KEY=VALUE` on the command line, or the keywords of `pdmd.distill`.
+
+The built-in recipe adapts to the user's settings, for example with a shorter warm start for a shorter run. An unknown
+key or a wrong value is an error. `Config.plan` turns the settings into the Plan (plan.py) that the trainer follows.
+
+In the names of settings, `fake` is the critic, `fits` are its updates, and `generator` is the student.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +59,8 @@ Samples = Annotated[int, Range(0, 10**6)]
 ADAPTER_RATE = 10
 #: The settings that a resumed run may change although they change what it learns. The run and its student record that.
 RECORDED_CHANGES = ("lr", "fake_lr", "warm_start_lr", "fits", "image_fits")
-#: The other settings that pdmd's advice changes. A job's recipe does not undo such a change when it is requeued.
+#: The other settings that pdmd's messages advise changing in a run. The run remembers their earlier values, so that a
+#: requeued job, whose recipe still has those values, does not undo the change.
 ADVISED_CHANGES = (
     "dtype",
     "accumulate",
@@ -56,7 +70,8 @@ ADVISED_CHANGES = (
     "probe_every",
     "generator_steps",
 )
-#: All settings that a resumed run may change: also where its files are, how it is computed and validated, its length.
+#: All settings that a resumed run may change. Besides RECORDED_CHANGES, they say where its files are, how it is
+#: computed, saved and validated, and how long it is.
 ON_RESUME = (
     *RECORDED_CHANGES,
     *("teacher", "teacher_lora", "start_from", "prompts", "embeddings"),
@@ -160,7 +175,7 @@ class Config:
 
     @cache  # noqa: B019 - settings are few and small; the memory estimate needs the plan many times
     def plan(self) -> Plan:
-        """The method's plan with this run's settings. Raises UserError for a setting that the method does not take."""
+        """Return the method's plan with this run's settings. Raises UserError for a setting that it does not take."""
         names = "target", "weight", "fits", "ema", "t_shift", "fake_samples", "reuse_sample"
         return with_options(self.method_plan(), **{name: getattr(self, name) for name in names})
 
@@ -227,7 +242,8 @@ class Config:
         return replace(plan, warm_start=WarmStart(self.warm_start, regression_plan))
 
     def _check_lengths(self, stages: int) -> None:
-        """Raises UserError unless the updates can be divided among the warm start and the stages."""
+        """Raise UserError unless the updates can be divided among the warm start and this many stages. A stage is a
+        phase, or several phases that are trained together."""
         remaining = self.generator_steps - self.warm_start
         total = f"generator_steps {self.generator_steps}"
         if self.warm_start:
@@ -270,13 +286,14 @@ class Config:
 
     @property
     def compute(self) -> Compute:
+        """How the networks are run: their device, precision and ways of saving memory. A dtype `auto` is resolved."""
         dtype = faster_dtype(self.device) if self.dtype == "auto" else self.dtype
         return Compute(
             dtype, self.checkpointing, self.offload, self.compile, self.device, self.attention, self.keep_attention
         )
 
     def rows_at_once(self, processes: int) -> int:
-        """The size of the largest micro-batch on a rank, if this many `processes` share the batch."""
+        """Return the size of the largest micro-batch on a rank, if this many `processes` share the batch."""
         rows = self.batch * self.context  # each sample is on `context` ranks
         micro_batches = processes * self.accumulate
         return -(-rows // micro_batches)  # rounded up
@@ -295,20 +312,23 @@ class Config:
 def make_config(
     method: str | None = None, teacher: str | None = None, recipe: Path | None = None, overrides: Sequence[str] = ()
 ) -> Config:
-    """A configuration in three layers: the teacher's recipe, then the file `recipe`, then the `key=value` overrides.
-    `recipe` can also name a recipe in pdmd/recipes, which replaces the teacher's recipe.
+    """Return a run's configuration: the teacher's recipe, overridden by the file `recipe`, and then by the `key=value`
+    overrides. `recipe` can also name a recipe in pdmd/recipes, which replaces the teacher's recipe.
 
-    Raises UserError for an unknown key, for a value of the wrong type or range, for a missing file of prompts, and
-    for a teacher whose small files cannot be read.
+    Raises UserError for an unknown key, for a value of the wrong type or range, for a missing file of prompts, and for
+    a teacher whose small files cannot be read.
     """
     return choose(method, teacher, recipe, overrides).config
 
 
 @dataclass(frozen=True)
 class Choice:
-    """A command's settings, and the recipe that they come from, with its resolved teacher. `reason` says which method
-    was chosen and why; it is empty if the user named the method, or if the teacher has only one default.
-    `warning` names a setting of the user's that has no effect."""
+    """A new run's configuration, with what a command tells the user about it.
+
+    recipe   the recipes that the settings come from, with the resolved teacher
+    reason   which method was chosen, and why; "" if the user named the method, or if the teacher has only one default
+    warning  names a setting of the user's that has no effect; "" if there is none
+    """
 
     config: Config
     recipe: Recipe
@@ -368,7 +388,7 @@ def _warning_of_ignored_steps(config: Config, user: Mapping[str, Any]) -> str:
 
 
 def _options(method: str | None, teacher: str | None, overrides: Overrides) -> dict[str, Any]:
-    """The settings on the command line, or in a call of `pdmd.distill`."""
+    """Return the checked settings that the command line or the call of `pdmd.distill` gives."""
     named = {key: value for key, value in (("method", method), ("teacher", teacher)) if value is not None}
     if isinstance(overrides, Mapping):
         return named | _checked_settings(overrides, "pdmd.distill")
@@ -377,7 +397,7 @@ def _options(method: str | None, teacher: str | None, overrides: Overrides) -> d
 
 
 def _checked_settings(settings: Mapping[str, Any], where: str) -> dict[str, Any]:
-    """A user's settings, each converted to its type. Raises UserError, beginning with `where`, for a wrong setting."""
+    """Return settings, each converted to its type. Raises UserError, beginning with `where`, for a wrong setting."""
     for key in settings:
         if key in OTHER_TRAINERS_NAMES:
             raise UserError(f"{where}: unknown key {key!r}; set {OTHER_TRAINERS_NAMES[key]}")
@@ -390,11 +410,11 @@ def _checked_settings(settings: Mapping[str, Any], where: str) -> dict[str, Any]
 
 
 def _with_learning_rates_for(recipe: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, Any]:
-    """The recipe with learning rates that suit the `user`'s settings. A learning rate that the user sets is used
+    """Return the recipe with learning rates that suit the `user`'s settings. A learning rate that the user sets is used
     unchanged, and does not affect the other network's learning rate."""
     recipe = dict(recipe)
 
-    # A learning rate follows the user's change between LoRA and full fine-tuning. For the student, only one to `full`.
+    # The critic's rate follows a switch between LoRA and full fine-tuning. The student's follows only a switch to full.
     critic_training = recipe.get("fake", Config.fake)
     if "fake_lr" in recipe and user.get("fake", critic_training) != critic_training:
         recipe["fake_lr"] *= 1 / ADAPTER_RATE if critic_training == "lora" else ADAPTER_RATE
@@ -414,7 +434,7 @@ def _with_learning_rates_for(recipe: Mapping[str, Any], user: Mapping[str, Any])
 
 
 def _with_warm_start_for(recipe: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, Any]:
-    """The recipe with a warm start that suits the `user`'s settings.
+    """Return the recipe with a warm start that suits the `user`'s settings.
 
     The warm start keeps its fraction of a shorter or longer run, as far as the phases leave room. A run that starts
     from a student needs no warm start, and then trains every phase.
@@ -451,13 +471,17 @@ def _updates_of_early_phases(recipe: Mapping[str, Any], user: Mapping[str, Any])
 
 
 def resolved(config: Config) -> Config:
-    """The configuration with the dtype that `auto` chooses on this machine, so that a resumed run keeps it."""
+    """Return the configuration with the dtype that `auto` chooses on this machine, so that a resumed run keeps it."""
     return replace(config, dtype=config.compute.dtype)
 
 
 @dataclass(frozen=True)
 class Stated:
-    """The settings that a command states: its `options`, and those of the `recipe` that it names."""
+    """The settings that a command gives explicitly, without any defaults. A resumed run compares them with its own.
+
+    `options` come from the command line. `recipe` has the settings of the recipe that the command names, and is None if
+    it names no recipe.
+    """
 
     options: dict[str, Any]
     recipe: dict[str, Any] | None = None
@@ -470,7 +494,10 @@ def stated_settings(
     overrides: Overrides,
     find: Callable[[str], ModelSource] = find_planned,
 ) -> Stated:
-    """Raises UserError for an unknown key, and for a value of the wrong type or range."""
+    """Return the settings that a command gives explicitly. The arguments are those of `choose`.
+
+    Raises UserError for an unknown key, and for a value of the wrong type or range.
+    """
     options = _options(method, teacher, overrides)
     if recipe is None:
         return Stated(options)
@@ -480,7 +507,7 @@ def stated_settings(
 
 
 def check_files(config: Config) -> None:
-    """Raises UserError if the file of prompts or a LoRA file does not exist."""
+    """Raise UserError if the file of prompts or a LoRA file does not exist."""
     if config.prompts and not Path(config.prompts).exists():
         raise UserError(f"cannot read prompts {config.prompts}: there is no such file")
     for file in config.lora_files:
@@ -491,8 +518,8 @@ def check_files(config: Config) -> None:
 
 
 def for_method(recipe: Mapping[str, Any], method: str, where: str) -> dict[str, Any]:
-    """A recipe's settings for a method: a table with the method's name overrides the general settings. Raises
-    UserError, beginning with `where`, for a wrong setting in any table."""
+    """Return a recipe's settings for a method. A table with the method's name, such as [phased], overrides the general
+    settings. Raises UserError, beginning with `where`, for a wrong setting in any table."""
     tables = {key: value for key, value in recipe.items() if key in METHODS and isinstance(value, dict)}
     settings = _checked_settings({key: value for key, value in recipe.items() if key not in tables}, where)
     by_method = {key: _checked_settings(table, f"{where}, [{key}]") for key, table in tables.items()}
@@ -500,12 +527,16 @@ def for_method(recipe: Mapping[str, Any], method: str, where: str) -> dict[str, 
 
 
 def from_dict(values: Mapping[str, Any], where: str) -> Config:
-    """The configuration stored in a run folder. Raises UserError, beginning with `where`, for a wrong key or value."""
+    """Return a run's stored configuration. Raises UserError, beginning with `where`, for a wrong key or value."""
     return read(Config, values, where)
 
 
 def _parse_override(text: str) -> tuple[str, Any]:
-    """The key and the value of `key=value`. Values are written as in TOML or Python; anything else is a string."""
+    """Return the key and the value of `key=value`. A value is read as TOML, or else as Python, or else as a string.
+
+    For example, "lr=1e-4" gives ("lr", 0.0001), "sgts=False" gives ("sgts", False), and "phase_steps=10,20" gives
+    ("phase_steps", [10, 20]).
+    """
     key, equals, value = (part.strip() for part in text.partition("="))
     if not equals:
         raise UserError(f"--set {text!r}: expected key=value")
@@ -523,7 +554,8 @@ def _parse_override(text: str) -> tuple[str, Any]:
 
 
 def _python_value(text: str) -> Any:
-    """True, False, None, a number such as .5 or 05, or a list or tuple of these; else the text itself."""
+    """Return the value of text that Python accepts and TOML does not: True, False, None, a number such as .5 or 05, or
+    a list or tuple of these. Any other text is returned unchanged."""
     if text[:1] + text[-1:] in ("()", "[]"):
         items = [item.strip() for item in text[1:-1].split(",")]
         return [_python_value(item) for item in items if item]

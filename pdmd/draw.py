@@ -1,4 +1,9 @@
-"""Everything random in an update: where the rollouts stop, the noise levels t, and the noise."""
+"""Draws everything that is random in a training update: where the rollouts stop, the noise levels t, and the noise.
+
+The trainer calls `draw` once for each update of the student or the critic, and gets a `Batch`. A rollout is the
+student's run through the steps of one phase (plan.py). Its samples then get the noise `eps` up to the level t, where
+the teacher and the critic are compared.
+"""
 
 from __future__ import annotations
 
@@ -24,9 +29,16 @@ EVERYWHERE = (0.0, 1.0)
 
 @dataclass(frozen=True)
 class Batch:
-    """The inputs of an update: `start` (n, ...), where the rollouts begin; `cond`, a condition per sample; `stop`, the
-    number of steps before a rollout jumps to the phase's end; noise levels `t` (n,) and noise `eps` (n, ...).
-    A subclass can add tensors (n, ...) as fields, and they are split with the batch."""
+    """The inputs of an update, for n samples.
+
+    start  (n, ...), the samples at which the rollouts begin
+    cond   a condition for each sample, such as an encoded prompt
+    stop   the number of steps that the rollouts take; the last of these steps jumps to the phase's end
+    t      (n,), the noise level to which each of the student's samples is brought
+    eps    (n, ...), the noise that is added for that
+
+    A subclass can add tensors (n, ...) as fields, and they are split with the batch.
+    """
 
     start: Tensor
     cond: Cond
@@ -46,7 +58,7 @@ class Batch:
         return replace(self, **selected)
 
     def parts(self, count: int) -> Iterator[tuple[Batch, float]]:
-        """At most `count` micro-batches of nearly equal size, each with its fraction of the batch."""
+        """Yield at most `count` micro-batches of nearly equal size, each with its fraction of the batch."""
         for rows in torch.arange(len(self)).chunk(count):
             yield self[int(rows[0]) : int(rows[-1]) + 1], len(rows) / len(self)
 
@@ -65,13 +77,13 @@ class Stream(IntEnum):
 
 
 def random_stream(*key: int) -> torch.Generator:
-    """The random generator for a key such as (seed, Stream.UPDATE, phase, step). A resumed run gets the same
-    numbers."""
+    """Return the random generator for a key such as (seed, Stream.UPDATE, phase, step). It depends only on the key, so
+    a resumed run gets the same numbers."""
     return torch.Generator().manual_seed(int(np.random.SeedSequence(key).generate_state(1, np.uint64)[0]) >> 1)
 
 
 def draw_stop(phase: Phase, rng: torch.Generator) -> int:
-    """The number of steps in a rollout: uniform from 1 to `phase.steps` if the phase has a random stop, else all."""
+    """Return a rollout's number of steps: uniform from 1 to `phase.steps` if the phase has a random stop, else all."""
     if not phase.random_stop:
         return phase.steps
     return int(torch.randint(1, phase.steps + 1, (), generator=rng, device=rng.device))
@@ -80,16 +92,20 @@ def draw_stop(phase: Phase, rng: torch.Generator) -> int:
 def draw_t(
     plan: Plan, phase: Phase, like: Tensor, rng: torch.Generator, between: tuple[float, float] = EVERYWHERE
 ) -> Tensor:
-    """Sample t (n,) inside the phase's interval and inside `between`. The plan's `t_shift` skews it towards noise.
-    A t below the phase's floor is raised to it."""
+    """Return a noise level t (n,) for each sample in `like`, inside the phase's interval and inside `between`.
+
+    t is drawn uniformly before the time shift, so the plan's `t_shift` skews it towards noise. `between` narrows the
+    draw to a part of that same distribution. A t below the phase's floor is raised to the floor.
+    """
+    # The phase's interval before the time shift. A shift by 1 / k undoes a shift by k.
     low, high = float(shift_time(phase.low, 1 / plan.t_shift)), float(shift_time(phase.high, 1 / plan.t_shift))
 
     def quantile(t: float) -> Tensor:
-        """Where a noise level lies in the interval, before the shift and inside the margins."""
+        """Return the fraction of all draws that would fall below the noise level t, leaving the floor aside."""
         position = (shift_time(t, 1 / plan.t_shift) - low) / (high - low)
         return ((position - T_MARGIN) / (1 - 2 * T_MARGIN)).clamp(0, 1)
 
-    # What is raised to the floor lies in `between` if the floor does.
+    # If `between` includes the floor, the draws below the floor belong to it too, because they are raised to the floor.
     first, last = quantile(between[0] if between[0] > phase.floor else 0.0), quantile(between[1])
     u = torch.rand(len(like), generator=rng, device=rng.device).to(like.device)
     u = first + (last - first) * u
@@ -98,7 +114,7 @@ def draw_t(
 
 
 def draw_noise(like: Tensor, rng: torch.Generator) -> Tensor:
-    """Standard normal noise in the shape of `like`, on its device."""
+    """Return standard normal noise in the shape of `like`, on its device."""
     return torch.randn(like.shape, generator=rng, device=rng.device).to(like.device)
 
 

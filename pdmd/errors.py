@@ -1,4 +1,9 @@
-"""Errors that the command line reports in one line, and text for such lines."""
+"""pdmd's exceptions, and helpers for writing their messages and for warnings.
+
+Anything that the user can mend is raised as a UserError with a message of one line. The command line prints that line
+without a traceback (io/command.py). `during` and `explained` turn the errors of libraries into such errors, and the
+`check_` functions raise them for bad names and numbers.
+"""
 
 from __future__ import annotations
 
@@ -61,8 +66,8 @@ def during(activity: str) -> Iterator[None]:
 def explained(failure: str) -> Iterator[None]:
     """Turn any error of a library in this block into a UserError that begins with `failure` and keeps its cause.
 
-    A lack of memory stays one, also if the library has wrapped it in another error. Only a damaged file of weights gets
-    the advice to download it again.
+    Running out of memory becomes a MemoryError instead, even if the library has wrapped it in another error. For a
+    damaged file of weights, the message advises downloading the file again.
     """
     try:
         yield
@@ -92,7 +97,7 @@ def without_logged_warnings() -> Iterator[None]:
 
 
 def out_of_memory(error: BaseException) -> bool:
-    """Whether Python or torch has no memory left, on the CPU or on a GPU."""
+    """Return whether an error says that Python or torch has no memory left, on the CPU or on a GPU."""
     if isinstance(error, RuntimeError):
         return any(words in repr(error) for words in ("allocate", "ALLOC_FAILED", "out of memory", "OutOfMemoryError"))
     return isinstance(error, MemoryError) or (isinstance(error, OSError) and error.errno == errno.ENOMEM)
@@ -110,13 +115,16 @@ MAX_LISTED_NAMES = 12  # a hint with a similar name also lists the known names, 
 
 
 def nearest(name: str, known: Iterable[str]) -> str:
-    """A hint that names the most similar known name; empty if none is similar."""
+    """Return a hint such as "did you mean 'batch'?" with the most similar known name, or "" if no name is similar."""
     similar_names = difflib.get_close_matches(name, list(known), n=1)
     return f"did you mean {similar_names[0]!r}?" if similar_names else ""
 
 
 def suggest(name: str, known: Iterable[str]) -> str:
-    """A hint for an unknown name: the most similar known name, and the list of known names unless it is long."""
+    """Return a hint for an unknown name, such as "did you mean 'lora'? (known: full, lora)".
+
+    A long list of known names is left out, unless no name is similar.
+    """
     known = list(known)
     listing = f"known: {', '.join(known)}"
     hint = nearest(name, known)
@@ -126,14 +134,14 @@ def suggest(name: str, known: Iterable[str]) -> str:
 
 
 def check_known(what: str, name: str | None, known: Iterable[str]) -> None:
-    """Raises UserError if `name` is not in `known`. The message starts with `what` and has a hint. None is allowed."""
+    """Raise UserError if `name` is not in `known`. The message starts with `what` and has a hint. None is allowed."""
     names = list(known)
     if name is not None and name not in names:
         raise UserError(f"{what}: {suggest(name, names)}")
 
 
 def check_number(option: str, number: float | None, low: float = 1, high: float | None = None) -> None:
-    """Raises UserError, with the range, if an option's number lies outside it. None is allowed."""
+    """Raise UserError if an option's number lies outside the range from `low` to `high`. None is allowed."""
     highest = math.inf if high is None else high
     if number is not None and not low <= number <= highest:
         limits = f"at least {low}" if high is None else f"from {low} to {high}"
@@ -141,7 +149,7 @@ def check_number(option: str, number: float | None, low: float = 1, high: float 
 
 
 def causes(error: BaseException) -> Iterator[BaseException]:
-    """An error, the error that led to it, and so on."""
+    """Yield an error, then the error that led to it, and so on."""
     seen: list[BaseException] = []
     cause: BaseException | None = error
     while cause is not None and cause not in seen:
@@ -151,15 +159,16 @@ def causes(error: BaseException) -> Iterator[BaseException]:
 
 
 def first_line(error: BaseException) -> str:
-    """The first line of an error's message, or its type if it has none."""
+    """Return the first line of an error's message, or the name of its type if it has no message."""
     return (str(error).strip() or type(error).__name__).splitlines()[0]
 
 
-JOINERS = "\u200c\u200d"  # they only change how letters and emoji join
+JOINERS = "\u200c\u200d"  # invisible, but harmless: they only change how letters and emoji join
 
 
 def visible(value: object) -> str:
-    """Text in which control and invisible characters can be seen: line feed as ↵, tab as ⇥, others as ⟨U+202E⟩."""
+    """Return a value's text with its control and invisible characters spelt out: a line feed as ↵, a tab as ⇥, and any
+    other such character by its code, such as ⟨U+202E⟩."""
     return "".join(map(_visible_character, str(value)))
 
 
@@ -183,8 +192,8 @@ def warn_once(text: str) -> None:
 
 
 def check_choices(settings: object) -> None:
-    """Raises UserError if a field of a dataclass has a value that its Literal type does not list. Without this check,
-    a name that nobody implemented would run as another one."""
+    """Raise UserError if a field of a dataclass has a value that its Literal type does not list. Without this check, a
+    misspelt name would silently take the branch of another name."""
     for name, choices in _choices(type(settings)).items():  # type: ignore[arg-type]
         value = getattr(settings, name)
         check_known(f"no {name} {value!r}", value, choices)
@@ -192,6 +201,7 @@ def check_choices(settings: object) -> None:
 
 @cache
 def _choices(settings: type) -> dict[str, tuple[str, ...]]:
+    """Return the allowed values of each field of a dataclass that has a Literal type."""
     choices = {}
     for name, annotation in get_type_hints(settings).items():
         for option in annotation, *get_args(annotation):  # the type itself, or a part of `X | None`

@@ -1,4 +1,12 @@
-"""Which network takes a step of a phase. `Trainer` keeps several in `Experts`, but a user may pass any ModuleDict."""
+"""Selects the network that takes a step of a phase, for the rollouts in rollout.py.
+
+An "expert" is one of the student's networks, and `phase.experts` has the index of the expert for each step. Usually a
+phase has one expert, and the argument `expert` of the functions here is simply that network. If several experts train
+together, `Trainer` passes them as `Experts`.
+
+A user's program may also pass a plain nn.ModuleDict. That can be a dict of experts, or one network that keeps its
+layers in a dict, so the functions here have to tell which.
+"""
 
 from __future__ import annotations
 
@@ -20,8 +28,7 @@ class Experts(nn.ModuleDict):
 
 
 def network_of(expert: nn.Module, phase: Phase, step: int) -> nn.Module:
-    """The network that takes a step of the phase. A plain ModuleDict with the experts' indices holds experts if the
-    phase has a boundary or its members have the same shapes. Any other is one network that keeps its layers by name."""
+    """Return the network that takes a step of the phase: a member of `expert` if it holds several, or else `expert`."""
     index = str(phase.experts[step])
     if isinstance(expert, Experts):
         return expert[index]
@@ -50,7 +57,7 @@ def _shapes(net: nn.Module) -> tuple[torch.Size, ...]:
 
 
 def velocity_at(velocity: Velocity, expert: nn.Module, phase: Phase, step: int, x: Tensor, cond: Cond) -> Tensor:
-    """The student's velocity (n, ...) at the start of a step."""
+    """Return the student's velocity (n, ...) at the samples x (n, ...), at the start of a step of the phase."""
     t = x.new_full((len(x),), phase.times[step])
     index = str(phase.experts[step])
     if type(expert) is not nn.ModuleDict or phase.boundary or index not in expert:

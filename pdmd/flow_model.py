@@ -1,4 +1,7 @@
-"""How a user describes their own module as a teacher. teachers/families/module.py runs it."""
+"""Defines `pdmd.FlowModel`, with which a user describes their own torch module as a teacher for `pdmd.distill`.
+
+This file only holds the description, and converts and checks its arguments. teachers/families/module.py runs it.
+"""
 
 from __future__ import annotations
 
@@ -85,6 +88,7 @@ class FlowModel:
         self._check_schedule()
 
     def _convert_arguments(self) -> None:
+        """Replace each field by its value in Python's own types, such as an int for a numpy integer."""
         for name in "forward", "condition", "to_pixels":
             function = getattr(self, name)
             if function is not None and not callable(function):
@@ -106,6 +110,7 @@ class FlowModel:
             object.__setattr__(self, name, value)
 
     def _check_schedule(self) -> None:
+        """Check that a network in the style of DDPM has valid `betas`, and that a flow network has none."""
         check_known(f"FlowModel: predicts cannot be {self.predicts!r}", self.predicts, PREDICTIONS)
         if self.predicts == VELOCITY:
             if self.betas is not None:
@@ -124,6 +129,7 @@ class FlowModel:
         """Whether its samples are images or clips, or can be decoded into them."""
         if self.to_pixels or self.frames:
             return True
+        # The shape of pixels ends in height and width, and has the channels somewhere before them.
         possible_channels = self.shape[:-2] if len(self.shape) in (3, 4) else ()
         return any(size in CHANNELS for size in possible_channels)
 
@@ -143,6 +149,7 @@ class FlowModel:
 
 
 def _as_prompts(values: object) -> Sequence[str]:
+    """Return the prompts as strings, in a tuple if they came in a tuple, and otherwise in a list."""
     try:
         prompts = as_list("prompts", values, as_text)
     except UserError:
@@ -153,6 +160,6 @@ def _as_prompts(values: object) -> Sequence[str]:
 
 
 def _as_rate(value: object) -> float:
-    """A frame rate, which is an int if it is whole."""
+    """Return a frame rate, as an int if it is whole."""
     fps = as_float("fps", value)
     return int(fps) if fps.is_integer() else fps

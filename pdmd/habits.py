@@ -1,4 +1,8 @@
-"""What people type from habit, because other tools take it, and what pdmd takes in its place."""
+"""Hints for people who type another tool's command, option or setting from habit, such as `pdmd eval`.
+
+pdmd does not accept these names. Each table maps a name to the text that the error message offers instead.
+commands/pointers.py looks up commands and options here, and config.py looks up settings.
+"""
 
 #: What to run in place of other tools' commands.
 OTHER_COMMANDS = {
@@ -24,7 +28,8 @@ OTHER_OPTIONS = {
         "config": "--gates FILE.toml",
     },
 }
-#: What to set in place of other trainers' settings. The nearest spelling would mislead: `weight` for `height`.
+#: What to set in place of other trainers' settings. Suggesting the most similar spelling would mislead here: for
+#: `height`, it would be `weight`.
 OTHER_TRAINERS_NAMES = {
     **dict.fromkeys(["height", "width", "resolution", "image_size"], 'sizes, as in sizes=["480x832"] (HEIGHTxWIDTH)'),
     **dict.fromkeys(["max_train_steps", "num_train_steps", "train_steps", "max_steps"], "generator_steps"),
@@ -48,7 +53,7 @@ OTHER_TRAINERS_NAMES = {
     "guidance_scale": "guidance",
     "pretrained_model_name_or_path": "teacher",
 }
-#: Other trainers' settings that pdmd's trainer has fixed.
+#: Other trainers' settings whose values cannot be changed in pdmd.
 FIXED_SETTINGS = {
     **dict.fromkeys(
         ["weight_decay", "adam_weight_decay", "wd"],

@@ -1,4 +1,9 @@
-"""Examines the autograd graph of a user's loss: whether it reaches the student, and with which gradient."""
+"""Examines the autograd graph of a user's own loss for the student.
+
+overrides.py uses these functions to warn if the terms that a user has added to DMD's loss have no gradient, and so no
+effect. x_s are the student's samples, through which the loss should reach the student's weights. The "plain" gradient
+is that of DMD's loss alone.
+"""
 
 from __future__ import annotations
 
@@ -12,14 +17,14 @@ SAME_GRADIENT = 1e-5
 
 
 def paths_to_student(loss: Tensor, x_s: Tensor, student: nn.Module) -> tuple[bool, bool]:
-    """Whether the loss's graph reaches x_s, and whether it reaches the student's weights by another path."""
+    """Return whether the loss's graph reaches x_s, and whether it reaches the student's weights by another path."""
     nodes = _graph(loss, until=x_s.grad_fn)
     weights = _leaves(_graph(x_s)) | set(student.parameters())  # a sharded network computes with gathered copies
     return x_s.grad_fn in nodes, not weights.isdisjoint(_leaves(nodes))
 
 
 def _graph(x: Tensor, until: object = None) -> set[Any]:
-    """The nodes of a tensor's graph, without those that only `until` leads to."""
+    """Return the nodes of a tensor's autograd graph. The search includes the node `until`, and stops there."""
     nodes: set[Any] = set()
     waiting: list[Any] = [x.grad_fn]
     while waiting:
@@ -32,19 +37,23 @@ def _graph(x: Tensor, until: object = None) -> set[Any]:
 
 
 def _leaves(nodes: set[Any]) -> set[Tensor]:
+    """Return the tensors, such as weights, into which these nodes accumulate gradients."""
     return {node.variable for node in nodes if hasattr(node, "variable")}
 
 
 def on_gradient(loss: Tensor, x_s: Tensor, receive: Callable[[Tensor], None]) -> None:
-    """Hand over the loss's gradient at x_s during the update's backward pass. A compiled or checkpointed reward may
-    not allow a second pass."""
+    """Arrange for `receive` to be called with the loss's gradient at x_s, during the update's own backward pass.
+
+    A second backward pass would be simpler, but a compiled or checkpointed reward may not allow one. The update
+    multiplies the loss by a weight, such as the micro-batch's share of the batch, and that weight is divided out.
+    """
     loss_weights: list[float] = []
     loss.register_hook(lambda gradient: loss_weights.append(gradient.item()))
     x_s.register_hook(lambda gradient: receive(gradient / loss_weights[0]))
 
 
 def factor_between(gradient: Tensor, plain_gradient: Tensor) -> float | None:
-    """The factor by which a gradient is a multiple of the plain one; None if it has another direction."""
+    """Return the factor by which a gradient is a multiple of the plain one, or None if it has another direction."""
     users = gradient.cpu().double()
     plain = plain_gradient.cpu().double()
     factor = float((users * plain).sum() / plain.square().sum()) if plain.any() else 1.0  # by least squares

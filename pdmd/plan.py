@@ -328,8 +328,12 @@ PAPER_NAMES = {"dmd2": "sgts"}
 
 
 def training_schedule(plan: Plan, updates: int | Sequence[int]) -> dict[int, range]:
-    """The updates of each stage, beginning with WARM_START. `updates` is a total, whose rest after the warm start is
-    split evenly, or has a number for each of the plan's stages. Raises UserError if it does not fit the plan."""
+    """Return the range of update numbers of each stage, beginning with WARM_START.
+
+    `updates` has a count for each of the plan's stages, or is a total. What the warm start leaves of a total is split
+    evenly. For example, 400 updates of two stages without a warm start give {WARM_START: range(0, 0), 0: range(0, 200),
+    1: range(200, 400)}. Raises UserError if `updates` does not fit the plan.
+    """
     warm_start = plan.warm_start.updates if plan.warm_start else 0
     stages = len(plan.stages)
     if not isinstance(updates, Iterable):
@@ -348,7 +352,8 @@ def stage_at(schedule: dict[int, range], done: int) -> int:
 
 
 def expert_at(t: Any, bounds: Sequence[float]) -> Any:
-    """The index of the teacher's network for noise level t, a number or a tensor. `bounds` are the teacher's."""
+    """Return the index of the teacher's network for noise level t, a number or a tensor. That is the number of the
+    teacher's `bounds` above t, so network 0 has the highest noise."""
     return sum(t < bound for bound in bounds)
 
 
@@ -387,7 +392,8 @@ def with_floor(plan: Plan, floor: float) -> Plan:
 
 
 def on_grid(plan: Plan, grid: Sequence[float]) -> Plan:
-    """The plan with its steps at other noise levels. Raises ValueError unless `grid` has one for each of its own."""
+    """Return the plan with its steps at the noise levels `grid`. Raises ValueError unless `grid` is as long as the
+    plan's grid."""
     moved = dict(zip(plan.grid, grid, strict=True)) | {1.0: grid[0]}
     phases = []
     for phase in plan.phases:

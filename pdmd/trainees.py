@@ -1,7 +1,11 @@
-"""The networks of an update, and how micro-batches pass through them when memory is short. step.py has the method.
+"""The containers that the updates in step.py work with, and how micro-batches pass through the networks.
 
-Usually each micro-batch goes forward and backward through all networks before the next one starts. If a run offloads
-the teacher, all micro-batches form one group, so that the teacher is moved to the device only once.
+A `Trainee` is a network with its optimiser, and `Nets` holds the teacher, the student and the critic of one update.
+`Update` is what a student update returns.
+
+A batch is split into micro-batches, and these are arranged in groups (`in_groups`). Usually each micro-batch is a group
+of its own, and goes forward and backward through all networks before the next one starts. If a run offloads the
+teacher, all micro-batches form one group, so that the teacher is moved to the device only once.
 """
 
 from __future__ import annotations
@@ -38,7 +42,7 @@ class NotFinite(ArithmeticError):  # noqa: N818 - says what a tensor is
 
 
 def finite(name: str, x: Tensor) -> Tensor:
-    """The tensor itself. Raises NotFinite with its name if it holds a NaN or an infinity."""
+    """Return the tensor x unchanged. Raises NotFinite with this `name` if it holds a NaN or an infinity."""
     if not (x.is_meta or bool(torch.isfinite(x).all())):
         raise NotFinite(name)
     return x
@@ -103,7 +107,7 @@ class Nets:
     own_rows: Callable[[Batch], Batch] = all_rows
 
     def with_student(self, net: nn.Module) -> Nets:
-        """The same networks, with only this one of the student's experts that train together."""
+        """Return the same networks with `net` as the student. It is one of several experts that share the optimiser."""
         return replace(self, student=replace(self.student, net=net))
 
     def student_velocity(self, x: Tensor, t: float, cond: Cond) -> Tensor:

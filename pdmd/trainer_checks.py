@@ -1,4 +1,9 @@
-"""Refuses what a Trainer would accept and then train wrongly. Every `check_` raises UserError, warns, or passes."""
+"""Checks the arguments of a `Trainer` (trainer.py), so that a mistake is refused instead of training a wrong student.
+
+Users build trainers, plans and even teachers by hand in Python, where nothing else would check them. A new trainer
+calls `check_arguments`, and `load_state_dict` calls `check_state`. Every `check_` function returns nothing, and raises
+UserError or prints a warning if something is wrong.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +28,7 @@ MAX_SHIFT_RATIO = 3.0
 
 
 def require(holds: object, problem: str) -> None:
+    """Raise UserError with this `problem` unless the condition `holds`."""
     if not holds:
         raise UserError(f"Trainer: {problem}")
 
@@ -54,7 +60,10 @@ def check_arguments(trainer: Any) -> None:
 
 
 def _warn_of_default_shift(teacher: Any, plan: Plan) -> None:
-    """The default shift is Wan's. With it, the student of a small model hardly beats the undistilled baseline."""
+    """Warn if the plan has the default time shift, and the teacher has a very different one.
+
+    The default shift is Wan's. With it, the student of a small model hardly beats the undistilled baseline.
+    """
     shift = getattr(teacher, "shift", None)
     has_default_shift = plan.grid[1] < 1 and math.isclose(shift_of(plan.grid), DEFAULT_SHIFT, rel_tol=1e-3)
     if not (has_default_shift and isinstance(shift, int | float)):
@@ -67,12 +76,12 @@ def _warn_of_default_shift(teacher: Any, plan: Plan) -> None:
 
 
 def arguments_of(method: Callable[..., object]) -> list[str]:
-    """The names of a method's arguments, without self."""
+    """Return the names of a method's arguments, without self."""
     return [name for name in inspect.signature(method).parameters if name != "self"]
 
 
 def takes(function: Any, arguments: Sequence[str], follow_wrapped: bool = True) -> bool:
-    """Whether a function can be called with these positional arguments."""
+    """Return whether a function can be called with this many positional arguments."""
     try:
         inspect.signature(function, follow_wrapped=follow_wrapped).bind(*arguments)
     except TypeError:
@@ -83,7 +92,7 @@ def takes(function: Any, arguments: Sequence[str], follow_wrapped: bool = True) 
 
 
 def fixed_arguments(trainer: Any) -> dict[str, str]:
-    """The arguments that a Trainer must share with the state that it loads, as text."""
+    """Return the arguments that must stay the same when a Trainer resumes from a saved state, by name and as text."""
     plan = trainer.plan
     arguments = {name: getattr(trainer, name) for name in ("batch", "lr", "critic_lr", "lr_decay", "seed")}
     arguments["betas"] = tuple(map(float, trainer.betas))
@@ -93,6 +102,7 @@ def fixed_arguments(trainer: Any) -> dict[str, str]:
 
 
 def check_state(state: Any, trainer: Any) -> None:
+    """Check that `state` comes from `state_dict()` of a trainer with the same `fixed_arguments`."""
     require(isinstance(state, Mapping) and "arguments" in state, "give load_state_dict the result of state_dict()")
     for name, value in fixed_arguments(trainer).items():
         saved = state["arguments"].get(name, value)
@@ -100,23 +110,25 @@ def check_state(state: Any, trainer: Any) -> None:
 
 
 def check_teacher(teacher: Any, plan: Plan) -> None:
-    """pdmd's own teachers also know at which noise levels they can have a student."""
+    """Check that the teacher is loaded. A teacher of pdmd's also checks that it can have a student at the plan's noise
+    levels."""
     require(hasattr(teacher, "guided"), "the teacher is not loaded; give pdmd.teachers.load_teacher(teacher)")
     if is_built_in(teacher):
         teacher.check_student(plan.grid, False)
 
 
 def is_built_in(teacher: object) -> bool:
-    """Whether a teacher comes from `load_teacher`, and is not the user's own class with the protocol's methods."""
+    """Return whether a teacher comes from `load_teacher`, and is not the user's own class for the protocol Teacher."""
     return hasattr(teacher, "check_student")
 
 
 def check_encoded(cond: Any) -> None:
+    """Check that the conditions are encoded, and are not still a list of prompts."""
     require(hasattr(cond, "to") and len(cond), "cond is empty or not encoded; give teacher.encode(prompts)")
 
 
 def check_copies(nets: Sequence[nn.Module]) -> None:
-    """The networks must share no trainable weights."""
+    """Check that the networks share no trainable weights."""
     trainable = [id(weights) for net in nets for weights in net.parameters() if weights.requires_grad]
     require(len(set(trainable)) == len(trainable), "the teacher's network() must return a new copy at each call")
 

@@ -6,11 +6,11 @@ __version__ = "0.14.0"
 
 
 def is_newer(version: str) -> bool:
-    """Whether this version, as a file states it, is newer than the installed one."""
+    """Return whether a version, such as the one that wrote a file, is newer than the installed pdmd."""
     return version_numbers(version) > version_numbers(__version__)
 
 
 def version_numbers(version: str) -> list[int]:
-    """The first three numbers of a version, by which versions sort: [2, 10, 0] for "2.10" and for "2.10.0a0+cpu"."""
+    """Return a version's first three numbers, by which versions sort: [2, 10, 0] for "2.10" and for "2.10.0a0+cpu"."""
     numbers = [int(number) for number in re.findall(r"\d{1,9}", version)]
     return [*numbers, 0, 0, 0][:3]

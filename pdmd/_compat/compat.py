@@ -1,4 +1,8 @@
-"""The modules and names that programs for earlier versions of the trainer use. Today's code uses none."""
+"""Lists the trainer's modules and names that have moved, so that programs for earlier versions can still import them.
+
+`import pdmd` imports this module, whose last lines install the import hook of earlier_names.py with both tables. For
+example, `import pdmd.training` then gives `pdmd.train`. pdmd's own code uses none of the earlier names.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +10,7 @@ import sys
 
 from pdmd._compat.earlier_names import EarlierNames, serve
 
+#: A module's earlier name -> its name today.
 MOVED_MODULES = {
     "pdmd._allocator": "pdmd._startup._allocator",
     "pdmd._earlier_names": "pdmd._compat.earlier_names",
@@ -77,6 +82,7 @@ MOVED_MODULES = {
     "pdmd.training.validation_metrics": "pdmd.train.validation_metrics",
     "pdmd.training.validation_set": "pdmd.train.validation_set",
 }
+#: A module's name today -> each name that the module had earlier -> where that object is today, as "module:name".
 MOVED_NAMES = {
     "pdmd._compat.compat": {"train_with_callbacks": "pdmd._compat.train_compat:train_with_callbacks"},
     "pdmd.flow": {"generator_weight": "pdmd.flow:student_weight"},

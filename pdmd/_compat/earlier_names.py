@@ -1,6 +1,8 @@
-"""Keeps programs for earlier versions working: two decorators for their calls, and a finder for their import paths.
+"""The tools that keep users' programs for earlier versions of pdmd working.
 
-The tables are in compat.py, and in benchmark/compat.py.
+Two decorators, `also_accepts` and `earlier_keywords`, let a function take the arguments that it took earlier. The
+import hook `EarlierNames` lets a program import modules and names from where they were earlier. Its tables are in
+compat.py and in benchmark/compat.py.
 """
 
 from __future__ import annotations
@@ -21,10 +23,11 @@ Function = TypeVar("Function", bound=Callable[..., Any])
 
 
 def also_accepts(earlier_form: str, **types: type) -> Callable[[Function], Function]:
-    """Hand the calls of an earlier version to the function `earlier_form`, named as "module:function".
+    """Return a decorator that hands calls with an earlier version's arguments to another function, `earlier_form`.
 
-    A call is an earlier one if it fits that function's parameters and not today's. If a call can fit both, `types`
-    names a parameter whose type tells them apart, with today's type.
+    `earlier_form` is named as "module:function", and is imported only when it is needed. It gets a call whose arguments
+    fit its parameters and do not fit the decorated function's. If a call could fit both, `types` tells them apart: with
+    `x0=Tensor`, a call fits the decorated function only if its x0 is a Tensor.
     """
 
     def decorate(today: Function) -> Function:
@@ -43,6 +46,7 @@ def also_accepts(earlier_form: str, **types: type) -> Callable[[Function], Funct
 
 
 def _fits(function: Function, arguments: Sequence[Any], keywords: Mapping[str, Any], types: Mapping[str, type]) -> bool:
+    """Return whether a function can be called with these arguments, and the parameters in `types` get those types."""
     try:
         values = inspect.signature(function).bind(*arguments, **keywords).arguments
     except TypeError:
@@ -51,7 +55,8 @@ def _fits(function: Function, arguments: Sequence[Any], keywords: Mapping[str, A
 
 
 def earlier_keywords(**todays_names: str) -> Callable[[Function], Function]:
-    """Accept keywords under their earlier names, such as say="warn" if `warn` used to be called `say`."""
+    """Return a decorator that accepts keywords under their earlier names. With say="warn", a call with `say=print`
+    becomes a call with `warn=print`."""
 
     def decorate(today: Function) -> Function:
         @functools.wraps(today)
@@ -116,7 +121,8 @@ class _WithEarlierNames(SourceFileLoader):
 
 
 def serve(module: ModuleType, moved_names: Mapping[str, str]) -> None:
-    """Let a loaded module find the names that have moved out of it."""
+    """Let a loaded module find the names that have moved out of it, by giving it a module-level `__getattr__`.
+    `moved_names` maps each such name to the "module:name" of today's object."""
 
     def earlier_name(name: str) -> Any:
         if name not in moved_names:

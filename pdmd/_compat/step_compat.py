@@ -1,4 +1,12 @@
-"""The functions and classes that the core had in earlier versions, in terms of today's. Today's code uses none."""
+"""The functions and classes that pdmd.step and its neighbours had in earlier versions, written in terms of today's.
+
+Users' programs reach them under their earlier names through the table MOVED_NAMES in compat.py. pdmd's own code uses
+none of them. Their signatures were released, and must not change.
+
+Earlier versions called the critic `fake`, and the student `expert` or `generator`; an argument `generator` is a random
+generator, though. A function named `first_NAME` is NAME as version 0.1.0 had it. The decorator `also_accepts` hands a
+call with those earlier arguments to that function.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +50,7 @@ class Networks:
         return replace(self, expert=replace(self.expert, net=net))
 
     def groups(self, batch: Batch, parts: int, levels: Sequence[float] = ()) -> list[list[tuple[Batch, float]]]:
-        """`in_groups` as it was called up to version 0.3.0: each micro-batch with its fraction of the batch."""
+        """Return `in_groups` as up to version 0.3.0: lists of (micro-batch, its fraction of the batch)."""
         groups = in_groups(Nets(self.teacher, self.expert, self.fake, self.level), batch, parts, nothing, levels)
         return [list(zip(group.micro_batches, group.shares, strict=True)) for group in groups]
 
@@ -51,13 +59,13 @@ class Networks:
 def fit_fake(
     nets: Nets, plan: Plan, phase: Phase, batch: Batch, parts: int = 1, before_part: BeforePart = nothing
 ) -> Tensor:
-    """One critic update on fresh samples of the student. Returns the critic's mean gap, a scalar."""
+    """Update the critic once, on fresh samples of the student. Returns the critic's mean `critic_gap`, a scalar."""
     return step.update_critic(nets, plan, phase, step.fresh_samples(nets, plan, phase, batch, parts, before_part))
 
 
 @also_accepts("pdmd._compat.step_compat:first_fake_error")
 def fake_error(nets: Nets, plan: Plan, phase: Phase, batch: Batch, sample: Rollout | None = None) -> Tensor:
-    """The critic's loss, a scalar, on `sample` or else on fresh samples of the student."""
+    """Return the critic's loss, a scalar, on `sample` or else on fresh samples of the student."""
     return step.critic_errors(nets, plan, phase, batch, sample or step.critic_sample(nets, plan, phase, batch))[0]
 
 
@@ -83,24 +91,26 @@ class Draw:
 
 
 def first_draw(plan: Plan, phase: Phase, like: Tensor, generator: Generator) -> Draw:
+    """Draw the stop, the noise levels and the noise for samples in the shape of `like`."""
     batch = drawing.draw(plan, phase, like, like, generator)  # the condition is not used
     return Draw(batch.stop, batch.t, batch.eps)
 
 
 def first_importance(sample: Rollout, x_t: Tensor, s: float, t: Tensor) -> Tensor:
-    """Today's corrected weight, with the noise that led from x_s to x_t."""
+    """Return today's corrected importance weight (n,). It needs the noise that led from x_s to x_t, which is recovered
+    by inverting `renoise`."""
     zeros, ones = torch.zeros_like(x_t), torch.ones_like(x_t)
     eps = (x_t - renoise(sample.x_s, zeros, s, t)) / renoise(zeros, ones, s, t)
     return importance_weight(sample.x0, eps, x_t, t)
 
 
 def parts(n: int, count: int) -> list[tuple[slice, float]]:
-    """The rows of at most `count` micro-batches, each with its fraction of the batch."""
+    """Return the rows of at most `count` micro-batches of a batch of n, each with its fraction of the batch."""
     return [(slice(int(rows[0]), int(rows[-1]) + 1), len(rows) / n) for rows in torch.arange(n).chunk(count)]
 
 
 def _evaluated(net: nn.Module) -> Trainee:
-    """A network that is only evaluated, so its optimiser never takes a step."""
+    """Wrap a network that is only evaluated as a Trainee, which `Nets` needs. Its optimiser never takes a step."""
     return Trainee(net, torch.optim.SGD(net.parameters()))
 
 
@@ -115,6 +125,7 @@ def first_fake_error(
     drawn: Draw,
     rows: slice = ALL_ROWS,
 ) -> Tensor:
+    """Return the critic's loss, a scalar, on fresh samples of the student for these `rows` of the batch."""
     batch = Batch(start, cond, drawn.stop, drawn.t, drawn.eps)
     return fake_error(Nets(teacher, _evaluated(expert), _evaluated(fake)), plan, phase, batch[rows])
 
@@ -130,7 +141,7 @@ def first_fit_fake(
     generator: Generator,
     count: int = 1,
 ) -> Tensor:
-    """One critic update. Returns the loss, where today's returns the gap."""
+    """Update the critic once, in `count` micro-batches. Returns the loss, whereas `fit_fake` returns the gap."""
     nets, batch = Nets(teacher, _evaluated(expert), fake), drawing.draw(plan, phase, start, cond, generator)
     total = start.new_zeros(())
     fake.clear_gradient()
@@ -152,7 +163,7 @@ def update_generator(
     generator: Generator,
     count: int = 1,
 ) -> step.Update:
-    """One update of the student."""
+    """Update the student once, in `count` micro-batches."""
     batch = drawing.draw(plan, phase, start, cond, generator)
     return step.update_student(Nets(teacher, expert, _evaluated(fake)), plan, phase, batch, count)
 
@@ -163,7 +174,7 @@ def update_generator(
 def errors_of_parts(
     nets: Nets, plan: Plan, phase: Phase, batch: Batch, parts: int, before_part: BeforePart = nothing
 ) -> Iterator[tuple[Tensor, Tensor]]:
-    """The critic's loss and gap for each micro-batch, times its fraction of the batch."""
+    """Yield the critic's loss and gap for each micro-batch, both multiplied by its fraction of the batch."""
     for group, samples in step.fresh_samples(nets, plan, phase, batch, parts, before_part):
         with nets.teacher_on_device():
             for micro_batch, share, sample in zip(group.micro_batches, group.shares, samples, strict=True):
@@ -174,5 +185,5 @@ def errors_of_parts(
 def losses_of_parts(
     nets: Nets, plan: Plan, phase: Phase, batch: Batch, parts: int, before_part: BeforePart = nothing
 ) -> Iterator[Tensor]:
-    """The `fake_errors` of version 0.2.0, which had no gap."""
+    """Yield only the losses of `errors_of_parts`. This is `fake_errors` as version 0.2.0 had it, without the gap."""
     return (loss for loss, _ in errors_of_parts(nets, plan, phase, batch, parts, before_part))

@@ -1,4 +1,9 @@
-"""`pdmd.train.prepare` and `pdmd.train.train`, with the arguments of every release."""
+"""Provides `pdmd.train.prepare` and `pdmd.train.train` for users' programs, with the arguments of every release.
+
+Both are today's functions, wrapped by the decorators of earlier_names.py: `prepare` also accepts three keywords under
+their earlier names, and `train` also accepts separate callbacks in place of a Reporter. The table MOVED_NAMES in
+compat.py makes them importable from pdmd.train.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +30,10 @@ def train_with_callbacks(
     bars: Bars | None = None,
     tell: Log | None = None,
 ) -> Path:
-    """`train` as it was called up to version 0.3.0, with the fields of a Reporter one by one."""
+    """Train with the arguments that `train` took up to version 0.3.0, and return the student's folder.
+
+    The callbacks are the fields of today's Reporter: `report` is its `on_step`, `say` its `warn`, and `tell` its `log`.
+    """
     if not isinstance(report, Reporter):
         report = Reporter(on_step=report, warn=say or ignore, log=tell or ignore, bars=bars or no_bars)
     return loop.train(run, task, resume, report)

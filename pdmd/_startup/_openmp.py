@@ -1,12 +1,14 @@
-"""Keeps other work on the machine from stalling torch's threads.
+"""Keeps other work on the machine from stalling torch's CPU threads. Only the program `pdmd` does this, by running
+inside `yielding_to_other_work`; `import pdmd` does not.
 
-Between two operations, the threads of GNU OpenMP spin for milliseconds before they sleep. On an idle machine that is a
-tenth faster. Beside other work, a spinning thread burns the time slice that its partner needs, and sampling can take
-twenty times as long. OMP_WAIT_POLICY and GOMP_SPINCOUNT are read only once, and fewer threads would round differently.
+The problem: between two operations, the threads of GNU OpenMP (libgomp) spin for milliseconds before they sleep. On an
+idle machine that is a tenth faster. But if other processes use the CPUs too, a spinning thread burns the time slice
+that the thread it waits for needs, and sampling can take twenty times as long. The usual remedies do not work in a
+running process: OMP_WAIT_POLICY and GOMP_SPINCOUNT are read only once, and fewer threads would round differently.
 
-libgomp has one switch that works at any time: while it manages more threads than there are CPUs, it spins 100 times and
-not 300,000 (`do_spin` in its config/linux/wait.h). So while the CPUs are contended, pdmd keeps an idle team of threads.
-Only the program `pdmd` does this, not `import pdmd`.
+The remedy: while libgomp manages more threads than there are CPUs, it spins 100 times and not 300,000 (`do_spin` in its
+config/linux/wait.h). That switch works at any time. So a background thread watches the load, and while the CPUs are
+contended, it keeps an extra team of idle OpenMP threads alive.
 """
 
 from __future__ import annotations
@@ -52,10 +54,15 @@ def yielding_to_other_work() -> Iterator[None]:
 
 
 def _watch(cpus: Set[int], threads: int, stop: Event) -> None:
-    """Keep the spinning short for as long as the `cpus` have no room for `threads` of our own."""
+    """Watch the load until `stop` is set, and keep the spinning short while the `cpus` have no room for pdmd's
+    `threads`.
+
+    Short spinning begins at the first look that finds the CPUs contended. It ends after CALM_LOOKS calm looks in a row.
+    """
     calm_looks, is_throttled = 0, False
     with ExitStack() as throttle:
         for others in _cores_used_by_others(cpus, stop):
+            # A contended look resets the count to 0. libgomp is loaded with torch, so it may not be there yet.
             calm_looks = 0 if others + threads > len(cpus) + CONTENDED_CORES else calm_looks + 1
             if calm_looks == 0 and not is_throttled and (libraries := loaded_libgomp()):
                 throttle.enter_context(short_spinning(libraries, len(cpus)))
@@ -66,7 +73,7 @@ def _watch(cpus: Set[int], threads: int, stop: Event) -> None:
 
 
 def _cores_used_by_others(cpus: Set[int], stop: Event) -> Iterator[float]:
-    """After each INTERVAL, how many of the `cpus` other processes have kept busy."""
+    """Yield, after each INTERVAL, how many of the `cpus` other processes have kept busy on average, such as 1.5."""
     then, used_then = time.monotonic(), _busy_seconds(cpus) - time.process_time()
     while not stop.wait(INTERVAL):
         now, used = time.monotonic(), _busy_seconds(cpus) - time.process_time()
@@ -75,7 +82,7 @@ def _cores_used_by_others(cpus: Set[int], stop: Event) -> Iterator[float]:
 
 
 def _busy_seconds(cpus: Set[int]) -> float:
-    """The time that these CPUs have spent on all processes: user, nice and system, as proc_stat(5) lists them."""
+    """Return the seconds that these CPUs have spent on all processes: user, nice and system, as in proc_stat(5)."""
     names, ticks = {f"cpu{number}" for number in cpus}, 0
     for line in STAT.read_text(encoding="ascii").splitlines():
         name, _, columns = line.partition(" ")
@@ -85,7 +92,7 @@ def _busy_seconds(cpus: Set[int]) -> float:
 
 
 def loaded_libgomp() -> list[ctypes.CDLL]:
-    """The copies of GNU OpenMP that this process has loaded. Wheels bring their own, under several names."""
+    """Return the copies of GNU OpenMP that this process has loaded. Wheels bring their own, under several names."""
     paths = {line.split(maxsplit=5)[-1] for line in os.fsdecode(MAPS.read_bytes()).splitlines() if "/libgomp" in line}
     libraries = []
     for path in sorted(paths):
@@ -96,11 +103,12 @@ def loaded_libgomp() -> list[ctypes.CDLL]:
 
 @contextmanager
 def short_spinning(libraries: list[ctypes.CDLL], cpus: int) -> Iterator[None]:
-    """In this block, each of these copies of libgomp has an idle team of as many threads as there are CPUs."""
+    """Make these copies of libgomp spin only briefly inside this block. Each copy gets an idle team of `cpus` threads,
+    so that together with torch's threads it manages more threads than there are CPUs."""
     started, done = Event(), Event()
 
     def keep_team() -> None:
-        no_work = ctypes.CDLL(None).getpid
+        no_work = ctypes.CDLL(None).getpid  # a team needs a C function to run, and this one is harmless
         try:
             for library in libraries:
                 library.GOMP_parallel(no_work, None, cpus, 0)

@@ -22,8 +22,11 @@ SCHEMAS = {
 
 
 class DeclareOperators:
-    """Waits for the first import of torchvision and declares its missing operators just before it. Until then nothing
-    imports torch, which takes seconds. `library` keeps the declarations alive."""
+    """An import hook for `sys.meta_path`, which _imports.py installs. It declares the missing operators just before the
+    first import of torchvision, and leaves the import itself to Python.
+
+    Waiting for that import avoids importing torch early, which takes seconds. `library` keeps the declarations alive.
+    """
 
     library: Any = None
 
@@ -34,8 +37,11 @@ class DeclareOperators:
 
 
 def declare_missing_operators() -> Any:
-    """Declare the operators that torchvision's import needs and that did not load. They exist as long as the returned
-    library does. None if all of them load or torchvision is not installed."""
+    """Declare the operators that torchvision's import needs and that did not load.
+
+    Returns the torch library with the declarations, which exist only as long as that object does. Returns None if all
+    operators load, or if torchvision is not installed.
+    """
     import torch
 
     spec = importlib.util.find_spec("torchvision")

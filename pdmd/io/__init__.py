@@ -1,20 +1,30 @@
-"""Files, the terminal and the caller's program. Nothing here knows about diffusion.
+"""How pdmd deals with files, the network, the terminal and the program that calls it. Both the trainer and the
+benchmark use these modules, and nothing here knows about diffusion. Open files.py first.
 
-files.py        atomic writes, locked folders, the cache folder, decoding of text
-outputs.py      which files a command may delete or overwrite, and how the others move aside
-markers.py      how pdmd knows its own files; compat.py knows those of earlier versions
-strict.py       JSON and TOML into dataclasses, with one-line errors
-arguments.py    converts the arguments of public functions
-modes.py        torch's modes and the global random generators
-checksums.py    hashes of files and folders
-hub.py          the Hugging Face hub: commits, downloads, and what its errors mean
-download.py     downloads a file from any other server; retries.py repeats the requests of both after transient errors
-python_file.py  runs a file that the user names as FILE.py:FUNCTION; python_imports.py follows its imports, and
-function_name.py the form FILE.py:NAME, in which a user names such a function
-                module_clash.py refuses two such files with different modules of one name, if reached_imports.py
-                finds that their import runs
-csv_file.py     tables that spreadsheets open safely
-progress.py     progress bars
-terminal.py     log lines and other text for people
-command.py      errors and signals become exit codes; warning_signals.py adds those of a scheduler
+Files
+    files.py            atomic writes, locked folders, the cache folder, paths, and decoding of text
+    outputs.py          which files a command may delete or overwrite, and how other files are moved aside
+    markers.py          how pdmd recognises the files that it has written
+    compat.py           how it recognises the reports of early versions, which have no marker
+    checksums.py        checksums of files and folders
+    csv_file.py         CSV files that spreadsheets open safely
+    strict.py           turns parsed JSON and TOML into dataclasses, with one-line errors
+Downloads
+    hub.py              the Hugging Face hub: commits, downloads, and what its errors mean
+    download.py         downloads a file from any other server
+    retries.py          repeats the requests of both after transient errors
+The terminal
+    command.py          runs a command, and turns errors and signals into exit codes
+    warning_signals.py  treats a cluster scheduler's warning signals like SIGTERM
+    progress.py         progress bars
+    terminal.py         log lines and other text for people
+The caller's Python program
+    arguments.py        converts the arguments of pdmd's public functions
+    modes.py            protects the caller's torch modes and global random generators
+A user's Python file
+    function_name.py    the form FILE.py:NAME, in which a user names a function
+    python_file.py      runs such a file
+    python_imports.py   follows the file's imports
+    module_clash.py     refuses two such files that need different modules of the same name
+    reached_imports.py  tells whether the import of such a module would really run
 """

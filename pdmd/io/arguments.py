@@ -1,7 +1,10 @@
-"""Where pdmd meets the caller's program. Each public function converts its arguments with the functions here.
+"""Converts the arguments of pdmd's public Python functions, such as `pdmd.distill`, into Python's own types.
 
-A converter takes the argument's name, such as "seeds", and its value. It returns a value of Python's own types, or
-raises UserError with one line that names the argument. Nothing here imports torch, numpy or pandas.
+Callers pass whatever their program has: a numpy integer as a seed, a tensor as a list, or a torch.device. Each `as_`
+function here is a converter. It takes the argument's name, such as "seeds", and its value. It returns a plain Python
+value, or raises UserError with one line that names the argument.
+
+Nothing here imports torch, numpy or pandas. If a value has one of their types, the caller has imported them already.
 """
 
 from __future__ import annotations
@@ -15,12 +18,12 @@ from typing import Any, TypeVar
 from pdmd.errors import UserError
 
 T = TypeVar("T")
-#: A value with a longer repr is named by its type.
+#: An error message shows a value if its repr has at most this many characters, and otherwise names its type.
 MAX_SHOWN = 40
 
 
 def as_device(name: str, value: object) -> str:
-    """A device as torch names it, from a string, a torch.device, or the index of a GPU."""
+    """Return torch's name for a device, given a string, a torch.device, or the index of a GPU: 1 becomes "cuda:1"."""
     if isinstance(value, str) or _is_torch(value, "device"):
         return str(value)
     index = _scalar(value)
@@ -30,7 +33,7 @@ def as_device(name: str, value: object) -> str:
 
 
 def as_dtype(name: str, value: object) -> str:
-    """The name of a dtype, such as "bfloat16", from a string or from a dtype of torch or numpy."""
+    """Return the name of a dtype, such as "bfloat16", given a string or a dtype of torch or numpy."""
     if isinstance(value, str) or _is_torch(value, "dtype"):
         return str(value).removeprefix("torch.")
     numpy = sys.modules.get("numpy")
@@ -42,28 +45,29 @@ def as_dtype(name: str, value: object) -> str:
 
 
 def as_path(name: str, value: object) -> Path:
-    """A path, from a string or any path-like object."""
+    """Return a Path, given a string or any path-like object."""
     if isinstance(value, str | os.PathLike):
         return Path(os.fsdecode(value))
     raise refusal(name, value, "a path")
 
 
 def as_name(name: str, value: object) -> str:
-    """A name that may also be a path, such as that of a model. A string stays as it was typed."""
+    """Return a name that may also be a path, such as a model's name, as a string. A string stays as it was typed."""
     if isinstance(value, str | os.PathLike):
         return str(os.fsdecode(value))
     raise refusal(name, value, "a name or a path")
 
 
 def as_text(name: str, value: object) -> str:
-    """A string. That of numpy becomes Python's; any other subclass stays, since it may carry more than its text."""
+    """Return a string. A numpy string becomes a plain string. Any other subclass of str is kept, because it may carry
+    more than its text."""
     if isinstance(value, str):
         return str(value) if hasattr(value, "dtype") else value
     raise refusal(name, value, "a string")
 
 
 def as_flag(name: str, value: object) -> bool:
-    """True or False, also from 0, 1 and None."""
+    """Return True or False. It also accepts 0 and 1, and None for False."""
     flag = _scalar(value)
     if flag is None or (isinstance(flag, int) and flag in (0, 1)):
         return bool(flag)
@@ -71,7 +75,7 @@ def as_flag(name: str, value: object) -> bool:
 
 
 def as_int(name: str, value: object) -> int:
-    """An integer, from any number that is whole, such as numpy.int64(3), torch.tensor(3) or 3.0."""
+    """Return an int, given any whole number, such as numpy.int64(3), torch.tensor(3) or 3.0."""
     number = _scalar(value)
     if isinstance(number, int) or (isinstance(number, float) and number.is_integer()):
         return int(number)
@@ -79,7 +83,7 @@ def as_int(name: str, value: object) -> int:
 
 
 def as_float(name: str, value: object) -> float:
-    """A float, from any real number of Python, numpy or torch."""
+    """Return a float, given any real number of Python, numpy or torch."""
     number: Any = _scalar(value)
     if hasattr(number, "as_integer_ratio"):  # also a Fraction and a Decimal
         return float(number)
@@ -87,8 +91,11 @@ def as_float(name: str, value: object) -> float:
 
 
 def as_list(name: str, values: object, convert: Callable[[str, Any], T]) -> list[T]:
-    """A list of converted items, from a list, a tuple, a range, an iterator, an array, a tensor or a Series. A set is
-    refused, because its order changes between runs."""
+    """Return a list of the items, each converted by `convert`.
+
+    It accepts a list, a tuple, a range, an iterator, an array, a tensor or a Series. A set is refused, because its
+    order changes between runs.
+    """
     items = values.tolist() if hasattr(values, "tolist") else values
     if not isinstance(items, Iterable) or isinstance(items, str | bytes | dict | set | frozenset):
         raise refusal(name, values, "a list")
@@ -98,20 +105,24 @@ def as_list(name: str, values: object, convert: Callable[[str, Any], T]) -> list
 
 
 def as_items(name: str, values: object, convert: Callable[[str, Any], T]) -> list[T]:
-    """Like `as_list`, but also from a set or the keys of a dict, in the order in which the caller's loop gets them."""
+    """Return a list as `as_list` does, but also accept a set or the keys of a dict. Their items keep the order in which
+    a loop in the caller's program would get them."""
     return as_list(name, list(values) if isinstance(values, dict | set | frozenset) else values, convert)
 
 
 def unchanged(name: str, value: T) -> T:
-    """The converter for a value of any type."""
+    """Return the value as it is. This is the converter for an argument that may have any type."""
     return value
 
 
 def as_request(
     prompts: object, seeds: object, frames: object, images: Sequence[T] | None, only_text: bool = True
 ) -> tuple[list[str], list[int], int | None, Sequence[T] | None]:
-    """The arguments of a model's `generate`. A single prompt, with its image, is repeated for each seed.
-    Without `only_text`, a prompt is whatever the user's own code takes, such as the number of a class."""
+    """Return the converted arguments of a model's `generate`: the prompts, seeds, number of frames and input images.
+
+    There must be a prompt for each seed. A single prompt is repeated for each seed, and so is its single image. With
+    `only_text=False`, a prompt may be anything that the user's own code takes, such as the number of a class.
+    """
     usage = 'give a list of prompts and a list with a seed for each, as in generate(["a", "b"], [0, 1])'
     if isinstance(prompts, str) or isinstance(_scalar(seeds), int):
         raise UserError(usage)
@@ -127,13 +138,16 @@ def as_request(
 
 
 def optional(convert: Callable[[str, Any], T], name: str, value: object) -> T | None:
-    """None for None, and otherwise the converted value."""
+    """Return the converted value, or None if the value is None."""
     return None if value is None else convert(name, value)
 
 
 def as_setting(name: str, value: Any) -> Any:
-    """A value as a TOML or JSON file would hold it: paths, devices and dtypes are strings, sequences are lists, and
-    numbers are Python's. Any other value is returned as it is, for the check of that setting."""
+    """Return a setting's value as a TOML or JSON file would hold it.
+
+    Paths, devices and dtypes become strings, sequences become lists, and numbers become Python's numbers. Any other
+    value is returned unchanged, and is left to the check of that setting.
+    """
     if isinstance(value, os.PathLike):
         return as_name(name, value)
     if _is_torch(value, "device"):
@@ -150,7 +164,7 @@ def as_setting(name: str, value: Any) -> Any:
 
 
 def refusal(name: str, value: object, wanted: str) -> UserError:
-    """The error for an argument of a wrong type."""
+    """Return the error for an argument of the wrong type, such as "seeds is 'a'; give a list"."""
     shown = repr(value)
     if len(shown) > MAX_SHOWN or "\n" in shown:
         shown = f"a {type(value).__name__}"
@@ -158,11 +172,11 @@ def refusal(name: str, value: object, wanted: str) -> UserError:
 
 
 def _scalar(value: Any) -> object:
-    """The Python number in a scalar of numpy or torch; any other value itself."""
+    """Return the Python number in a scalar of numpy or torch. Any other value is returned unchanged."""
     return value.item() if getattr(value, "ndim", None) == 0 and hasattr(value, "item") else value
 
 
 def _is_torch(value: object, kind: str) -> bool:
-    """Whether `value` is an instance of torch's class with this name. Then the caller has imported torch."""
+    """Return whether `value` is an instance of the class torch.KIND, without importing torch."""
     torch = sys.modules.get("torch")
     return torch is not None and isinstance(value, getattr(torch, kind))

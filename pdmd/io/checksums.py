@@ -1,4 +1,14 @@
-"""Checksums of files and folders. Large files are not read again each time: a model can have 126 GB of weights."""
+"""Computes the sha256 of files and folders, by which pdmd identifies models and samples and notices damaged files.
+
+Three functions return the same checksum of a file, and differ in how they avoid reading the file again:
+
+    sha256         always reads the file
+    digest         caches the checksum in this process; for files that are looked at many times, such as samples
+    cached_sha256  caches the checksum on disk; for large files, since a model can have 126 GB of weights
+
+A folder that pdmd writes, such as a student's, can also list the checksums of its files in a file named SUMS.
+`write_sums` writes that listing, and `check_sums` checks the files against it.
+"""
 
 from __future__ import annotations
 
@@ -15,13 +25,14 @@ from pdmd.errors import UserError
 from pdmd.io.files import cache_folder, refuse_pointers, write_text
 
 SUMS = "SHA256SUMS"  # a folder's checksums, in the format of the program `sha256sum`
-REINSTALL = "install pdmd again"
+REINSTALL = "install pdmd again"  # the advice for a damaged file that came with pdmd
 #: The checksum of a file of at least this many bytes is cached on disk.
 LARGE = 10**8
 
 
 def sha256(path: Path) -> str:
-    """The sha256 of a file's bytes, in hexadecimal. A folder's is the sha256 of the list of its files' checksums."""
+    """Return the sha256 of a file's bytes, in hexadecimal. For a folder, return the sha256 of the listing of its files'
+    checksums, without its subfolders."""
     if path.is_dir():
         names = sorted(file.name for file in path.iterdir() if file.is_file())
         return hashlib.sha256(sums(path, names).encode()).hexdigest()
@@ -30,7 +41,7 @@ def sha256(path: Path) -> str:
 
 
 def sums(folder: Path, names: Iterable[str]) -> str:
-    """The checksums of files in a folder, one line each, as `sha256sum` prints them."""
+    """Return the listing of these files in a folder: a line "CHECKSUM  NAME" for each, as `sha256sum` prints it."""
     return "".join(f"{sha256(folder / name)}  {name}\n" for name in names)
 
 
@@ -42,8 +53,10 @@ def write_sums(folder: Path, *skip: str) -> None:
 
 
 def changed_file(listing: Path) -> Path | None:
-    """The first file that is missing or differs from its checksum in `listing`, a file in the format of `sha256sum`.
-    Returns None if all files match, and `listing` itself if it is empty or cannot be read."""
+    """Return the first file that is missing or differs from its checksum in `listing`, or None if all files match.
+
+    `listing` is a file in the format of `sha256sum`. If it is empty or cannot be read, the listing itself is returned.
+    """
     try:
         lines = listing.read_text(encoding="utf-8").splitlines(keepends=True)
     except (OSError, UnicodeDecodeError):
@@ -62,20 +75,20 @@ def changed_file(listing: Path) -> Path | None:
 
 
 def listed_in(listing: Path) -> list[str]:
-    """The names of the files in a list of checksums."""
+    """Return the names of the files in a listing of checksums."""
     return [line.partition("  ")[2] for line in listing.read_text(encoding="utf-8", errors="replace").splitlines()]
 
 
 def check_sums(listing: Path, advice: str = REINSTALL) -> None:
-    """Raises UserError, naming the file and ending in `advice`, if a file differs from its checksum in `listing`."""
+    """Check files against their `listing`. Raises UserError, ending in `advice`, for the first file that differs."""
     if path := changed_file(listing):
         refuse_pointers([path])
         raise UserError(f"{path} is damaged: its checksum differs from the one in {listing}; {advice}")
 
 
 def check_student(folder: Path) -> None:
-    """Raises UserError if a file of a student's folder differs from its checksum. A folder without SUMS passes, because
-    other tools do not write that file."""
+    """Check the files of a student's folder against its SUMS, and raise UserError if a file differs. A folder without
+    SUMS passes, because other tools do not write that file."""
     if (folder / SUMS).is_file():
         check_sums(
             folder / SUMS, f"export or train the student again, or delete {SUMS} if you changed the file yourself"
@@ -83,7 +96,7 @@ def check_student(folder: Path) -> None:
 
 
 def hub_sha256(path: Path) -> str | None:
-    """A file's sha256 as the Hugging Face cache records it: snapshots/REVISION/FILE links to blobs/SHA256.
+    """Return a file's sha256 as the Hugging Face cache records it: snapshots/REVISION/FILE links to blobs/SHA256.
 
     Returns None outside that cache, and for small files, whose blobs have shorter names. Only the first link is
     followed, because a blob may link to a file that is named by another hash.
@@ -93,7 +106,7 @@ def hub_sha256(path: Path) -> str | None:
 
 
 def cached_sha256(path: Path) -> str:
-    """The sha256 of a file. For a large file it is cached in ~/.cache/pdmd until the file changes."""
+    """Return the sha256 of a file. The checksum of a large file is cached in ~/.cache/pdmd until the file changes."""
     if known := hub_sha256(path):
         return known
     if path.stat().st_size < LARGE:
@@ -117,13 +130,16 @@ def _cache_entry(path: Path) -> Path:
 
 
 def json_sha256(content: object, sort_keys: bool = False) -> str:
-    """The sha256 of a value, serialised as JSON."""
+    """Return the sha256 of a value's JSON text."""
     return hashlib.sha256(json.dumps(content, sort_keys=sort_keys).encode()).hexdigest()
 
 
 def state(path: Path) -> tuple[int, ...]:
-    """A file's device, inode, size and times. They change when the file is written or replaced. A folder's are
-    followed by a hash of its files', since rewriting a frame does not change its folder."""
+    """Return numbers that change whenever a file is written or replaced: its device, inode, size and two times.
+
+    For a folder, a hash of its files' states is appended. A clip may be a folder of frames, and rewriting a frame does
+    not change the folder's own numbers.
+    """
     stat = os.stat(path)
     numbers = [stat.st_dev, stat.st_ino, stat.st_size, stat.st_mtime_ns, stat.st_ctime_ns]
     if path.is_dir():
@@ -133,10 +149,11 @@ def state(path: Path) -> tuple[int, ...]:
 
 
 def digest(path: Path) -> str:
-    """The sha256 of a file's bytes, cached in this process until the file changes."""
+    """Return the sha256 of a file or a folder. It is cached in this process until the file changes."""
     return _digest(path, state(path))
 
 
 @lru_cache(maxsize=2**16)
 def _digest(path: Path, state: tuple[int, ...]) -> str:
+    """Return the sha256 of a path. `state` only serves as a part of the cache's key."""
     return sha256(path)

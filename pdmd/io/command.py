@@ -1,4 +1,12 @@
-"""Run a command: set up its output, and turn errors and signals into one line on standard error and an exit code."""
+"""Runs a command of the program `pdmd`, and turns its errors and signals into one line and an exit code.
+
+`__main__.py` calls `run_command` before torch is imported, so this is also where the process gets its environment
+variables and its output streams. A command that does not end by itself exits with one of these codes:
+
+    2    the user can do something about the error: bad input, an error of the operating system, or too little memory
+    3    a defect in pdmd, for which the traceback is printed too
+    130  Ctrl-C or SIGTERM
+"""
 
 from __future__ import annotations
 
@@ -25,15 +33,18 @@ if TYPE_CHECKING:
 
 LOAD = Path("/proc/loadavg")  # its fourth word starts with the number of threads that run now
 LOAD_SAMPLES = 10
-TEXT_OPTIONS = ("--prompt", "--negative-prompt", "--reason")  # options whose values are not paths
+TEXT_OPTIONS = ("--prompt", "--negative-prompt", "--reason")  # their values are free text, and stay as they were typed
 DEBUG = "--debug"
 #: The exit code after an error that pdmd did not expect.
 DEFECT = 3
 
 
 def arguments() -> list[str]:
-    """The command line's arguments, with ~ expanded, because a shell expands it only at the start of a word. DEBUG may
-    stand anywhere, and is left out."""
+    """Return the command line's arguments, without --debug, which may stand anywhere.
+
+    A ~ at the start of a path is expanded, as in `--out=~/runs`, because a shell expands it only at the start of a
+    word.
+    """
     words = []
     for previous, word in pairwise(["", *sys.argv[1:]]):
         if previous in TEXT_OPTIONS:
@@ -44,7 +55,7 @@ def arguments() -> list[str]:
 
 
 def is_debugging() -> bool:
-    """Whether the user has asked for tracebacks."""
+    """Return whether the user has asked for tracebacks, with --debug or PDMD_DEBUG."""
     has_debug_option = len(arguments()) < len(sys.argv[1:])  # `arguments` leaves out nothing else
     return has_debug_option or os.environ.get("PDMD_DEBUG", "") not in ("", "0")
 
@@ -135,16 +146,16 @@ class _Pipe(io.FileIO):
 
 
 def _tolerant_stream(stream: io.TextIOWrapper) -> io.TextIOWrapper:
-    """A stream to the same file that ignores a closed pipe or terminal."""
+    """Return a stream to the same file that ignores a closed pipe or terminal."""
     stream.flush()
     pipe = _Pipe(stream.fileno())
-    buffered = pipe if isinstance(stream.buffer, io.RawIOBase) else io.BufferedWriter(pipe)  # raw: by python -u
+    buffered = pipe if isinstance(stream.buffer, io.RawIOBase) else io.BufferedWriter(pipe)  # `python -u` has no buffer
     return io.TextIOWrapper(buffered, stream.encoding, stream.errors, None, stream.line_buffering, stream.write_through)
 
 
 def machine_is_busy() -> bool:
-    """Whether other threads are running in each of LOAD_SAMPLES samples of the load. False if the system does not
-    report its load."""
+    """Return whether other threads are running in each of LOAD_SAMPLES samples of the load. Returns False if the system
+    does not report its load."""
     try:
         for _ in range(LOAD_SAMPLES):
             threads = LOAD.read_text(encoding="ascii").split()[3]  # RUNNING/ALL, such as 3/812
@@ -158,8 +169,8 @@ def machine_is_busy() -> bool:
 
 
 def _report_and_exit(error: Exception) -> None:
-    """Exit with 2 and one line if the user can do something about the error, and with DEFECT otherwise. The traceback
-    is shown for a defect, and on request."""
+    """Print an error and exit: with code 2 if the user can do something about it, and otherwise with DEFECT. The
+    traceback is printed for a defect, and with --debug."""
     line = _line_for(error)
     if line is None or is_debugging():
         for cause in causes(error):
@@ -173,9 +184,9 @@ def _report_and_exit(error: Exception) -> None:
 
 
 def _line_for(error: Exception) -> str | None:
-    """What to tell the user about an error; None if it is a defect."""
+    """Return the line that tells the user about an error, or None if the error is a defect in pdmd."""
     if out_of_memory(error):
-        if isinstance(error, MemoryError) and error.__cause__:  # `explained` says what was being read
+        if isinstance(error, MemoryError) and error.__cause__:  # from `errors.explained`, which says what has failed
             return f"out of memory: {error}; free some memory, or use bfloat16 in place of float32"
         return "out of memory; free some memory"
     if isinstance(error, (UserError, OSError)):

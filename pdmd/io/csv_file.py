@@ -1,4 +1,8 @@
-"""The CSV files that pdmd writes. Spreadsheets show their text as it is, and pdmd reads it back as it was."""
+"""Writes CSV files that are safe to open in a spreadsheet, and reads them back, such as a result's items.csv.
+
+A spreadsheet runs a cell that begins with =, +, - or @ as a formula, and a prompt may begin like that. Such a cell is
+therefore written with an apostrophe before it, so `=1+1` becomes `'=1+1`. Reading removes the apostrophe again.
+"""
 
 from __future__ import annotations
 
@@ -12,16 +16,19 @@ from pathlib import Path
 
 from pdmd.errors import UserError
 
-#: Text that a spreadsheet takes for a formula, also in full width, or that has our apostrophe before it.
+#: The start of a formula, including the full-width forms of the four signs. It may follow apostrophes, so that text
+#: which has an apostrophe of its own is escaped too, and comes back unchanged.
 FORMULA = re.compile("'*\\s*[-=+@\uff0d\uff1d\uff0b\uff20]")
-ROW_NUMBER = "row"  # the first column of a file with a byte order mark
+ROW_NUMBER = "row"  # the extra first column of a file with a byte order mark; see `spreadsheet_text`
 DECIMAL_COMMA = re.compile(r"-?\d+,\d+(E[-+]\d+)?")
 
 
 def csv_text(rows: Iterable[Sequence[object]]) -> str:
-    """Rows as CSV. Text that looks like a formula gets an apostrophe before it."""
+    """Return rows as CSV text, with a line feed after each row. Text that looks like a formula is escaped."""
     buffer = io.StringIO()
-    writer = csv.writer(buffer, lineterminator="\r\n")  # these two characters get quotes
+    # The writer quotes a cell that holds a character of its line terminator. It is given CR LF so that it quotes both,
+    # and each row's ending is then replaced.
+    writer = csv.writer(buffer, lineterminator="\r\n")
     lines = []
     for row in rows:
         writer.writerow([_escaped(cell) if isinstance(cell, str) else cell for cell in row])
@@ -32,6 +39,7 @@ def csv_text(rows: Iterable[Sequence[object]]) -> str:
 
 
 def _escaped(cell: str) -> str:
+    """Return a cell with an apostrophe before it if it looks like a formula. A number such as -0.5 needs none."""
     return f"'{cell}" if FORMULA.match(cell) and not _is_number(cell) else cell
 
 
@@ -84,10 +92,11 @@ def _with_decimal_point(cell: str) -> str:
 
 
 def spreadsheet_text(rows: Sequence[Sequence[object]]) -> str:
-    """A header and its rows as the content of a CSV file that spreadsheets open correctly.
+    """Return a header and its rows as the content of a CSV file that spreadsheets open correctly.
 
-    Without a byte order mark, Excel garbles all letters beyond ASCII. A program that reads plain UTF-8 takes the mark
-    for part of the first column's name, so such a file starts with a column of row numbers that nobody needs.
+    Text beyond ASCII gets a byte order mark, because Excel garbles it otherwise. But a program that reads plain UTF-8
+    takes the mark for a part of the first column's name. So a file with the mark starts with an extra column of row
+    numbers, which nobody needs.
     """
     text = csv_text(rows)
     if text.isascii():
@@ -98,5 +107,5 @@ def spreadsheet_text(rows: Sequence[Sequence[object]]) -> str:
 
 
 def as_written(cell: str) -> str:
-    """A cell's text without the apostrophe that `csv_text` or another program put before a formula."""
+    """Return a cell's text without the apostrophe that `csv_text` or another program has put before a formula."""
     return cell[1:] if cell.startswith("'") and FORMULA.match(cell) else cell

@@ -1,4 +1,7 @@
-"""Download one file by its address, with a timeout and retries. hub.py downloads from the Hugging Face hub."""
+"""Downloads one file from a URL, with a timeout, retries and a progress bar.
+
+The benchmark uses it for the weights of metrics that are not on the Hugging Face hub. hub.py downloads from the hub.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,8 @@ class DownloadError(UserError):
 
 
 def download_file(url: str, path: Path, sha256_prefix: str = "") -> None:
-    """Download a file to `path`. The file gets that name only if it is complete and its sha256 has the prefix.
+    """Download a file to `path`. Nothing appears at `path` unless the file is complete and its sha256 starts with
+    `sha256_prefix`.
 
     Raises DownloadError if the server does not deliver the file, and UserError if the file cannot be written.
     """
@@ -39,7 +43,8 @@ def download_file(url: str, path: Path, sha256_prefix: str = "") -> None:
 
 
 def _write_checked(url: str, sha256_prefix: str, part: Path) -> None:
-    """Write the server's file to `part`. Raises DownloadError if it does not arrive, or has another hash."""
+    """Write the server's file to the temporary file `part`. Raises DownloadError if the file does not arrive, or has
+    another hash."""
 
     def is_whole() -> bool:
         file.flush()
@@ -57,10 +62,11 @@ def _write_checked(url: str, sha256_prefix: str, part: Path) -> None:
 
 
 def _chunks(url: str, update: Update, is_whole: Callable[[], bool]) -> Iterator[bytes]:
-    """Yield the file's content, and move the progress bar. Raises DownloadError for every error of the connection, so
-    that none of them is taken for an error of the disk.
+    """Yield the file's content in chunks, and move the progress bar with `update`.
 
-    If the server states no length, a broken connection looks like the end of the file, and `is_whole` has to tell.
+    Raises DownloadError for every error of the connection, so that the caller does not take it for an error of the
+    disk. If the server states no length, a broken connection looks like the end of the file. `is_whole` is then asked
+    whether the chunks so far make a complete file.
     """
     from http.client import HTTPException  # these two are slow to import
     from urllib.request import Request, urlopen

@@ -1,4 +1,13 @@
-"""Files: atomic writes, locked folders, the cache folder, paths as people type them, and parsing of JSON and TOML."""
+"""Helpers for files that all of pdmd uses. They report a problem as a UserError of one line.
+
+Locking       `lock_folder` keeps two processes from writing into the same folder.
+The cache     `cache_folder`, `read_cached` and `write_cached` keep what pdmd can compute again.
+Checking      `check_new` and `check_place` refuse a bad place for the output before the work starts.
+Writing       `write_atomically` and `whole_folder` write under a temporary name and then rename, so a file is
+              either complete or absent, even if the process is killed.
+Paths         `with_home`, `typed_path` and others accept paths as people type them.
+Reading       `decode`, `parse_json` and `parse_toml` accept text as people save it.
+"""
 
 from __future__ import annotations
 
@@ -21,23 +30,27 @@ from typing import IO, Any
 
 from pdmd.errors import UserError
 
-PART = ".*.part[0-9]*"  # pattern of the temporary names
+PART = ".*.part[0-9]*"  # a glob pattern for the names that `temporary_path` returns
 LOCK = ".lock"
-LOCKED_BYTE = 2**20  # Windows locks a byte of the file for readers too; programs that copy a folder read the first ones
+#: Which byte of the lock file is locked on Windows. A locked byte cannot be read either, so it lies far behind the
+#: first bytes, which a program that copies the folder reads.
+LOCKED_BYTE = 2**20
 LOCK_RETRY_SECONDS = 0.2  # between two attempts to lock a folder
-HOME = re.compile(r"(?<![^=,])~(?=/)")
+HOME = re.compile(r"(?<![^=,])~(?=/)")  # the ~ of a ~/ at the start of the text, or after = or a comma
 LFS = b"version https://git-lfs.github.com/"  # how a Git LFS pointer begins
 LFS_SIZE = 1024  # a pointer has fewer bytes than this
 LFS_PROBLEM = "is only a Git LFS pointer; get the files with: git lfs pull"
+#: Folders that a NAS or an operating system puts among people's files.
 CLUTTER = frozenset({"@eaDir", "#recycle", "#snapshot", "@Recycle", "__MACOSX", "$RECYCLE.BIN"})
 CACHE_EXPIRY_SECONDS = 30 * 24 * 3600  # a cached file that is unused for this long is deleted
 
 
 def lock_folder(folder: Path, log: Callable[[str], object] | None = None) -> IO[bytes]:
-    """Lock a folder for this process until the returned file is closed. The system closes it if the process is killed.
+    """Lock a folder for this process, and return the open lock file. Closing that file releases the lock, and the
+    system closes it if the process is killed.
 
-    Creates the folder, and deletes the half-written files that a killed process left in it. If another process holds
-    the lock, it raises UserError. With `log`, it logs a message and waits instead.
+    Creates the folder, and deletes the half-written files that a killed process has left in it. Raises UserError if
+    another process holds the lock. If `log` is given, it logs a message and waits for that process instead.
     """
     try:
         folder.mkdir(parents=True, exist_ok=True)
@@ -59,7 +72,7 @@ def lock_folder(folder: Path, log: Callable[[str], object] | None = None) -> IO[
 
 
 def wait_for_lock(file: IO[bytes]) -> None:
-    """Lock an open file until it is closed, once no other process holds the lock."""
+    """Wait until no other process holds the lock on an open file, and then lock the file until it is closed."""
     while not _try_lock(file):
         time.sleep(LOCK_RETRY_SECONDS)
 
@@ -90,7 +103,7 @@ def _try_lock(file: IO[bytes]) -> bool:
 
 
 def cache_folder(name: str) -> Path:
-    """The cache folder of this name: $PDMD_CACHE/NAME or ~/.cache/pdmd/NAME.
+    """Return the cache folder of this name: $PDMD_CACHE/NAME, or by default ~/.cache/pdmd/NAME.
 
     If the home is unknown or read-only, as in many containers, it falls back to the temporary folder. Raises UserError
     if the cache there belongs to another user.
@@ -108,24 +121,27 @@ def cache_folder(name: str) -> Path:
 
 
 def nearest_existing(path: Path) -> Path:
-    """The path itself or the nearest folder above it that exists."""
+    """Return the path if it exists, and otherwise the nearest folder above it that exists."""
     return next(place for place in [path, *path.parents] if place.exists())
 
 
 def with_home(text: str) -> str:
-    """The text with the home in place of ~ wherever a path begins, as in `--out=~/runs` or `~/a,~/b`."""
+    """Return the text with the home folder in place of ~ wherever a path begins, as in `--out=~/runs` or `~/a,~/b`."""
     return HOME.sub(lambda _: os.path.expanduser("~"), text)
 
 
 def typed_path(text: str, folder: Path) -> Path:
-    """A path as people write it into a file in `folder`: relative to that folder, with ~ for the home, or with the
-    backslashes of Windows."""
+    """Return the path that somebody has written into a file in `folder`, such as an image's path in a prompt file.
+
+    The path is relative to that folder, and may begin with ~. If it does not exist, its backslashes are taken for the
+    separators of Windows.
+    """
     path = folder / with_home(text)
     return path if os.path.exists(path) else folder / text.replace("\\", "/")
 
 
 def named_files(option: str, texts: Iterable[str]) -> dict[str, Path]:
-    """The files of a repeated option NAME=FILE, by name. Raises UserError if a file has no name."""
+    """Return the files of a repeated option NAME=FILE, by name. Raises UserError if a file has no name."""
     files = {}
     for text in dict.fromkeys(texts):
         name, equals, file = text.partition("=")
@@ -136,7 +152,7 @@ def named_files(option: str, texts: Iterable[str]) -> dict[str, Path]:
 
 
 def read_cached(path: Path) -> bytes:
-    """The content of a cached file, which is marked as recently used. Raises OSError if it is missing."""
+    """Return the content of a cached file, and mark the file as recently used. Raises OSError if it is missing."""
     content = path.read_bytes()
     with contextlib.suppress(OSError):
         os.utime(path)
@@ -155,8 +171,7 @@ def write_cached(path: Path, content: str | bytes) -> None:
 
 
 def check_new(folder: Path) -> None:
-    """Raises UserError if a new run cannot write into a folder, or would overwrite something there. The lock and the
-    temporary files of a killed process do not count."""
+    """Check that a new training run can write into a folder without overwriting anything. Raises UserError if not."""
     check_no_checkpoint(folder)
     if folder.exists() and not _is_unused_folder(folder):
         resume = "add --resume to continue it, or " if (folder / "config.json").is_file() else ""
@@ -165,7 +180,8 @@ def check_new(folder: Path) -> None:
 
 
 def check_no_checkpoint(folder: Path) -> None:
-    """Raises UserError if a checkpoint is named in place of a run's folder, as other trainers take it for resuming."""
+    """Raise UserError if the user has named a checkpoint in place of a run's folder. That is an easy mistake, because
+    other trainers take a checkpoint for resuming."""
     if folder.match("step-*") and ((folder / "checkpoint.json").is_file() or folder.suffix == ".pt"):
         raise UserError(
             f"{folder} is a checkpoint, and a run resumes only from its newest; to go back to this one, start a run "
@@ -179,24 +195,31 @@ def _is_unused_folder(folder: Path) -> bool:
 
 
 def temporary_path(path: Path) -> Path:
-    """The temporary name of what becomes `path`. It is short: the name itself may be as long as the system allows."""
+    """Return the hidden path beside `path` under which this process writes the file before renaming it.
+
+    It has a hash in place of the file's name, because that name may already be as long as the system allows.
+    """
     short = hashlib.sha256(os.fsencode(path.stem)).hexdigest()[:16]
     return path.with_name(f".{short}.part{os.getpid()}{path.suffix}")
 
 
 def is_device(path: Path) -> bool:
-    """Whether a path names a pipe or a device, such as /dev/stdout: no file may take its place."""
+    """Return whether a path names a pipe or a device, such as /dev/stdout. No file may be renamed to such a path."""
     if path.parent in (Path("/dev"), Path("/dev/fd")):
         return True
-    return os.path.exists(path) and not (path.is_file() or path.is_dir())  # unlike Path.exists, also for a long name
+    # Path.exists would raise an error for a name that is too long.
+    return os.path.exists(path) and not (path.is_file() or path.is_dir())
 
 
 def write_atomically(path: Path, write: Callable[[Path], object], advice: str = "", durable: bool = True) -> None:
-    """Call `write` with a temporary path in the same folder (same suffix), then rename the file to `path`.
+    """Call `write` with a temporary path that has the same folder and suffix as `path`, then rename that file to
+    `path`.
 
-    If the write fails or the process is killed, the old file stays as it was. Creates the folder. A pipe or a device
-    gets the file's content. Only a `durable` file is sure to survive a power cut. Raises UserError, ending in `advice`,
-    if the file cannot be written.
+    If the write fails or the process is killed, the old file stays as it was. The folder is created if it is missing.
+    If `path` is a pipe or a device, the finished file's content is copied into it. A `durable` file is flushed to the
+    disk, so that it survives a power cut.
+
+    Raises UserError, ending in `advice`, if the file cannot be written.
     """
     device = is_device(path)
     part = temporary_path(Path(tempfile.gettempdir(), path.name) if device else path)
@@ -229,14 +252,15 @@ def write_text(path: Path, text: str) -> None:
 
 
 def as_json(content: object) -> str:
-    """Indented JSON with a final newline."""
+    """Return a value as indented JSON with a final newline."""
     return json.dumps(content, indent=1, ensure_ascii=False, allow_nan=False) + "\n"
 
 
 def check_place(option: str, path: Path, folder: bool = False) -> None:
-    """Check before the work starts that the file, or `folder`, of an option can be written. Raises UserError if not.
+    """Check, before the work starts, that the file which an option names can be written. Raises UserError if not.
 
-    Atomic writes rename files, so a file system that cannot rename is refused too.
+    With `folder`, the option names a folder. Atomic writes rename files, so a file system that cannot rename is refused
+    too.
     """
     path = path.absolute()
     if is_device(path) and not folder:
@@ -262,7 +286,8 @@ def _try_writing_in(folder: Path) -> None:
 
 @contextlib.contextmanager
 def whole_folder(path: Path) -> Iterator[Path]:
-    """A temporary folder to fill. It is renamed to `path` at the end. Raises FileExistsError if `path` exists then."""
+    """Yield a temporary folder to fill, and rename it to `path` at the end of the block. After an error it is deleted.
+    Raises FileExistsError if `path` exists by the end of the block."""
     part = temporary_path(path)
     shutil.rmtree(part, ignore_errors=True)
     try:
@@ -276,7 +301,7 @@ def whole_folder(path: Path) -> Iterator[Path]:
 
 
 def is_pointer(path: Path) -> bool:
-    """Whether a file is a Git LFS pointer, which stands in for a large file until that is fetched."""
+    """Return whether a file is a Git LFS pointer, which stands in for a large file until that is fetched."""
     try:
         return path.stat().st_size < LFS_SIZE and path.read_bytes().startswith(LFS)
     except OSError:
@@ -284,19 +309,20 @@ def is_pointer(path: Path) -> bool:
 
 
 def refuse_pointers(paths: Iterable[Path]) -> None:
-    """Raises UserError if one of the files is a Git LFS pointer."""
+    """Raise UserError if one of the files is a Git LFS pointer."""
     for path in paths:
         if is_pointer(path):
             raise UserError(f"{path} {LFS_PROBLEM}")
 
 
 def without_path(identity: Mapping[str, Any]) -> dict[str, Any]:
-    """A model's identity without its path, so that it is the same in every folder."""
+    """Return a model's identity, the record of what the model is, without its key "path". The rest stays the same when
+    the model moves to another folder."""
     return {key: value for key, value in identity.items() if key != "path"}
 
 
 def read_content(path: Path) -> bytes:
-    """The bytes of a file. The content of a pipe, such as `<(command)`, is cached, since it can be read only once."""
+    """Return the bytes of a file. A pipe, such as `<(command)`, can be read only once, so its content is cached."""
     state = path.stat()
     return path.read_bytes() if stat.S_ISREG(state.st_mode) else _read_pipe_once(path, state.st_ino)
 
@@ -307,7 +333,7 @@ def _read_pipe_once(path: Path, _inode: int) -> bytes:
 
 
 def relative_path(path: Path, folder: Path = Path()) -> str:
-    """A path relative to a folder. On Windows, a path on another drive stays absolute."""
+    """Return a path relative to a folder. On Windows, a path on another drive stays absolute."""
     try:
         return os.path.relpath(path, folder)
     except ValueError:
@@ -315,12 +341,12 @@ def relative_path(path: Path, folder: Path = Path()) -> str:
 
 
 def is_clutter(name: str) -> bool:
-    """Whether a file or folder is hidden, or is one that a NAS or an operating system keeps beside people's files."""
+    """Return whether a file or folder of this name should be skipped, because it is hidden or is in CLUTTER."""
     return name.startswith(".") or name in CLUTTER
 
 
 def readable_name(name: str) -> str:
-    """A file name as text that can be written. Bytes that are not UTF-8 are taken for Latin-1."""
+    """Return a file name as text that can be written as UTF-8. A name whose bytes are not UTF-8 is read as Latin-1."""
     try:
         name.encode()
     except UnicodeEncodeError:
@@ -329,13 +355,13 @@ def readable_name(name: str) -> str:
 
 
 def name_on_disk(name: str) -> str:
-    """The name on disk of a file whose name is not UTF-8 and was decoded as Latin-1. The inverse of `readable_name`."""
+    """Return the real name of a file whose name `readable_name` has read as Latin-1."""
     return os.fsdecode(name.encode("latin-1", "replace"))
 
 
 def decode(content: bytes) -> str:
-    """The text of a file as people save it: UTF-8, UTF-16 or UTF-32, with or without a byte order mark. Its lines end
-    in "\n". Raises ValueError if it is not such text."""
+    """Return the text of a file in UTF-8, UTF-16 or UTF-32, with or without a byte order mark. All line endings become
+    line feeds. Raises ValueError if the content is not such text."""
     try:
         text = content.decode(json.detect_encoding(content))
         if "\0" in text:
@@ -346,12 +372,15 @@ def decode(content: bytes) -> str:
 
 
 def parse_json(text: str | bytes, allow_infinity: bool = False) -> Any:
-    """Parse JSON. Raises ValueError also for NaN, infinity, lone surrogates, numbers with thousands of digits and
-    brackets nested too deep, which Python's parser accepts or crashes on. `allow_infinity` is for the configurations of
-    diffusers, which writes -Infinity into those of some schedulers."""
+    """Parse JSON strictly, and raise ValueError if it is not valid.
+
+    Python's parser accepts or crashes on NaN, infinity, lone surrogates, numbers with thousands of digits, and brackets
+    that are nested too deep. All of these raise ValueError here. `allow_infinity` is for the configurations of
+    diffusers, which writes -Infinity into those of some schedulers.
+    """
     try:
         content = json.loads(text if isinstance(text, str) else decode(text))
-        json.dumps(content, ensure_ascii=False, allow_nan=allow_infinity).encode()
+        json.dumps(content, ensure_ascii=False, allow_nan=allow_infinity).encode()  # fails for NaN and surrogates
     except RecursionError:
         raise ValueError("its brackets are nested too deep") from None
     return content

@@ -1,12 +1,16 @@
 """Talks to the Hugging Face hub, for teachers, students and the weights of metrics. No other module does.
 
-A name becomes a `Snapshot`: one commit and the list of its files. A file is absent only if that list lacks it. If the
-hub refuses or does not answer, that is a `HubError` with what the hub said.
+`look_up` turns a hub id, such as "owner/name" or "owner/name@branch", into a `Snapshot`: one commit and the list of its
+files. `Snapshot.download` then fetches the files that the caller needs. `in_cache` returns a snapshot without asking
+the hub. A file counts as absent only if the list lacks it. If the hub refuses or does not answer, that is a `HubError`
+with what the hub said.
 
-huggingface_hub, which takes a second to import, limits the time of each request and resumes broken downloads. It
-repeats only some requests after some errors, so the other transient errors are retried here.
+Some mirrors of the hub serve single files, but do not list them. For such a mirror, pdmd builds the list by asking for
+each file that models usually have.
 
-Files are downloaded one by one, because `snapshot_download` returns a partial folder when its listing fails.
+huggingface_hub takes a second to import, so it is imported inside the functions. It limits the time of each request and
+resumes broken downloads. It repeats only some requests after some errors, so the other transient errors are retried
+here. Files are downloaded one by one, because its `snapshot_download` returns a partial folder when the listing fails.
 """
 
 from __future__ import annotations
@@ -49,8 +53,11 @@ USUAL_IN_FOLDER = (
 
 
 class HubError(UserError):
-    """The hub refused a request, or did not answer it. `status` is the HTTP status of its answer; None if there
-    was none, and for a repository that is gated or unknown."""
+    """The hub refused a request, or did not answer it.
+
+    `status` is the HTTP status of the answer. It is None if there was no answer, and also if the repository is gated or
+    unknown.
+    """
 
     def __init__(self, message: str, status: int | None = None) -> None:
         super().__init__(message)
@@ -59,9 +66,13 @@ class HubError(UserError):
 
 @dataclass(frozen=True)
 class Snapshot:
-    """One commit of a repository, and the `revision` by which it was asked for. `files` are the paths of all its files.
+    """One commit of a repository on the hub.
 
-    If the hub could not be used, `failure` says why, and `files` are only those in the cache.
+    repository  "owner/name"
+    revision    the branch, tag or commit that was asked for
+    commit      the hash that this revision stands for
+    files       the paths of all the commit's files, whether they are downloaded or not
+    failure     why the hub could not be used, or "" if it could. After a failure, `files` has only the cached files.
     """
 
     repository: str
@@ -72,12 +83,12 @@ class Snapshot:
 
     @property
     def pin(self) -> str:
-        """The name that stands for this commit for good."""
+        """The hub id "owner/name@commit", which always names these same files. Runs and students record it."""
         return f"{self.repository}@{self.commit}"
 
     @property
     def folder(self) -> Path:
-        """Where its files are once they are downloaded."""
+        """The folder in the hub's cache that holds the files once they are downloaded."""
         return cache_of(self.repository) / "snapshots" / self.commit
 
     def download(self, files: Iterable[str]) -> None:
@@ -87,20 +98,23 @@ class Snapshot:
                 download_file(self.repository, file, self.commit)
 
     def keep_for_offline_use(self) -> None:
-        """Let the revision stand for this commit in the cache, for pdmd and for other programs."""
+        """Record in the cache which commit the revision stands for, so that pdmd and other programs find it offline."""
         if self.revision != self.commit and _cached_commit(self.repository, self.revision) != self.commit:
             with suppress(UserError):  # a shared cache may be read-only
                 write_text(cache_of(self.repository) / "refs" / self.revision, self.commit)
 
 
 def split(name: str) -> tuple[str, str]:
-    """The repository and the revision of a hub id."""
+    """Return the repository and the revision of a hub id, such as ("owner/name", "main") for "owner/name"."""
     repository, _, revision = name.partition("@")
     return repository, revision or MAIN
 
 
 def pinned(name: str, pin: str) -> str:
-    """The hub id `name` at the commit of an earlier `Snapshot.pin`, unless it names another repository or a commit."""
+    """Return the hub id to load: `pin`, which is a recorded `Snapshot.pin`, if it belongs to the repository of `name`.
+
+    Returns `name` if the pin is empty or belongs to another repository, and also if `name` itself names a commit.
+    """
     repository, revision = split(name)
     is_same_repository = HUB_ID.fullmatch(pin) and split(pin)[0] == repository
     names_commit = COMMIT.fullmatch(revision)
@@ -108,21 +122,22 @@ def pinned(name: str, pin: str) -> str:
 
 
 def is_offline() -> bool:
-    """Whether the user has turned the hub off, with HF_HUB_OFFLINE."""
+    """Return whether the user has turned the hub off, with HF_HUB_OFFLINE."""
     from huggingface_hub import constants
 
     return bool(constants.HF_HUB_OFFLINE)
 
 
 def cache_of(repository: str) -> Path:
-    """A repository's folder in the hub's cache."""
+    """Return a repository's folder in the hub's cache."""
     from huggingface_hub import constants
 
     return Path(constants.HF_HUB_CACHE, f"models--{repository.replace('/', '--')}")
 
 
 def cache_variable() -> str:
-    """The environment variable that moves the hub's cache. HF_HOME has no effect if one of the others is set."""
+    """Return the environment variable with which the user can move the hub's cache. That is usually HF_HOME, but
+    HF_HOME has no effect if one of the two more specific variables is set."""
     for name in "HF_HUB_CACHE", "HUGGINGFACE_HUB_CACHE":
         if name in os.environ:
             return name
@@ -148,7 +163,7 @@ def _should_retry_download(error: Exception) -> bool:
 
 
 def look_up(name: str) -> Snapshot:
-    """The snapshot that a hub id stands for now. Raises HubError if the hub does not say."""
+    """Ask the hub for the snapshot that a hub id stands for now. Raises HubError if it refuses or does not answer."""
     repository, revision = split(name)
 
     def should_retry(error: Exception) -> bool:
@@ -161,7 +176,9 @@ def look_up(name: str) -> Snapshot:
         if error.status not in NO_LISTING:
             raise
         refusal = error
-    snapshot = _without_listing(repository, revision)  # outside the handler, or its errors would carry the refusal
+    # The server may be a mirror that lists no files. Inside the `except` block, a new error would have the refusal
+    # among its causes.
+    snapshot = _without_listing(repository, revision)
     if snapshot is None:
         raise refusal
     return snapshot
@@ -178,7 +195,8 @@ def _from_listing(repository: str, revision: str) -> Snapshot:
 
 
 def in_cache(name: str, failure: str = "") -> Snapshot | None:
-    """What the cache has of a hub id, without asking the hub; None if it has nothing."""
+    """Return a snapshot of the cached files of a hub id, without asking the hub. Returns None if nothing is cached.
+    `failure` is passed on into the snapshot."""
     repository, revision = split(name)
     commit = _cached_commit(repository, revision)
     folder = cache_of(repository) / "snapshots" / commit
@@ -189,7 +207,7 @@ def in_cache(name: str, failure: str = "") -> Snapshot | None:
 
 
 def _cached_commit(repository: str, revision: str) -> str:
-    """The commit that a revision stands for in the cache; empty if there is none."""
+    """Return the commit that a revision stands for in the cache, or "" if the cache does not know the revision."""
     ref = cache_of(repository) / "refs" / revision
     if ref.is_file():
         return ref.read_text(encoding="ascii", errors="replace").strip()
@@ -226,7 +244,7 @@ def _commit_of_any_usual_file(repository: str, revision: str) -> str | None:
 
 
 def _commit_of_file(repository: str, revision: str, file: str) -> str | None:
-    """The commit of a revision, if it has this file; None if the file is absent."""
+    """Ask for a file without downloading it. Return the revision's commit, or None if the file is absent."""
     from huggingface_hub import constants, errors, get_hf_file_metadata, hf_hub_url
 
     def request() -> str | None:
@@ -276,7 +294,7 @@ def _parts_in(index: Path) -> list[str]:
 
 
 def shards_in(index: Path) -> list[str]:
-    """The names of the files that an index of sharded weights lists. Raises UserError if it is damaged."""
+    """Return the names of the files that an index of sharded weights lists. Raises UserError if it is damaged."""
     try:
         return sorted({Path(shard).name for shard in parse_json(index.read_bytes())["weight_map"].values()})
     except (ValueError, KeyError, TypeError, AttributeError) as error:

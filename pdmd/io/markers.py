@@ -1,7 +1,12 @@
-"""How pdmd knows its own files: each report, page, comment, plot and sample has a marker that names its kind.
+"""Tells the files that pdmd has written from the user's files, so that a command never overwrites the user's work.
 
-Text ends in a comment with its length and checksum, which show whether somebody has edited it. JSON and CSV have no
-room for a marker, and are known by their keys, which no release may change.
+`owned(path)` says what a file is, and outputs.py decides from that what may happen to the file. pdmd recognises its
+files in three ways:
+
+- Markdown, HTML and XML end in a marker: a comment with the file's kind, and with the length and the checksum of the
+  text, which show whether somebody has edited it.
+- Plots and samples have a binary marker with their kind, in a place that image and video readers skip.
+- JSON and CSV have no room for a marker. They are recognised by their keys, which no release may change.
 """
 
 from __future__ import annotations
@@ -16,8 +21,10 @@ from typing import Any
 from pdmd.io import compat
 from pdmd.io.files import is_device, parse_json, write_bytes
 
-#: The kinds of files. NUMBERS is what `pdmd bench --json` writes, and RESULT is a result.json.
+#: The kinds of files. COMPARISON is what `pdmd compare` writes, REPORT is any other report or plot, and SAMPLE is a
+#: generated image or clip. NUMBERS is what `pdmd bench --json` writes, and RESULT is a result.json.
 COMPARISON, REPORT, SAMPLE, NUMBERS, RESULT = "comparison", "report", "sample", "numbers", "result"
+#: Its groups are the kind, and the length in bytes and the CRC-32 of the text before the marker.
 TEXT_MARKER = re.compile(rb"<!-- pdmd-output: (comparison|report) (\d{1,12}) ([0-9a-f]{8}) -->")
 BINARY_MARKER = re.compile(rb"Comment\0pdmd-output: (report|sample)")
 PNG = b"\x89PNG"  # how a PNG begins
@@ -25,6 +32,7 @@ PNG_END = 12  # the length of a PNG's last chunk, in bytes
 #: A marker is sought in this many bytes at either end of a file. Pages may have many megabytes of clips.
 END_BYTES = 2**20
 
+# The keys by which each of pdmd's JSON files is recognised, and the start of the CSV table of the paper's claims.
 COMPARISON_KEYS = {"schema_version", "outcomes", "changes"}
 SAME_SEED_KEYS = {"schema_version", "verdict", "tolerance", "pairs"}
 SETS_KEYS = {"schema_version", "reference", "sets"}  # with "teacher" a benchmark's, and otherwise a comparison's
@@ -36,8 +44,13 @@ PAPER_COLUMNS = b"section,ordering,metric,n,lead (95 % interval),d,"
 
 @dataclass(frozen=True)
 class Ownership:
-    """What a file is to pdmd. The `kind` of a user's file is empty. A file `is_marked` if it has a marker and is
-    mostly pdmd's work, which notes that quote a comment are not."""
+    """Whose a file is. The defaults describe a file of the user's.
+
+    kind       one of the kinds above if pdmd has written the file, and "" otherwise
+    is_edited  whether somebody has changed the file since pdmd wrote it
+    is_marked  whether the file has a marker and is mostly pdmd's work. A user's long notes that only quote a report
+               have its marker too, but do not count.
+    """
 
     kind: str = ""
     is_edited: bool = False
@@ -50,7 +63,7 @@ class Ownership:
 
 
 def marked_text(text: str, kind: str) -> str:
-    """Markdown, HTML or XML with the marker as its last line."""
+    """Return Markdown, HTML or XML with the marker as its last line."""
     text = text.removesuffix("\n") + "\n"
     return f"{text}<!-- pdmd-output: {kind} {len(text.encode())} {zlib.crc32(text.encode()):08x} -->\n"
 
@@ -59,7 +72,7 @@ def add_marker(file: Path, kind: str) -> None:
     """Add the marker to a PNG, an MP4 or a numpy file, where their readers skip it."""
     content = file.read_bytes()
     marker = f"Comment\0pdmd-output: {kind}".encode()
-    if content.startswith(PNG):
+    if content.startswith(PNG):  # as a text chunk before the last chunk
         chunk = len(marker).to_bytes(4) + b"tEXt" + marker + zlib.crc32(b"tEXt" + marker).to_bytes(4)
         write_bytes(file, content[:-PNG_END] + chunk + content[-PNG_END:])
     else:  # as a box of free space in MP4
@@ -67,7 +80,7 @@ def add_marker(file: Path, kind: str) -> None:
 
 
 def owned(path: Path) -> Ownership:
-    """What the file at a path is. One that cannot be read counts as the user's."""
+    """Return whose the file at a path is. A file that is missing or cannot be read counts as the user's."""
     try:
         return _read_ownership(path) if is_file(path) else Ownership()
     except OSError:
@@ -75,7 +88,7 @@ def owned(path: Path) -> Ownership:
 
 
 def is_file(path: Path) -> bool:
-    """Whether a path names an ordinary file. /dev/stdout does not, even if it is redirected into one."""
+    """Return whether a path names an ordinary file. /dev/stdout does not, even if it is redirected into a file."""
     return os.path.isfile(path) and not is_device(path)
 
 
@@ -118,6 +131,7 @@ def _from_wording(head: bytes) -> Ownership:
 
 
 def _kind_of_json(path: Path) -> str:
+    """Return the kind of a JSON file by its keys, or "" if it is not one of pdmd's."""
     try:
         content: dict[str, Any] = parse_json(path.read_bytes())
     except ValueError:

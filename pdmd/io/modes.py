@@ -1,7 +1,12 @@
-"""torch's modes and the global random generators, which pdmd shares with the caller's program.
+"""Keeps pdmd and the Python program that calls it from disturbing each other's global state.
 
-pdmd loads, trains and measures in `ordinary_modes`, and samples in `sampling_modes`. A function of the user runs as the
-caller would run it. Nothing here imports torch or numpy; they are left alone if nobody has imported them.
+torch's "modes" are its global switches: gradients, inference mode, autocast, and the default dtype and device. A caller
+may have changed any of them, for example by calling `pdmd.distill` under torch.no_grad. So pdmd loads, trains and
+measures inside `ordinary_modes`, and samples inside `sampling_modes`. Afterwards the caller has its modes back. A
+callback of the user's runs inside `Caller.resumed`, as the caller would run it. The global random generators and the
+progress bars of Hugging Face are protected in the same way.
+
+Nothing here imports torch or numpy. If nobody has imported them, they are left alone.
 """
 
 from __future__ import annotations
@@ -20,8 +25,11 @@ GeneratorStates = list[Callable[[], None]]
 
 @contextmanager
 def ordinary_modes(*, undo_draws: bool = True, keep_autocast: bool = False) -> Iterator[Caller]:
-    """Run this block, or a decorated function, in the modes of a new process. Afterwards the caller has its own modes
-    and threads again, and with `undo_draws` its random generators are as they were."""
+    """Run a block, or a decorated function, in the modes of a new process. Yields the caller's saved state.
+
+    Afterwards the caller has its modes and its number of threads back. With `undo_draws`, the global random generators
+    are restored too. With `keep_autocast`, the block keeps the caller's autocast.
+    """
     caller = Caller(Modes.current(), _generator_states() if undo_draws else [])
     autocast = caller.modes.autocast if keep_autocast else {}
     try:
@@ -33,22 +41,26 @@ def ordinary_modes(*, undo_draws: bool = True, keep_autocast: bool = False) -> I
 
 @contextmanager
 def sampling_modes() -> Iterator[None]:
-    """The modes of a new process, so that a seed always gives the same noise, but with the caller's autocast. What a
-    user's module draws from the global generators is not undone."""
+    """Run a block in the modes of a new process, so that a seed always gives the same noise, but keep the caller's
+    autocast. If a user's module draws from the global random generators, its draws are not undone."""
     with ordinary_modes(undo_draws=False, keep_autocast=True):
         yield
 
 
 @dataclass
 class Caller:
-    """The state of the program that has entered `ordinary_modes`."""
+    """The saved state of the program that has entered `ordinary_modes`. `generator_states` is empty if the random
+    generators are not to be restored."""
 
     modes: Modes
     generator_states: GeneratorStates
 
     @contextmanager
     def resumed(self) -> Iterator[None]:
-        """Run a callback in the caller's modes and with the caller's generators, which keep its draws."""
+        """Switch back to the caller's modes and random generators for a block, such as a callback of the user's.
+
+        The block's random draws continue the caller's sequence, and the caller's generators keep them.
+        """
         pdmds_states = _generator_states() if self.generator_states else []
         _restore(self.generator_states)
         try:
@@ -62,7 +74,10 @@ class Caller:
 
 @dataclass(frozen=True)
 class Modes:
-    """torch's modes; by default those of a new process. `dtype` and `device` are the defaults for new tensors."""
+    """A setting of torch's modes. The defaults are those of a new process.
+
+    `dtype` and `device` are torch's defaults for new tensors. `autocast` is as `autocast_dtypes` returns it.
+    """
 
     gradients: bool = True
     inference: bool = False
@@ -100,7 +115,8 @@ class Modes:
             if self.inference != before.inference:
                 stack.enter_context(torch.inference_mode(self.inference))
             stack.enter_context(torch.set_grad_enabled(self.gradients))
-            # Only the outermost autocast clears the cache of cast weights, which is stale after an update.
+            # Where autocast is turned off, so is its cache of cast weights. The cache is stale after an update, and
+            # only the outermost autocast block would clear it.
             for device in before.autocast.keys() - self.autocast.keys():
                 stack.enter_context(torch.autocast(device, enabled=False, cache_enabled=False))
             for device, dtype in self.autocast.items() - before.autocast.items():
@@ -109,7 +125,7 @@ class Modes:
 
 
 def autocast_dtypes() -> dict[str, str]:
-    """The dtype of autocast for each type of device on which it is enabled, such as {"cuda": "bfloat16"}."""
+    """Return the dtype of autocast for each type of device on which it is enabled, such as {"cuda": "bfloat16"}."""
     torch = sys.modules.get("torch")
     if torch is None:
         return {}
@@ -128,7 +144,7 @@ def _set_threads(count: int) -> None:
 
 
 def _generator_states() -> GeneratorStates:
-    """For each global random generator, a function that restores its present state."""
+    """Save the states of the global random generators of Python, numpy and torch."""
     states: GeneratorStates = [partial(random.setstate, random.getstate())]
     if numpy := sys.modules.get("numpy"):
         states.append(partial(numpy.random.set_state, numpy.random.get_state()))
@@ -146,7 +162,7 @@ def _restore(generator_states: GeneratorStates) -> None:
 
 @contextmanager
 def restoring_bars() -> Iterator[None]:
-    """After this block, or a decorated function, the progress bars of Hugging Face are as the caller had them."""
+    """Turn on again the progress bars of Hugging Face that a block, or a decorated function, has turned off."""
     hidden_before = _hidden_bars()
     try:
         yield
@@ -155,7 +171,7 @@ def restoring_bars() -> Iterator[None]:
 
 
 def _hidden_bars() -> Set[str]:
-    """The names of the Hugging Face libraries whose progress bars are turned off."""
+    """Return the names of the Hugging Face libraries whose progress bars are turned off."""
     hidden = set()
     hub = sys.modules.get("huggingface_hub.utils")
     if hub and hub.are_progress_bars_disabled():

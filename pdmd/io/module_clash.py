@@ -1,5 +1,12 @@
-"""Refuses a user's file that would get another file's module. All files of a process share `sys.modules` and
-`sys.path`, so two forks of one repository would otherwise run the same package."""
+"""Refuses two Python files of the user's that need different modules of the same name.
+
+For example, a user compares two forks of one repository, a/model.py:make and b/model.py:make, and each file imports the
+package `net` that lies beside it. All files of a process share `sys.modules` and `sys.path`, so the second file would
+silently get a/net, and pdmd would measure the same code twice. That is a clash.
+
+python_file.py calls this module after it has run a file. `user_file` works out which modules the file would import in a
+process of its own, and `check_no_clash` compares them with the modules that it really gets.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +25,14 @@ from pdmd.io.reached_imports import reached_modules, statements_that_run
 
 @dataclass(frozen=True)
 class UserFile:
-    """A file that has run. `added` are the folders that it has put on `sys.path`. `modules` has the path of each module
-    or package that it would import in a process of its own, and `deferred` names the modules not imported yet. It
-    looks for modules in its `folders` first, and `called` names what pdmd takes from it, if that is known."""
+    """A user's Python file that has run, and the modules that it needs.
+
+    added     the folders that the file has put on `sys.path`
+    modules   by name, the path of each module or package that the file would import in a process of its own
+    deferred  the names in `modules` that are not imported yet, for example because a function imports them
+    folders   the folders in which the file looks for modules first
+    called    the names of the functions that pdmd takes from the file; empty if they are not known
+    """
 
     path: Path
     added: Sequence[Path]
@@ -72,8 +84,8 @@ def _locate_absolute_imports(imports: Sequence[Import], search_path: Sequence[Pa
 
 
 def check_no_clash(new: UserFile, earlier: Sequence[UserFile]) -> None:
-    """Raises UserError if the `new` file gets a module that differs from its own, or if an `earlier` file will.
-    It only warns if the import is in code that the file does not reach."""
+    """Raise UserError if the `new` file gets a wrong module, or if an `earlier` file will get a wrong module from an
+    import that is still to come. An import in code that the file does not reach only gets a warning."""
     imported_by_others: set[str] = set()
     names_to_check = [(new, list(new.modules))]
     for other in earlier:
@@ -95,7 +107,7 @@ def _clashes_of(file: UserFile, names: Sequence[str], imported_by_others: Set[st
         in_use = _in_use(name)
         if in_use is None or in_use == needed:
             continue
-        # An installed library counts only if another user's file imports it, and this file has its own version.
+        # An installed library is a clash only if an earlier file imports it, and this file has its own version of it.
         if is_installed(in_use) and (is_installed(needed) or name not in imported_by_others):
             continue
         if not _are_equal(needed, in_use):
@@ -104,8 +116,11 @@ def _clashes_of(file: UserFile, names: Sequence[str], imported_by_others: Set[st
 
 
 def _refuse_or_warn(file: UserFile, clashes: Mapping[str, Path]) -> None:
-    """Raises UserError if a file reaches an import of one of the `clashes`, the wrong modules by their names. Any other
-    import gets a warning, because a library or a computed name may still call its function."""
+    """Raise UserError if the file reaches an import of one of the `clashes`, which are as `_clashes_of` returns them.
+
+    An import that the file does not seem to reach gets a warning, because a library or a computed name may still call
+    the function that holds the import.
+    """
     reached = reached_modules(file.path, file.folders, file.called)
     for name, in_use in clashes.items():
         path, needed, wrong = map(relative_path, (file.path, file.modules[name], in_use))
@@ -125,8 +140,12 @@ def _sys_path() -> list[Path]:
 
 
 def _locate(parts: Sequence[str], folders: Sequence[Path]) -> dict[str, Path]:
-    """The first module or regular package along a dotted name, by its name; empty if the folders have none. Namespace
-    packages are passed through, since Python merges them."""
+    """Find a dotted name in these folders, and return {name: path} of its outermost module or regular package.
+
+    For ("net", "layers"), that is usually {"net": FOLDER/net}. A namespace package, which is a folder without
+    __init__.py, is skipped, because Python merges such packages. The result is then {"net.layers":
+    FOLDER/net/layers.py}. It is empty if the folders have no such module.
+    """
     for depth, part in enumerate(parts, 1):
         for folder in folders:
             if (folder / part / "__init__.py").is_file():
@@ -138,7 +157,7 @@ def _locate(parts: Sequence[str], folders: Sequence[Path]) -> dict[str, Path]:
 
 
 def _in_use(name: str) -> Path | None:
-    """The module or package that an import of this name gets now."""
+    """Return the path of the module or package that an import of this name gets now, or None if it has no path."""
     if name not in sys.modules:
         paths = list(_locate(name.split("."), _sys_path()).values())
         return paths[0] if paths else None
@@ -149,8 +168,10 @@ def _in_use(name: str) -> Path | None:
 
 
 def _are_equal(module: Path, other: Path) -> bool:
-    """Whether two modules or packages have the same files. Code that uses `__file__` is never equal to a copy, since it
-    may load the weights of its own checkout."""
+    """Return whether two modules or packages have the same files, so that either will do.
+
+    Code that uses `__file__` never counts as equal to its copy, because it may load the weights of its own checkout.
+    """
     files = _files_in(module)
     if files != _files_in(other):
         return False
@@ -161,7 +182,8 @@ def _are_equal(module: Path, other: Path) -> bool:
 
 
 def _files_in(module: Path) -> set[Path]:
-    """The files of a package or a module, relative to it."""
+    """Return the files of a package, relative to it and without hidden files. For a single module, that is
+    {Path(".")}."""
     files = set()
     for path in module, *module.rglob("*"):
         file = path.relative_to(module)

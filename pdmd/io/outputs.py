@@ -1,10 +1,13 @@
-"""Decides what may happen to a file that lies where a command writes. markers.py says whose it is.
+"""Writes reports and samples without destroying a file that is already at their path.
 
-    pdmd's report, as it was written     is replaced, since pdmd can write it again cheaply
-    its sample, or an edited report      moves to NAME.earlier, and replaces such an earlier copy
-    any other file                       moves to NAME.earlier, NAME.earlier-2 and so on, and stays there
+markers.py recognises the files that pdmd has written. What happens to the existing file depends on what it is:
 
-Whole results move into a folder earlier/ (benchmark/generating/earlier.py). No reader takes either for a sample.
+    an unchanged report of pdmd's    It is "disposable", since pdmd can write it again cheaply, and is replaced.
+    a sample, or an edited report    It moves to NAME.earlier, and replaces an older copy of the same kind there.
+    any other file                   It moves to NAME.earlier, NAME.earlier-2 and so on, and is never replaced.
+
+Whole benchmark results move into a folder earlier/ instead (benchmark/generating/earlier.py). The benchmark's readers
+use `is_set_aside` to skip both, so that nothing which was moved aside is taken for a sample.
 """
 
 from __future__ import annotations
@@ -32,7 +35,8 @@ MAX_NAME_BYTES = 255
 
 
 def check_output(option: str, path: Path) -> None:
-    """Raises UserError if the file of an option cannot be written, or if it is a result, which would then be gone."""
+    """Check the output file that an option names. Raises UserError if the file cannot be written, or if it is a
+    benchmark's result, which would then be gone."""
     check_place(option, path)
     if owned(path).kind == RESULT:
         raise UserError(f"{option} {path} is a result or a baseline; name another file")
@@ -59,7 +63,7 @@ def remove_output(path: Path, kind: str | None = None) -> None:
 
 
 def move_aside(places: Mapping[Path, Path]) -> None:
-    """Move each file or folder to its place, in order. Raises UserError if one cannot be moved."""
+    """Move each file or folder in the keys of `places` to its value, in order. Raises UserError if a move fails."""
     for path, place in places.items():
         try:
             place.parent.mkdir(parents=True, exist_ok=True)
@@ -69,14 +73,17 @@ def move_aside(places: Mapping[Path, Path]) -> None:
 
 
 def is_set_aside(path: Path) -> bool:
-    """Whether a path is a file NAME.earlier, or the folder earlier/ of a result or of a baseline."""
+    """Return whether a path is a file NAME.earlier, or the folder earlier/ of a result or of a baseline."""
     if path.name == EARLIER:
         return any(os.path.isfile(path.with_name(name)) for name in ("generation.json", "items.csv"))
     return bool(EARLIER_FILE.fullmatch(path.name)) and not os.path.isdir(path)
 
 
 def free_place(path: Path, ending: str = "", may_go: Callable[[Path], bool] = lambda place: False) -> Path:
-    """The path with this `ending`, or with the first of -2, -3 and so on after it that is unused or `may_go`."""
+    """Return an unused path: the first of NAME+ending, NAME+ending-2, NAME+ending-3 and so on that does not exist.
+
+    A path that exists is taken too if `may_go` says that its content may be replaced.
+    """
     place = path.with_name(_with_ending(path.name, ending))
     number = 1
     while os.path.lexists(place) and not may_go(place):
@@ -86,7 +93,8 @@ def free_place(path: Path, ending: str = "", may_go: Callable[[Path], bool] = la
 
 
 def _with_ending(name: str, ending: str) -> str:
-    """A name that would be too long is cut, and gets a checksum that keeps it apart from others."""
+    """Return a file name with an ending. If that would be too long, the name is cut, and gets a checksum that keeps it
+    apart from other names with the same beginning."""
     encoded = os.fsencode(name)
     if len(encoded) + len(ending) <= MAX_NAME_BYTES:
         return name + ending
@@ -95,6 +103,7 @@ def _with_ending(name: str, ending: str) -> str:
 
 
 def _keep_as_earlier(path: Path) -> None:
+    """Move a file to NAME.earlier, or to the next free name, and tell the user."""
     ownership = owned(path)
 
     def is_older_copy(place: Path) -> bool:
@@ -111,8 +120,11 @@ def _keep_as_earlier(path: Path) -> None:
 
 @contextlib.contextmanager
 def keeping_earlier(path: Path, kind: str = "") -> Iterator[Path]:
-    """Where to write the file that becomes `path`. It then gets the binary marker of a `kind`, if there is one. A file
-    that is there already moves aside, with a warning, unless it is empty, is disposable, or equals the new file.
+    """Yield a temporary path to write to. At the end of the block, that file is renamed to `path`.
+
+    An existing file at `path` is first moved aside, with a warning. That is not needed if the existing file is empty,
+    is disposable, or equals the new file. With a `kind`, the new file gets the binary marker of that kind. A pipe or a
+    device is written to directly.
 
     Raises UserError if a file cannot be moved or written.
     """
@@ -132,7 +144,7 @@ def keeping_earlier(path: Path, kind: str = "") -> Iterator[Path]:
         new.replace(path)
     except (OSError, UserError) as error:
         problem = f"cannot write {path}: {error.strerror}" if isinstance(error, OSError) else str(error)
-        raise UserError(problem.replace(str(new), str(path))) from error
+        raise UserError(problem.replace(str(new), str(path))) from error  # the user does not know the temporary name
     finally:
         with contextlib.suppress(OSError):
             new.unlink()
@@ -146,8 +158,8 @@ def _have_same_bytes(first: Path, second: Path) -> bool:
 
 
 def write_output(path: Path, text: str, kind: str = REPORT) -> None:
-    """Write Markdown, HTML or XML with the marker of its `kind`. Without a kind, any text is written as it is. Raises
-    UserError if it cannot be written."""
+    """Write Markdown, HTML or XML with the marker of its `kind`. With kind="", the text is written without a marker.
+    Raises UserError if it cannot be written."""
     with keeping_earlier(path) as file:
         write_text(file, marked_text(text, kind) if kind else text)
 
@@ -160,8 +172,11 @@ def write_plot(path: Path, figure: Figure) -> None:
 
 @contextlib.contextmanager
 def json_output(path: Path | None) -> Iterator[Callable[[str], None]]:
-    """A function that writes the JSON of a command's --json into that file. If it is `-`, the JSON goes to standard
-    output, and all that is printed inside to standard error. Raises UserError if the file cannot be written."""
+    """Yield a function that writes a command's JSON text to the `path` of its option --json.
+
+    If the path is `-`, the JSON goes to standard output, and everything else that the block prints goes to standard
+    error. If the path is None, the function does nothing. Raises UserError if the file cannot be written.
+    """
     if path == Path("-"):
         stdout = sys.stdout
         with contextlib.redirect_stdout(sys.stderr):

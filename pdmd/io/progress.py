@@ -1,6 +1,12 @@
-"""Progress on standard error: what is being done, how much of it is done, and the time left.
+"""Shows progress on standard error: what is being done, how much of it is done, and the time left.
 
-A terminal shows bars. A log gets a line now and then."""
+    with progress_bars() as bars:
+        update = add_bar(bars, "sampling")
+        update(3, 10)  # 3 of 10 items are done
+
+A terminal shows live bars, which rich draws. A log file gets a plain line now and then instead. Code that does the work
+does not need to know which: it gets an `Update` function, or a `Bars` function that makes such functions.
+"""
 
 from __future__ import annotations
 
@@ -19,14 +25,14 @@ from rich.text import Text
 
 from pdmd.errors import visible
 
-#: The range of the seconds between two lines of a bar in a log.
+#: The shortest and the longest time between two lines of a bar in a log, in seconds.
 MIN_INTERVAL, MAX_INTERVAL = 10.0, 600.0
 #: Moves a bar. It is called with the number of items done and their total.
 Update = Callable[[float, int], None]
 
 
 def announce(text: str) -> None:
-    """Print what slow work begins, but only on a terminal."""
+    """Say that some slow work begins, such as loading a model, but only on a terminal."""
     if sys.stderr.isatty():
         print(visible(text), file=sys.stderr)
 
@@ -35,7 +41,8 @@ def no_progress(done: float, total: int) -> None:
     """An `Update` that shows nothing."""
 
 
-#: Makes a bar for parts of these sizes, which are done one after the other, and returns an Update for each.
+#: Makes one bar for work in several consecutive parts. It is called with the bar's text and the size of each part, and
+#: returns an Update for each part.
 Bars = Callable[[str, Sequence[int]], Sequence[Update]]
 
 
@@ -46,7 +53,8 @@ def no_bars(text: str, sizes: Sequence[int]) -> Sequence[Update]:
 
 @dataclass(frozen=True)
 class ShortenedLine:
-    """One line that loses its middle where it has no room. The names of a sweep differ only at their ends."""
+    """A line of text whose middle is replaced by "…" if it does not fit. The end is kept, because the names of the
+    models in a sweep differ only at their ends."""
 
     text: str
 
@@ -64,15 +72,15 @@ class ShortenedLine:
 
 
 class Description(ProgressColumn):
-    """What is being done. In a narrow window it is cut, so that the numbers have room."""
+    """The column that says what is being done. In a narrow window it is shortened, so that the numbers have room."""
 
     def render(self, task: Task) -> ShortenedLine:
         return ShortenedLine(task.description)
 
 
 class TimeLeft(TimeRemainingColumn):
-    """The time left. For pdmd's own bars it uses the mean speed since the bar's clock started, because one step may
-    take minutes and several steps may end together."""
+    """The column with the time left. For the bars of `add_bar` and `add_joint_bar`, it uses the mean speed since the
+    bar's clock started, because one step may take minutes and several steps may end together."""
 
     def render(self, task: Task) -> Text:
         done_before = task.fields.get("done_before")  # the items that took none of the bar's time; see _BarPart
@@ -85,7 +93,7 @@ class TimeLeft(TimeRemainingColumn):
 
 
 def _metrics(task: Task) -> Sequence[str]:
-    """The lines of text that `update(task, metrics=...)` gave a bar, such as its losses. Most bars have none."""
+    """Return the lines of text that `update(task, metrics=...)` gave a bar, such as its losses. Most bars have none."""
     return task.fields.get("metrics", ())
 
 
@@ -105,8 +113,11 @@ class TerminalBars(Progress):
 
 
 class LogBars(Progress):
-    """Progress bars for a log file. A bar writes a line at its start and its end, and in between whenever a tenth of
-    its elapsed time has passed, clamped to MIN_INTERVAL and MAX_INTERVAL. No line is repeated."""
+    """Progress bars for a log file, which write plain lines such as "sampling 3/10, 0:01:10 left".
+
+    A bar writes a line at its start and at its end. In between, the pause after a line is a tenth of the bar's elapsed
+    time, clamped to MIN_INTERVAL and MAX_INTERVAL. No count is written twice in a row.
+    """
 
     def __init__(self, *columns: ProgressColumn, console: Console, get_time: Callable[[], float] | None = None) -> None:
         super().__init__(*columns, console=console, get_time=get_time, disable=True)
@@ -138,7 +149,7 @@ def log_line(bars: Progress, text: str) -> None:
 
 
 def progress_bars(quiet: bool = False) -> Progress:
-    """An empty set of bars. `quiet` shows nothing."""
+    """Return an empty set of bars that suits standard error: for a terminal or for a log. `quiet` bars show nothing."""
     no_wrap = Column(no_wrap=True)
     columns = (Description(), BarColumn(24), MofNCompleteColumn(table_column=no_wrap), TimeLeft(table_column=no_wrap))
     if not (quiet or sys.stderr.isatty()):  # whatever FORCE_COLOR says: a log has no use for control characters

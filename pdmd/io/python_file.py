@@ -1,4 +1,11 @@
-"""Runs a Python file that the user has named as FILE.py:FUNCTION. Such a name must never come from a model's files."""
+"""Runs a Python file that the user has named as FILE.py:FUNCTION, such as their own model, trainer or metric.
+
+`function_in` returns the named function, and `run_file` the file's whole module. The file runs much as a script would,
+so it can import its neighbours. Several such files may run in one process, so module_clash.py checks that each gets the
+modules that it needs.
+
+This executes arbitrary code. The name must therefore come from the user, and never from a model's files.
+"""
 
 from __future__ import annotations
 
@@ -19,8 +26,12 @@ from pdmd.io.python_imports import imports_of, package_root
 
 
 class _WeakModule(ModuleType):
-    """Stands for a file's module in sys.modules, where torch.compile looks for the globals of a function. The module
-    itself would keep the file's networks in memory after its model is gone."""
+    """A stand-in for a file's module in sys.modules. It forwards attributes to the module through a weak reference.
+
+    The module needs an entry in sys.modules, because torch.compile looks there for the globals of a function. But the
+    module itself would keep the file's networks in memory after its model is gone. The stand-in also holds the file's
+    UserFile, as `_pdmd_file`.
+    """
 
     def __init__(self, module: ModuleType) -> None:
         super().__init__(module.__name__)
@@ -28,7 +39,9 @@ class _WeakModule(ModuleType):
         vars(module)["_pdmd_module"] = module  # so it lives as long as any function that has its globals
 
     def __getattr__(self, name: str) -> Any:
-        if _is_called_by_cloudpickle():  # it then sends the code, and not a name that no worker can import
+        # If cloudpickle finds a function here, it sends only its name, which no worker can import. Otherwise it sends
+        # the function's code.
+        if _is_called_by_cloudpickle():
             raise AttributeError(name)
         return getattr(self._pdmd_module(), name)
 
@@ -37,13 +50,18 @@ class _WeakModule(ModuleType):
 
 
 def _is_called_by_cloudpickle() -> bool:
-    """joblib, Ray and others have their own copies of it, which may not be imported before the user's function runs."""
+    """Return whether cloudpickle is the caller of `_WeakModule.__getattr__`.
+
+    It is recognised by name on the stack. joblib, Ray and others have their own copies of cloudpickle, which may not be
+    imported before the user's function runs.
+    """
     callers = islice(traceback.walk_stack(sys._getframe(2)), 2)  # it may look a name up through pickle's helper
     return any("cloudpickle" in frame.f_globals.get("__name__", "") for frame, _ in callers)
 
 
 def _module_name(file: Path) -> str:
-    """An identifier that no module has had, because torch.compile remembers each module by its name."""
+    """Return a module name for a file, such as "pdmd_model_teacher". It is a name that no module has had, because
+    torch.compile remembers each module by its name."""
     name = stem = "pdmd_model_" + re.sub(r"\W", "_", file.stem)
     count = 1
     while name in sys.modules:
@@ -53,22 +71,31 @@ def _module_name(file: Path) -> str:
 
 
 def run_file(file: Path, called: Sequence[str] = ()) -> ModuleType:
-    """Run a Python file, and return its module. Raises UserError if it fails, or if it and an earlier file import
-    different modules of one name. `called` names what pdmd will take from the module, if that is known."""
+    """Run a Python file, and return its module. `called` names the functions that pdmd will take from it, if known.
+
+    Raises UserError if the file fails, or if it and an earlier file import different modules of the same name.
+    """
     if not file.is_file():
         raise UserError(f"there is no file {file}")
     path, earlier = file.resolve(), _earlier_files()
+
+    # 1. Make an empty module, and put the file's folders on sys.path.
     module = ModuleType(_module_name(file))
     module.__file__ = str(path)
     sys_path_before, own_folders = list(sys.path), [path.parent]
     if str(path.parent) not in sys.path:  # as for a script, so that it can import its neighbours
         sys.path.insert(0, str(path.parent))
+    # A file with relative imports becomes a part of the package around it, if there is one.
     if any(level for _, level in imports_of(path)) and package_root(path) != path.parent:
         own_folders.append(_join_package(module, path))
+
+    # 2. Run the file.
     sys.modules[module.__name__] = module  # dataclasses look for it there
     try:
         _execute(file, module)
-    finally:  # also after an error, which a wrong module may have caused
+    finally:
+        # 3. Check for a clash with the earlier files, also after an error, which a wrong module may have caused. Then
+        # remember this file for the checks of later files.
         stand_in = sys.modules[module.__name__] = _WeakModule(module)
         added = _added_since(sys_path_before)
         described = user_file(path, [*added, *own_folders], added, earlier, called)
@@ -79,7 +106,8 @@ def run_file(file: Path, called: Sequence[str] = ()) -> ModuleType:
 
 @contextmanager
 def checking_imports(file: Path | None) -> Iterator[None]:
-    """Around a call of a file's function. If the call extends `sys.path`, raises UserError as `run_file` does."""
+    """Wrap a call of a file's function. If the call extends `sys.path`, check afterwards that the file gets the modules
+    in the new folders, and raise UserError as `run_file` does if not."""
     sys_path_before = list(sys.path)
     yield
     if (added := _added_since(sys_path_before)) and file and file.is_file():
@@ -87,23 +115,30 @@ def checking_imports(file: Path | None) -> Iterator[None]:
 
 
 def _added_since(sys_path_before: list[str]) -> list[Path]:
+    """Return the folders that have been put on `sys.path` since it had these entries."""
     return [Path(entry).resolve() for entry in sys.path if entry not in sys_path_before]
 
 
 def keeping_directory(file: Path) -> AbstractContextManager[None]:
-    """Undoes a change of the working directory by a file that is named relatively, so that the command's paths keep
-    their meaning. A file with an absolute name may rely on its change."""
+    """Return a context to run a file in, which undoes the file's change of the working directory.
+
+    Relative paths on the command line would otherwise lose their meaning. The change is kept if the file was named by
+    an absolute path, because such a file may rely on its change.
+    """
     return nullcontext() if file.is_absolute() else chdir(Path.cwd())
 
 
 def directory_of_calls(file: Path, chosen: Path) -> Path | None:
-    """Return where a file's functions must be called, if the file has `chosen` a working directory and
-    `keeping_directory` has undone that. The choice holds only if the file's name is valid there too, as
-    `../engine/model.py` is. None stands for the job's directory."""
+    """Return the working directory in which a file's functions must be called, or None for the current directory.
+
+    `chosen` is the directory that the file was in when it finished running, before `keeping_directory` changed back. It
+    is used only if the file's name is valid there too, as `../engine/model.py` is in the folder engine/.
+    """
     return chosen if chosen != Path.cwd() and (chosen / file).is_file() else None
 
 
 def _earlier_files() -> list[UserFile]:
+    """Return the user's files that have run in this process. Their stand-ins in sys.modules remember them."""
     stand_ins = [vars(module) for module in list(sys.modules.values()) if type(module) is _WeakModule]
     return [names["_pdmd_file"] for names in stand_ins if "_pdmd_file" in names]
 
@@ -118,6 +153,7 @@ def _join_package(module: ModuleType, file: Path) -> Path:
 
 
 def _execute(file: Path, module: ModuleType) -> None:
+    """Run a file's code in a module. Raises UserError if the code fails or exits, with advice for a failed import."""
     has_relative_imports = any(level for _, level in imports_of(file.resolve()))
     try:
         with explained(f"cannot run {file}"):
@@ -133,8 +169,8 @@ def _execute(file: Path, module: ModuleType) -> None:
 
 
 def function_in(file: Path, name: str, kind: str = "function") -> Callable[..., Any]:
-    """Run a Python file, and return one of its functions, or another `kind` of callable. Raises UserError if it fails,
-    or does not have that name."""
+    """Run a Python file, and return its function or class of this `name`. `kind` is what an error message calls it.
+    Raises UserError if the file fails, or has nothing callable of that name."""
     module = run_file(file, [name])
     functions = [key for key, value in vars(module).items() if callable(value) and not key.startswith("_")]
     if not callable(getattr(module, name, None)):

@@ -1,4 +1,12 @@
-"""Follows the import statements of a user's Python file to the user's other modules. Nothing here runs any of them."""
+"""Finds the modules that a user's Python file imports, by reading its syntax tree. Nothing here runs the user's code.
+
+A user's model or metric is often spread over several files, and pdmd needs to know all of them for two reasons. Their
+checksum shows whether the code has changed since a result was stored (`sha256_with_imports`, and
+benchmark/running/metric_code.py). And two files must not need different modules of the same name (module_clash.py).
+
+`users_imports` follows the imports from file to file. A "user's module" is one that is not installed, so it belongs
+neither to the standard library nor to site-packages. The other functions are small tools for syntax trees.
+"""
 
 from __future__ import annotations
 
@@ -24,21 +32,25 @@ from pdmd.io.files import cache_folder, read_cached, write_cached
 #: Maps the name of a top-level module or package to the folders that hold it.
 Finder = Callable[[str], Sequence[Path]]
 STANDARD_LIBRARY = Path(sysconfig.get_path("stdlib")).resolve()
-LARGE_FILE = 10_000  # bytes
+LARGE_FILE = 10_000  # the imports of a file with at least this many bytes are cached on disk
 
 
 class Import(NamedTuple):
-    """A dotted name that a statement imports. `level` is the number of dots before a relative name."""
+    """A dotted name that a statement imports. `level` is the number of dots before a relative name.
+
+    For example, `from ..nets import unet` is Import(("nets", "unet"), level=2).
+    """
 
     parts: tuple[str, ...]
     level: int = 0
 
 
 def sha256_with_imports(file: Path) -> str:
-    """The checksum of a Python file and of the modules below its folder that it imports, also indirectly or inside a
-    function. Without such modules, it is the file's sha256. pdmd and installed libraries do not count.
+    """Return one checksum of a Python file and of the modules below its folder that it imports.
 
-    Call it after the file has run, because the file may extend `sys.path`.
+    Indirect imports and imports inside functions count too, but pdmd and installed libraries do not. For a file without
+    such modules, the checksum is the file's sha256. Call this after the file has run, because the file may extend
+    `sys.path`.
     """
     file = file.resolve()
     files = [file, *users_imports(file, below=file.parent)]
@@ -110,7 +122,8 @@ def is_installed(module: Path) -> bool:
 
 
 def _is_users_module(module: Path, folder: Path | None) -> bool:
-    """Whether a module lies below a folder, but not in a Python environment that the folder holds."""
+    """Return whether a module is not installed, and lies below `folder` if one is given. The folder may hold a Python
+    environment, whose modules do not count."""
     if folder is None:
         return not is_installed(module)
     if not module.is_relative_to(folder) or module.is_relative_to(STANDARD_LIBRARY):
@@ -119,7 +132,7 @@ def _is_users_module(module: Path, folder: Path | None) -> bool:
 
 
 def syntax_tree(file: Path) -> ast.Module:
-    """A file's syntax tree. It is empty if the file has a syntax error, and so cannot be imported."""
+    """Return a file's syntax tree. The tree is empty if the file has a syntax error, and so cannot be imported."""
     try:
         with warnings.catch_warnings(action="ignore"):  # Python warns of its syntax when it is imported
             return ast.parse(file.read_bytes())
@@ -141,6 +154,8 @@ def source_of(node: ast.AST) -> str:
 
 
 class _FStringsAsTuples(ast.NodeTransformer):
+    """Replaces each f-string in a syntax tree by a tuple of its parts."""
+
     def visit_JoinedStr(self, node: ast.JoinedStr) -> ast.Tuple:
         return ast.Tuple([self.visit(part) for part in node.values])
 
@@ -149,7 +164,7 @@ class _FStringsAsTuples(ast.NodeTransformer):
 
 
 def without_main_block(tree: ast.Module) -> list[ast.stmt]:
-    """A module's statements without those under `if __name__ == "__main__"`, which an import does not run."""
+    """Return a module's statements without those under `if __name__ == "__main__"`, which an import does not run."""
     statements = []
     for node in tree.body:
         if isinstance(node, ast.If) and source_of(node.test) == "__name__ == '__main__'":
@@ -162,7 +177,12 @@ def without_main_block(tree: ast.Module) -> list[ast.stmt]:
 def without_unused(
     defined: Mapping[ast.stmt, set[str]], wanted: Iterable[str], names_in: Callable[[list[ast.stmt]], set[str]]
 ) -> list[ast.stmt]:
-    """The statements without those whose `defined` names are neither `wanted` nor used by a remaining statement."""
+    """Return the statements that the `wanted` names need, directly or through other statements, in their order.
+
+    `defined` maps each statement to the names that it defines. A statement without any names is always needed.
+    `names_in` returns the names that a list of statements uses. For example, if `score` is wanted and calls `load`,
+    both functions are returned, and a function `plot` that neither of them names is left out.
+    """
     used_names = {*wanted, "*"}  # `from module import *` may define any name
     unused = set(defined)
 
@@ -179,17 +199,21 @@ def without_unused(
 
 
 def words_in(statements: list[ast.stmt]) -> set[str]:
+    """Return every word in the statements' source, including the words in strings, which may name something too."""
     return set(re.findall(r"\w+", source_of(ast.Module(statements, []))))
 
 
 def imports_of(file: Path) -> list[Import]:
-    """What a file imports, also inside its functions."""
+    """Return everything that a file imports, also inside its functions. The result is cached until the file changes."""
     return _imports_of(file, state(file))
 
 
 @lru_cache(maxsize=2**14)
 def _imports_of(file: Path, state: tuple[int, ...]) -> list[Import]:
-    """Parsing the checkout of a library takes seconds, so the imports of large files are cached on disk."""
+    """Return a file's imports. `state` only serves as a part of the key of the cache in memory.
+
+    Parsing the checkout of a library takes seconds, so the imports of large files are also cached on disk.
+    """
     if file.stat().st_size < LARGE_FILE:
         return imports_in(syntax_tree(file).body)
     key = json_sha256([sha256(file), sys.version])
@@ -203,7 +227,7 @@ def _imports_of(file: Path, state: tuple[int, ...]) -> list[Import]:
 
 
 def imports_in(statements: Sequence[ast.AST]) -> list[Import]:
-    """What these statements, and the statements inside them, import."""
+    """Return what these statements, and the statements inside them, import."""
     imports = []
     nodes = list(statements)
     for node in nodes:  # the list grows; expressions are skipped, since they are most of a file
@@ -220,7 +244,7 @@ def imports_in(statements: Sequence[ast.AST]) -> list[Import]:
 
 
 def package_root(file: Path) -> Path:
-    """The folder above a file's outermost package; the file's own folder if that is not a package."""
+    """Return the folder above a file's outermost package, or the file's own folder if that is not a package."""
     folder = file.resolve().parent
     while (folder / "__init__.py").is_file() and folder.name.isidentifier():
         folder = folder.parent
@@ -228,7 +252,7 @@ def package_root(file: Path) -> Path:
 
 
 def folders_with(name: str) -> list[Path]:
-    """The folders in which Python finds a top-level module or package; none for pdmd itself."""
+    """Return the folders in which Python finds a top-level module or package. For pdmd itself, the list is empty."""
     if name == "pdmd":
         return []
     try:
@@ -245,12 +269,12 @@ def folders_with(name: str) -> list[Path]:
 
 
 def folders_among(folders: Sequence[Path], name: str) -> list[Path]:
-    """The `folders` that have a top-level module or package of this name; none for pdmd itself."""
+    """Return the `folders` that have a top-level module or package of this name. For pdmd, the list is empty."""
     if name == "pdmd":
         return []
     return [folder for folder in folders if (folder / name).is_dir() or (folder / f"{name}.py").is_file()]
 
 
 def _files_of(stem: str) -> list[Path]:
-    """The file of the module, and that of the package, at a path without a suffix."""
+    """Return those of the files STEM.py and STEM/__init__.py that exist."""
     return [Path(file) for file in (f"{stem}.py", os.path.join(stem, "__init__.py")) if os.path.isfile(file)]

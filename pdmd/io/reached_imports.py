@@ -1,4 +1,11 @@
-"""Tells the imports that a user's file reaches from those in functions that none of its running code names."""
+"""Works out which imports of a user's Python file would really run, without running the file.
+
+module_clash.py refuses a file that would import a wrong module. But a repository often has such an import in a function
+that pdmd never calls, such as its training loop, and that must not stop the job.
+
+A statement is "reached" if code that runs mentions its name. The search begins with the file's top-level code and with
+the functions that pdmd calls, whose names are in `called`. It goes by words alone, so it is an estimate.
+"""
 
 from __future__ import annotations
 
@@ -22,8 +29,10 @@ from pdmd.io.python_imports import (
 
 
 def statements_that_run(file: Path, called: Sequence[str]) -> list[ast.stmt]:
-    """Return a file's statements without the functions that are neither `called` nor named by a remaining statement.
-    If it is not known what is called, all functions stay."""
+    """Return a file's statements, without the functions that are neither `called` nor named by a remaining statement.
+
+    If `called` is empty, it is not known what pdmd calls, and all functions stay.
+    """
     statements = without_main_block(syntax_tree(file))
     if not called:
         return statements
@@ -34,8 +43,8 @@ def statements_that_run(file: Path, called: Sequence[str]) -> list[ast.stmt]:
 def reached_modules(file: Path, folders: Sequence[Path], called: Sequence[str]) -> set[str]:
     """Return the top-level names of the modules that a file imports when pdmd runs it and calls what is `called`.
 
-    This follows names through the user's modules in these `folders`. A module runs if running code names it, and so
-    does a function or a method. It parses all those modules, which takes seconds for a large repository.
+    The search continues into the user's modules in these `folders`. A module, a function or a method counts as running
+    if running code names it. All those modules are parsed, which takes seconds for a large repository.
     """
     statements = statements_that_run(file, called)
     triggers = _triggers_by_statement(statements, module_names=set())
@@ -63,10 +72,13 @@ def _without_type_checking(statements: Sequence[ast.stmt]) -> list[ast.stmt]:
 
 
 def _triggers_by_statement(statements: Sequence[ast.stmt], module_names: set[str]) -> dict[ast.stmt, set[str]]:
-    """Map each statement of a module to the names that make it run. Without `module_names`, the module always runs.
+    """Map each statement of a module to its triggers: the names whose mention makes the statement run.
 
-    The methods of a class are listed separately, unless the class has a base or a decorator. Either may call a method
-    that the user's code never names, as torch calls `forward`.
+    A function's trigger is its name. Any other statement runs when its module is imported, so its triggers are the
+    `module_names`. They are empty for the user's file itself, because a statement without triggers always runs.
+
+    The methods of a class are listed separately, unless the class has a base or a decorator. A base or a decorator may
+    call a method that the user's code never names, as torch calls `forward`.
     """
     triggers: dict[ast.stmt, set[str]] = {}
     for statement in statements:
@@ -85,8 +97,11 @@ def _is_plain_class(statement: ast.ClassDef) -> bool:
 
 
 def _names_to_call(statement: ast.stmt) -> set[str]:
-    """Return the name of a function that runs only if it is named, and no name for any other statement. A decorator
-    may register a function, and Python itself calls those such as `__init__`."""
+    """Return {name} for a function that runs only if some code names it, and an empty set for any other statement.
+
+    Two kinds of functions run without being named: a decorator may register a function, and Python itself calls
+    functions such as `__init__`.
+    """
     if not isinstance(statement, ast.FunctionDef) or statement.decorator_list or statement.name.endswith("__"):
         return set()
     return {statement.name}

@@ -1,7 +1,12 @@
-"""Strict reading: what a JSON or TOML file holds becomes a frozen dataclass, or one line that says what is wrong.
+"""Turns the parsed content of a JSON or TOML file into a dataclass, or raises UserError with one line that says what is
+wrong. pdmd reads settings, stored results and other files in this way.
 
 The dataclass is the schema: its fields are the keys, and their types say what a value may be. A number's type can carry
-its range, as in `steps: Annotated[int, Range(1, 1000)]`.
+its range, as in `steps: Annotated[int, Range(1, 1000)]`. Lists, tuples, dicts, literals, unions and nested dataclasses
+are checked too.
+
+Throughout, `kind` is a type, and a "table" is a dict, as in TOML. `where` is the start of an error message, such as the
+file's name or "--set".
 """
 
 from __future__ import annotations
@@ -19,7 +24,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class Range:
-    """The numbers from `low` to `high`. An end that is in `without` is excluded."""
+    """The numbers from `low` to `high`, including both, except for an end that is listed in `without`."""
 
     low: float
     high: float = 10**9
@@ -55,8 +60,10 @@ TYPE_NAMES = {
 
 
 def read(kind: type[T], values: Any, where: str) -> T:
-    """The dataclass `kind` from a table of its fields. Raises UserError, beginning with `where`, for a key that is
-    unknown or missing, and for a value of the wrong type or out of range."""
+    """Return the dataclass `kind`, built from a table of its fields.
+
+    Raises UserError for a key that is unknown or missing, and for a value of the wrong type or out of range.
+    """
     if not isinstance(values, Mapping):
         raise UserError(f"{where}: expected a table, got {_short(values)}")
     checked = check(kind, values, where)
@@ -68,8 +75,10 @@ def read(kind: type[T], values: Any, where: str) -> T:
 
 
 def check(kind: type, values: Mapping[str, Any], where: str) -> dict[str, Any]:
-    """Some fields of the dataclass `kind`, each converted to its type. Raises UserError, beginning with `where`, for an
-    unknown key and for a value of the wrong type or out of range."""
+    """Return the values of some fields of the dataclass `kind`, each converted to its type. Fields may be missing.
+
+    Raises UserError for an unknown key, and for a value of the wrong type or out of range.
+    """
     types = _field_types(kind)
     if unknown := [key for key in values if key not in types]:
         raise UserError(f"{where}: unknown key {unknown[0]!r}; {suggest(unknown[0], types)}")
@@ -130,7 +139,8 @@ def _checked_container(container: list[Any] | dict[str, Any], kind: Any, key: st
 
 
 def _parsed_types(kind: Any) -> tuple[type, ...]:
-    """The types that a JSON or TOML parser may return for a field of this type; 5 may stand for 5.0."""
+    """Return the types that a JSON or TOML parser may return for a field of the type `kind`, the usual type first. For
+    example, a tuple is parsed as a list, and a float may be written as 5 instead of 5.0."""
     if get_origin(kind) is Annotated:
         kind = get_args(kind)[0]
     plain = get_origin(kind) or kind  # list for list[int]
@@ -144,6 +154,6 @@ def _parsed_types(kind: Any) -> tuple[type, ...]:
 
 
 def _short(value: Any) -> str:
-    """A value as Python writes it, cut to fit into a line."""
+    """Return a value's repr, cut to fit into a line."""
     text = repr(value)
     return text if len(text) <= 80 else f"{text[:77]}..."

@@ -1,4 +1,4 @@
-"""Lines for people, which wrap in a terminal and stay whole in a pipe."""
+"""Prints the commands' messages and tables. Long lines wrap in a terminal, and stay whole in a pipe or a file."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""USR1 and USR2, with which a scheduler such as SLURM or LSF warns a job that its time is nearly up."""
+"""Lets `pdmd train` treat the signals USR1 and USR2 like SIGTERM, at which a run saves its state and stops.
+
+A cluster's scheduler, such as SLURM or LSF, sends these signals to warn a job that its time is nearly up.
+"""
 
 from __future__ import annotations
 
@@ -13,8 +16,10 @@ WARNINGS = [getattr(signal, name) for name in ("SIGUSR1", "SIGUSR2") if hasattr(
 
 @contextmanager
 def warnings_as_sigterm() -> Iterator[None]:
-    """In this block the two signals do what SIGTERM does, instead of killing the process. A signal that the program
-    handles itself, as under submitit, is left alone."""
+    """Make the two signals do what SIGTERM does inside this block, instead of killing the process.
+
+    A signal that the program handles itself, as under submitit, is left alone.
+    """
     is_main = threading.current_thread() is threading.main_thread()  # only that thread gets signals
     numbers = [number for number in WARNINGS if is_main and signal.getsignal(number) == signal.SIG_DFL]
     for number in numbers:
