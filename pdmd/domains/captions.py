@@ -60,43 +60,56 @@ def read_scenes() -> list[Scene]:
 
 
 def compose(n: int, seed: int, clips: bool, fits: Fits | None = None) -> list[str]:
-    """At most n distinct captions, deterministic for a seed. Captions for images have no camera moves.
+    """Return at most n distinct captions. The same seed gives the same captions.
 
-    Every scene is used before a scene is repeated. There are fewer than n captions once most new ones are duplicates.
-    A caption for which `fits` is false loses sentences.
+    The captions are made in turns. Each turn makes one caption of every scene, with the scene's next action. The turns
+    stop early once most new captions are duplicates, and then there are fewer than n captions.
+
+    Only captions for `clips` have camera moves. A caption for which `fits` is false loses sentences.
     """
-    rng, captions = Random(seed), dict[str, None]()
+    rng = Random(seed)
+    captions: dict[str, None] = {}  # a set that keeps its order
     scenes = [(scene, shuffled(scene["main"], rng)) for scene in read_scenes()]
     for turn in count():
-        before = len(captions)
+        count_before = len(captions)
         for scene, actions in shuffled(scenes, rng):
-            sentences = _sentences(scene, actions[turn % len(actions) :] + actions, rng, clips)
+            from_this_turn = actions[turn % len(actions) :] + actions  # wraps round, so the last action has a successor
+            sentences = _draw_sentences(scene, from_this_turn, rng, clips)
             caption = _joined(sentences)
             if fits and not fits(caption):
                 caption = _shortened(sentences, fits) or _short_line(scene, caption)
             captions[caption] = None
-        if len(captions) >= n or len(captions) - before < len(scenes) / 2:
+        mostly_duplicates = len(captions) - count_before < len(scenes) / 2
+        if len(captions) >= n or mostly_duplicates:
             break
     return list(captions)[:n]
 
 
-def _sentences(scene: Scene, actions: list[str], rng: Random, clips: bool) -> list[Sentence]:
-    """A caption about the first of the `actions`, sometimes with the second."""
+def _draw_sentences(scene: Scene, actions: list[str], rng: Random, clips: bool) -> list[Sentence]:
+    """Return the sentences of a random caption about `actions[0]`. Some captions also mention `actions[1]`.
+
+    With the probability P_SHORT, the caption is one of the scene's short lines instead.
+    """
     if rng.random() < P_SHORT:
         return [(ACTION, fill_choices(pick(scene["short"], rng), rng))]
+
     places = scene.get("place", [])
-    chosen = set(shuffled(range(len(places)), rng)[: pick(PLACE_SENTENCES, rng)])
+    place_order = shuffled(range(len(places)), rng)
+    chosen_places = place_order[: pick(PLACE_SENTENCES, rng)]
+
     lines = [(ACTION, actions[0])]
     if "together" in scene and rng.random() < P_SECOND_ACTION:
         second = fill_choices(actions[1], rng)
         lines.append((SECOND_ACTION, pick(SECOND_ACTION_OPENINGS, rng) + second[0].lower() + second[1:]))
-    lines += [(PLACE, place) for i, place in enumerate(places) if i in chosen]
+    lines += [(PLACE, places[i]) for i in sorted(chosen_places)]
     if rng.random() < P_LIGHT:
         lines.append((LIGHT, pick(scene["light"], rng)))
-    moves = clips and "move" in scene and rng.random() < P_CAMERA_MOVE
-    if "drawn" in scene or not moves or rng.random() < P_VIEW:
-        lines.insert(0 if rng.random() < P_VIEW_FIRST else len(lines), (VIEW, pick(scene["view"], rng)))
-    if moves:
+
+    camera_moves = clips and "move" in scene and rng.random() < P_CAMERA_MOVE
+    if "drawn" in scene or not camera_moves or rng.random() < P_VIEW:
+        position = 0 if rng.random() < P_VIEW_FIRST else len(lines)
+        lines.insert(position, (VIEW, pick(scene["view"], rng)))
+    if camera_moves:
         lines.append((MOVE, pick(scene["move"], rng)))
     return [(part, fill_choices(line, rng)) for part, line in lines]
 
@@ -106,12 +119,16 @@ def _joined(sentences: Iterable[Sentence]) -> str:
 
 
 def _shortened(sentences: Sequence[Sentence], fits: Fits) -> str:
-    """The action with as many of the other sentences as fit, in their order; empty if the action alone is too long."""
+    """Return the action with as many of the other sentences as fit, or "" if the action alone is too long.
+
+    The sentences are tried from the most to the least important, but keep their order in the caption.
+    """
     chosen: list[Sentence] = []
-    for part, text in sorted(sentences, key=lambda sentence: sentence[0]):
-        longer = [sentence for sentence in sentences if sentence in (*chosen, (part, text))]
-        if fits(_joined(longer)):
-            chosen = longer
+    for candidate in sorted(sentences, key=lambda sentence: sentence[0]):
+        part, _ = candidate
+        with_candidate = [sentence for sentence in sentences if sentence in chosen or sentence == candidate]
+        if fits(_joined(with_candidate)):
+            chosen = with_candidate
         elif part == ACTION:
             break
     return _joined(chosen)
@@ -125,13 +142,15 @@ def _short_line(scene: Scene, caption: str) -> str:
 
 
 def fill_choices(line: str, rng: Random) -> str:
-    """The line with a random option in the place of each choice."""
-    shared: dict[str, float] = {}
+    """Return the line with a random option for each choice. For example, "a {red|blue} car" may become "a red car"."""
+    draw_by_number: dict[str, float] = {}
 
     def choose(match: re.Match[str]) -> str:
         number, options = match[1], match[2].split("|")
-        position = shared.setdefault(number, rng.random()) if number else rng.random()
-        return options[int(position * len(options))]
+        draw = rng.random()
+        if number:  # choices with the same number all use the first one's draw
+            draw = draw_by_number.setdefault(number, draw)
+        return options[int(draw * len(options))]
 
     return CHOICE.sub(choose, line)
 

@@ -12,7 +12,8 @@ from pdmd.pans import grammar, reader, scenery
 
 
 class PansReader:
-    name, size = reader.NAME, (scenery.SIZE, scenery.SIZE)
+    name = reader.NAME
+    size = (scenery.SIZE, scenery.SIZE)
     choices_name = f"{reader.NAME} with direction and speed"
 
     def stated(self, prompt: str) -> dict[str, str]:

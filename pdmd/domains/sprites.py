@@ -12,7 +12,8 @@ from pdmd.sprites import grammar, reader, world
 
 
 class SpritesReader:
-    name, size = reader.NAME, (world.SIZE, world.SIZE)
+    name = reader.NAME
+    size = (world.SIZE, world.SIZE)
     choices_name = reader.NAME
 
     def stated(self, prompt: str) -> dict[str, str]:
@@ -34,10 +35,13 @@ class SpritesReader:
 
 
 class SpritesRenderer:
-    name, fps, frames = "pdmd.sprites.world", world.FPS, world.FRAMES
+    name = "pdmd.sprites.world"
+    fps = world.FPS
+    frames = world.FRAMES
 
     def render(self, prompt: str, seed: int, frames: int) -> np.ndarray:
-        return world.render(world.sample_scene(np.random.default_rng(seed), grammar.parse(prompt)), frames)
+        scene = world.sample_scene(np.random.default_rng(seed), grammar.parse(prompt))
+        return world.render(scene, frames)
 
     def merged(self, first_frame: str, prompt: str) -> str:
         return grammar.prompt(grammar.parse(first_frame) | grammar.parse(prompt))

@@ -8,35 +8,54 @@ from torch import Tensor
 from pdmd.pans.scenery import SIZE, panoramas
 from pdmd.pans.world import FRAMES, SCENE_SIZES, spot
 
-#: A softmax with these factors turns a row of latents into weights of positions, and a code into weights of scenes.
-FOCUS, SCENE_FOCUS = 2.0, 20.0
+#: The inverse temperature of the softmax that turns a frame's row into weights of camera positions.
+FOCUS = 2.0
+#: The inverse temperature of the softmax that turns a factor's code into weights of the factor's values.
+SCENE_FOCUS = 20.0
 #: A scene with less weight than this is left out of the mix. It could not change a pixel, and its products would be
 #: denormal numbers, with which a CPU calculates several times more slowly.
 MIN_SCENE_WEIGHT = 1e-20
 
 
-def _position_spectrum(rows: Tensor) -> Tensor:
-    """The spectrum (..., SIZE // 2 + 1) of the weights that rows of latents give to each of SIZE positions."""
-    fine = torch.fft.irfft(torch.fft.rfft(rows), SIZE) * SIZE / rows.shape[-1]
-    return torch.fft.rfft(torch.softmax(FOCUS * fine, dim=-1))
-
-
 def decode(latents: Tensor) -> Tensor:
-    """The clips (n, 3, FRAMES, SIZE, SIZE) of latents, from 0 to 1.
+    """Return the clips (n, 3, FRAMES, SIZE, SIZE), from 0 to 1, of latents (n, FRAMES + 1, CELLS).
 
-    A frame is a mix of all shifts of the panorama, weighted by its row of latents. It is then sharpened just enough
-    for a perfect spot to give a crisp frame. So a wide or faint spot blurs the frame, and a second spot adds a ghost.
-    An unclear code mixes several scenes in the same way.
+    A frame is a mix of all shifts of the panorama, weighted by the frame's row. This is a circular convolution, so it
+    is calculated as a product of spectra.
     """
     latents = latents.float().cpu()
-    scene_weights = latents.new_ones(len(latents), 1)
-    for code in latents[:, FRAMES].split(SCENE_SIZES, dim=1):
-        scene_weights = (scene_weights[:, :, None] * torch.softmax(SCENE_FOCUS * code, dim=1)[:, None]).flatten(1)
-    scene_weights[scene_weights < MIN_SCENE_WEIGHT] = 0
-    scenes = torch.tensordot(scene_weights, torch.from_numpy(panoramas()), dims=1)
-    perfect = _position_spectrum(spot(torch.tensor(0.0))).abs()
-    shifts = _position_spectrum(latents[:, :FRAMES]) / perfect.clamp(min=0.02)
-    shifts = shifts / shifts.abs().clamp(min=1)
-    # The camera turns one way, so the picture moves the other way.
+    scenes = _mixed_panoramas(latents[:, FRAMES])
+    shifts = _shift_filters(latents[:, :FRAMES])
+    # The camera turns one way, so the picture moves the other way. The conjugate reverses the shift.
     frames = torch.fft.irfft(torch.fft.rfft(scenes)[:, :, None] * shifts.conj()[:, None, :, None], SIZE)
     return frames.clamp(0, 1)
+
+
+def _mixed_panoramas(codes: Tensor) -> Tensor:
+    """Return the panoramas (n, 3, SIZE, SIZE) that the latents' last rows (n, CELLS) describe.
+
+    Each panorama is a weighted mean of all scenes. A scene's weight is the product of its factors' weights.
+    """
+    scene_weights = codes.new_ones(len(codes), 1)
+    for factor_code in codes.split(SCENE_SIZES, dim=1):
+        value_weights = torch.softmax(SCENE_FOCUS * factor_code, dim=1)
+        scene_weights = (scene_weights[:, :, None] * value_weights[:, None]).flatten(1)
+    scene_weights[scene_weights < MIN_SCENE_WEIGHT] = 0
+    return torch.tensordot(scene_weights, torch.from_numpy(panoramas()), dims=1)
+
+
+def _shift_filters(rows: Tensor) -> Tensor:
+    """Return the spectrum (n, FRAMES, SIZE // 2 + 1) of the filter that shifts the panorama in each frame.
+
+    Even a perfect spot has a width, and would blur its frame. So the filter is sharpened just enough for a perfect spot
+    to give a crisp frame. It never amplifies a frequency.
+    """
+    perfect_gains = _position_spectrum(spot(torch.tensor(0.0))).abs()
+    sharpened = _position_spectrum(rows) / perfect_gains.clamp(min=0.02)
+    return sharpened / sharpened.abs().clamp(min=1)
+
+
+def _position_spectrum(rows: Tensor) -> Tensor:
+    """Return the spectrum (..., SIZE // 2 + 1) of the weights that rows (..., CELLS) give to SIZE camera positions."""
+    upsampled = torch.fft.irfft(torch.fft.rfft(rows), SIZE) * SIZE / rows.shape[-1]
+    return torch.fft.rfft(torch.softmax(FOCUS * upsampled, dim=-1))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from itertools import product
+from itertools import chain, product
 
 SCENE_FACTORS = {
     "land": ("mountains", "hills", "dunes", "woods", "rooftops"),
@@ -16,8 +16,9 @@ SCENE_FACTORS = {
 FACTORS = SCENE_FACTORS | {"heading": ("north", "east", "south", "west")}
 #: Every scene, with the last factor changing fastest.
 SCENES = [dict(zip(SCENE_FACTORS, values, strict=True)) for values in product(*SCENE_FACTORS.values())]
+#: The words of a prompt that state no factor.
 FILLERS = ("a", "an", "the", "pan", "over", "on", "in", "at", "starting")
-VOCABULARY = sum(FACTORS.values(), FILLERS)
+VOCABULARY = (*FILLERS, *chain.from_iterable(FACTORS.values()))
 EXAMPLE = "a pan over dunes on a clear summer evening"
 
 
@@ -28,14 +29,24 @@ def prompt(factors: Mapping[str, str]) -> str:
 
 
 def parse(text: str) -> dict[str, str]:
-    """The factors that a prompt states. Raises ValueError for an unknown word, and for two values of one factor."""
+    """Return the factors that a prompt states. For example, "dunes at night" gives {"land": "dunes", "time": "night"}.
+
+    Raises ValueError for an unknown word, and for two values of one factor.
+    """
     stated: dict[str, str] = {}
     for word in re.findall(r"\w+", text.lower()):
         if word in FILLERS:
             continue
-        name = next((name for name, values in FACTORS.items() if word in values), None)
-        if name is None:
-            raise ValueError(f"pans does not know the word {word!r}")
-        if stated.setdefault(name, word) != word:
+        name = _factor_of(word)
+        if name in stated and stated[name] != word:
             raise ValueError(f"a scene cannot be both {stated[name]} and {word}")
+        stated[name] = word
     return stated
+
+
+def _factor_of(word: str) -> str:
+    """Return the name of the factor that has this word as a value. Raises ValueError if there is none."""
+    for name, values in FACTORS.items():
+        if word in values:
+            return name
+    raise ValueError(f"pans does not know the word {word!r}")

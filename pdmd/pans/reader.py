@@ -36,23 +36,41 @@ def _row_colours() -> np.ndarray:
 
 
 def read(frames: np.ndarray) -> Reading:
-    """What frames, uint8 (F, SIZE, SIZE, 3), show. Raises ValueError for another size."""
+    """Return what the frames, uint8 (F, SIZE, SIZE, 3), show. Raises ValueError for frames of another size."""
     if frames.shape[1:3] != (SIZE, SIZE):
         raise ValueError(f"frames of pans are {SIZE} x {SIZE}, not {frames.shape[2]} x {frames.shape[1]}")
     clip = np.ascontiguousarray(frames.transpose(0, 3, 1, 2)) / 255
-    errors = np.sqrt(np.square(_row_colours() - clip.mean((0, -1)).astype(np.float32)).mean((1, 2)))
-    number = int(errors.argmin())
-    if errors[number] > MAX_SCENE_ERROR:
+    scene = _nearest_scene(clip)
+    if scene is None:
         return Reading(dict.fromkeys(FACTORS | MOTION_FACTORS), None)
-    cross_spectrum = np.einsum("cyk,fcyk->fk", np.fft.rfft(panoramas()[number]), np.fft.rfft(clip).conj())
-    positions = np.fft.irfft(cross_spectrum, SUBPIXELS * SIZE).argmax(-1) / SUBPIXELS
-    heading = FACTORS["heading"][int(positions[0] / SIZE * len(FACTORS["heading"]))]
-    steps = (np.diff(positions) + SIZE / 2) % SIZE - SIZE / 2
-    factors = {**SCENES[number], "heading": heading}
-    if not len(steps):
+
+    positions = _camera_positions(clip, scene)
+    headings = FACTORS["heading"]
+    factors = {**SCENES[scene], "heading": headings[int(positions[0] / SIZE * len(headings))]}
+    if len(positions) == 1:  # an image has no motion
         return Reading({**factors, **dict.fromkeys(MOTION_FACTORS)}, None)
+
+    steps = (np.diff(positions) + SIZE / 2) % SIZE - SIZE / 2  # the short way round the panorama
     velocity = float(steps.mean())
     return Reading({**factors, **_motion_factors(velocity)}, abs(velocity))
+
+
+def _nearest_scene(clip: np.ndarray) -> int | None:
+    """Return the index in SCENES of the scene in a clip (F, 3, SIZE, SIZE), or None if no scene is near enough."""
+    row_colours = clip.mean((0, -1)).astype(np.float32)
+    errors = np.sqrt(np.square(_row_colours() - row_colours).mean((1, 2)))
+    nearest = int(errors.argmin())
+    return None if errors[nearest] > MAX_SCENE_ERROR else nearest
+
+
+def _camera_positions(clip: np.ndarray, scene: int) -> np.ndarray:
+    """Return where the camera points in each frame, (F,) in pixels from 0 to SIZE.
+
+    A position is the peak of the circular cross-correlation between the frame and the scene's panorama.
+    """
+    # f is the frame, c the channel, y the row, and k the horizontal frequency.
+    cross_spectrum = np.einsum("cyk,fcyk->fk", np.fft.rfft(panoramas()[scene]), np.fft.rfft(clip).conj())
+    return np.fft.irfft(cross_spectrum, SUBPIXELS * SIZE).argmax(-1) / SUBPIXELS
 
 
 def _motion_factors(velocity: float) -> dict[str, str]:

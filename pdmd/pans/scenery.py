@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from functools import cache
 
 import numpy as np
@@ -36,26 +37,29 @@ RIDGES = (33, 43, 54)
 
 
 @cache
-def _spectrum(rows: float, columns: float) -> np.ndarray:
+def _low_pass(rows: float, columns: float) -> np.ndarray:
     cycles = np.fft.fftfreq(SIZE, 1 / SIZE)
     return np.exp(-((cycles[:, None] / rows) ** 2) - (cycles / columns) ** 2)
 
 
 def _noise(rng: np.random.Generator, rows: float, columns: float) -> np.ndarray:
     """Periodic noise (SIZE, SIZE) of variance 1, with up to about this many cycles down and across."""
-    noise = np.fft.ifft2(np.fft.fft2(rng.standard_normal((SIZE, SIZE))) * _spectrum(rows, columns)).real
+    noise = np.fft.ifft2(np.fft.fft2(rng.standard_normal((SIZE, SIZE))) * _low_pass(rows, columns)).real
     return (noise - noise.mean()) / noise.std()
 
 
 def _outline(land: str, peaks: int, rng: np.random.Generator) -> np.ndarray:
-    """The height of a ridge in each column, from 0 to 1."""
+    """Return the height of a random ridge in each column, (SIZE,) from 0 to 1."""
+    # The integer part of a column's position is the number of its peak, and the fraction is its place in that peak.
     position = (np.arange(SIZE) / SIZE + rng.random()) % 1 * peaks
     heights = rng.uniform(0.3, 1, peaks)[position.astype(int)]
-    if land == "rooftops":
+    within_peak = position % 1
+    if land == "rooftops":  # flat
         return heights
-    if land in ("hills", "dunes"):
-        return heights * np.sin(np.pi * (position % 1) ** (1 if land == "hills" else 1.8)) ** 2
-    return heights * (1 - np.abs(2 * (position % 1) - 1))
+    if land in ("hills", "dunes"):  # round, and dunes lean to one side
+        skew = 1 if land == "hills" else 1.8
+        return heights * np.sin(np.pi * within_peak**skew) ** 2
+    return heights * (1 - np.abs(2 * within_peak - 1))  # pointed
 
 
 def _colour(rgb: ArrayLike) -> np.ndarray:
@@ -68,32 +72,55 @@ def _paint(picture: np.ndarray, colour: np.ndarray, opacity: np.ndarray) -> np.n
 
 
 def panorama(number: int) -> np.ndarray:
-    """The scene with this number, (3, SIZE, SIZE) from 0 to 1. Its left edge continues its right edge."""
-    scene, rng = SCENES[number], np.random.default_rng(number)
-    zenith, horizon, tint, sun = map(_colour, LIGHT[scene["time"]])
-    own_colour, own_share, peaks, height = LANDS[scene["land"]]
-    ground = tint * (own_share * _colour(own_colour) + (1 - own_share) * _colour(SEASONS[scene["season"]]))
-    y, x = np.ogrid[:SIZE, :SIZE]
-    cloud, mist = 0.55 * horizon + 0.45 * tint, 0.5 * horizon + 0.35 * tint
+    """Return the panorama of SCENES[number], (3, SIZE, SIZE) from 0 to 1. Its left edge continues its right edge."""
+    scene = SCENES[number]
+    rng = np.random.default_rng(number)
+    sky = _sky(scene, rng)
+    return _with_ridges(sky, scene, rng).clip(0, 1)
 
+
+def _sky(scene: Mapping[str, str], rng: np.random.Generator) -> np.ndarray:
+    """Return a picture of the sky: a gradient, the stars at night, the sun or moon with its glow, and clouds."""
+    zenith, horizon, tint, sun = map(_colour, LIGHT[scene["time"]])
+    y, x = np.ogrid[:SIZE, :SIZE]
     picture = _paint(np.broadcast_to(zenith, (3, SIZE, SIZE)), horizon, y / RIDGES[0])
+
     if scene["time"] == "night":
-        picture = _paint(picture, sun, 0.7 * (rng.random((SIZE, SIZE)) > 0.985))
+        stars = rng.random((SIZE, SIZE)) > 0.985
+        picture = _paint(picture, sun, np.where(stars, 0.7, 0.0))
+
     from_sun = np.hypot(x - SIZE / 2, y - rng.uniform(8, 15))
-    picture = _paint(picture, sun, (5 - from_sun).clip(0, 1) + 0.5 * np.exp(-((from_sun / 11) ** 2)))
-    cover = 0.7 * _noise(rng, 12, 4) + 0.1 if scene["sky"] == "cloudy" else 0.08 * _noise(rng, 12, 4) + 0.1
-    picture = _paint(picture, cloud, cover)
-    for depth, row in enumerate(RIDGES):
-        top = row + height * (0.35 - _outline(scene["land"], peaks + depth % 2, rng)) * (1 - 0.15 * depth)
-        shade = 1.05 - 0.14 * depth - 0.012 * (y - top).clip(0) + 0.045 * _noise(rng, 14, 9)
-        colour = _paint(ground * shade, horizon, np.array(0.4 - 0.2 * depth))
+    disc = (5 - from_sun).clip(0, 1)
+    glow = 0.5 * np.exp(-((from_sun / 11) ** 2))
+    picture = _paint(picture, sun, disc + glow)
+
+    cloud_colour = 0.55 * horizon + 0.45 * tint
+    cloudiness = 0.7 if scene["sky"] == "cloudy" else 0.08
+    return _paint(picture, cloud_colour, cloudiness * _noise(rng, 12, 4) + 0.1)
+
+
+def _with_ridges(picture: np.ndarray, scene: Mapping[str, str], rng: np.random.Generator) -> np.ndarray:
+    """Return the picture with the scene's ridges painted over it, from the farthest to the nearest."""
+    _, horizon, tint, sun = map(_colour, LIGHT[scene["time"]])
+    land_colour, land_share, peaks, height = LANDS[scene["land"]]
+    ground = tint * (land_share * _colour(land_colour) + (1 - land_share) * _colour(SEASONS[scene["season"]]))
+    mist = 0.5 * horizon + 0.35 * tint
+    y, x = np.ogrid[:SIZE, :SIZE]
+
+    for nearness, row in enumerate(RIDGES):
+        outline = _outline(scene["land"], peaks + nearness % 2, rng)
+        top = row + height * (0.35 - outline) * (1 - 0.15 * nearness)  # the ridge's first row in each column
+        shade = 1.05 - 0.14 * nearness - 0.012 * (y - top).clip(0) + 0.045 * _noise(rng, 14, 9)
+        haze = np.array(0.4 - 0.2 * nearness)
+        colour = _paint(ground * shade, horizon, haze)
         if scene["land"] == "rooftops":
-            windows = (x % 4 == 1) & (y % 4 == 1) & (y > top + 1) & (rng.random((SIZE, SIZE)) > 0.5)
-            colour = _paint(colour, sun, 0.6 * windows)
-        picture = _paint(picture, colour, y - top)
+            lit_windows = (x % 4 == 1) & (y % 4 == 1) & (y > top + 1) & (rng.random((SIZE, SIZE)) > 0.5)
+            colour = _paint(colour, sun, np.where(lit_windows, 0.6, 0.0))
+        picture = _paint(picture, colour, y - top)  # opaque below the top, and invisible above it
         if scene["sky"] == "misty":
-            picture = _paint(picture, mist, np.exp(-(((y - row - 4) / 9) ** 2)) * (0.4 + 0.1 * _noise(rng, 9, 3)))
-    return picture.clip(0, 1)
+            band = np.exp(-(((y - row - 4) / 9) ** 2))
+            picture = _paint(picture, mist, band * (0.4 + 0.1 * _noise(rng, 9, 3)))
+    return picture
 
 
 @cache

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from itertools import chain
 from pathlib import Path
 
 import torch
@@ -13,17 +14,19 @@ from pdmd.flow_model import FlowModel
 from pdmd.io.checksums import check_sums, sha256
 from pdmd.pans import grammar
 from pdmd.pans.decoder import decode
-from pdmd.pans.world import CELLS, FPS, FRAMES, SHAPE, TOP_SPEED, draw_clips
+from pdmd.pans.world import CELLS, FPS, FRAMES, SHAPE, TOP_SPEED, Clips, draw_clips
 
 WEIGHTS = Path(__file__).with_name("teacher.safetensors")
 #: The condition has a column for each of these words.
-WORDS = sum(grammar.FACTORS.values(), ())
+WORDS = tuple(chain.from_iterable(grammar.FACTORS.values()))
 GUIDANCE = 3.0
 #: The networks predict x0, which gives a velocity when it is divided by t. Below this t they are not trained.
 MIN_T = 0.05
 UPDATES, BATCH, LEARNING_RATE = 6000, 128, 4e-3
-#: The shares of training prompts that are empty, for CFG; that leave out a factor of the scene; that have a heading.
-EMPTY_SHARE, OPEN_SHARE, HEADING_SHARE = 0.15, 0.1, 0.3
+# The probabilities that a training prompt ...
+EMPTY_SHARE = 0.15  # is empty, for CFG
+OPEN_SHARE = 0.1  # leaves out a given factor of the scene
+HEADING_SHARE = 0.3  # has the heading, which says where the camera starts
 
 
 class Mlp(nn.Module):
@@ -40,7 +43,8 @@ class Mlp(nn.Module):
         self.head = nn.Linear(width, (FRAMES + 1) * CELLS)
 
     def forward(self, x: Tensor, t: Tensor, cond: Tensor) -> Tensor:
-        hidden, context = self.embed(x.flatten(1)), self.embed_condition(with_time(cond, t))
+        hidden = self.embed(x.flatten(1))
+        context = self.embed_condition(with_time(cond, t))
         for block in self.blocks:
             hidden = hidden + block(hidden + context)
         return velocity(x, self.head(hidden).view_as(x), t)
@@ -81,7 +85,7 @@ def load() -> FlowModel:
 
 
 def train(network: Callable[[], nn.Module] = Mlp, top_speed: float = TOP_SPEED, updates: int = UPDATES) -> nn.Module:
-    """A new network, trained by flow matching on a world whose camera pans at up to `top_speed` cells a frame."""
+    """Train a new network by flow matching, and return it. Its camera pans at up to `top_speed` cells a frame."""
     with torch.random.fork_rng(devices=[]):
         torch.default_generator.manual_seed(0)
         net = network()
@@ -89,22 +93,31 @@ def train(network: Callable[[], nn.Module] = Mlp, top_speed: float = TOP_SPEED, 
     optimizer = torch.optim.Adam(net.parameters(), fused=True)
     schedule = torch.optim.lr_scheduler.OneCycleLR(optimizer, LEARNING_RATE, total_steps=updates)
 
-    def chance(share: float, columns: int = 1) -> Tensor:
-        return torch.rand(BATCH, columns, generator=rng) < share
-
     for _ in range(updates):
         clips = draw_clips(BATCH, rng, top_speed)
-        scenes = clips.scenes * ~chance(OPEN_SHARE, clips.scenes.shape[1])
-        cond = torch.cat([scenes, clips.headings * chance(HEADING_SHARE)], dim=1) * ~chance(EMPTY_SHARE)
+        cond = _training_condition(clips, rng)
         x0, eps = clips.latents, torch.randn(clips.latents.shape, generator=rng)
         t = MIN_T + (1 - MIN_T) * torch.rand(BATCH, generator=rng)
         level = t.view(-1, 1, 1)
-        loss = (level * (net(torch.lerp(x0, eps, level), t, cond) - (eps - x0)) ** 2).mean()
+        x_t = torch.lerp(x0, eps, level)
+        loss = (level * (net(x_t, t, cond) - (eps - x0)) ** 2).mean()
         optimizer.zero_grad()
         loss.backward()
         optimizer.step()
         schedule.step()
     return net
+
+
+def _training_condition(clips: Clips, rng: torch.Generator) -> Tensor:
+    """Return the condition (BATCH, len(WORDS)) of random prompts that describe the clips fully, partly or not at
+    all."""
+
+    def random_mask(probability: float, columns: int = 1) -> Tensor:
+        return torch.rand(BATCH, columns, generator=rng) < probability
+
+    scenes = clips.scenes.masked_fill(random_mask(OPEN_SHARE, clips.scenes.shape[1]), 0)
+    headings = clips.headings.masked_fill(~random_mask(HEADING_SHARE), 0)
+    return torch.cat([scenes, headings], dim=1).masked_fill(random_mask(EMPTY_SHARE), 0)
 
 
 if __name__ == "__main__":

@@ -51,13 +51,15 @@ def spot(position: Tensor) -> Tensor:
 def draw_clips(n: int, rng: torch.Generator, top_speed: float = TOP_SPEED) -> Clips:
     """n random clips of the world."""
     moves = torch.rand(n, generator=rng) > STILL_SHARE
-    velocity = moves * top_speed * (2 * torch.rand(n, generator=rng) - 1)
+    max_speed = torch.where(moves, top_speed, 0.0)
+    velocity = max_speed * (2 * torch.rand(n, generator=rng) - 1)
     start = CELLS * torch.rand(n, generator=rng)
     path = start[:, None] + velocity[:, None] * torch.arange(FRAMES)
     codes = [one_hot(torch.randint(size, (n,), generator=rng), size) for size in SCENE_SIZES]
     scenes = torch.cat(codes, dim=1).float()
-    headings = one_hot((start * HEADINGS / CELLS).long() % HEADINGS, HEADINGS).float()
-    return Clips(torch.cat([spot(path), CODE_HEIGHT * scenes[:, None]], dim=1), scenes, headings)
+    quarter = (start * HEADINGS / CELLS).long() % HEADINGS
+    latents = torch.cat([spot(path), CODE_HEIGHT * scenes[:, None]], dim=1)
+    return Clips(latents, scenes, one_hot(quarter, HEADINGS).float())
 
 
 def path_and_blur(latents: Tensor) -> tuple[Tensor, Tensor]:

@@ -63,18 +63,25 @@ class Encoder(nn.Module):
         return (self.embedding(last.flatten(1)) - self.mean) / self.scale
 
     def layers(self, x: Tensor) -> list[Tensor]:
-        """Features (n, c, positions) of each stage and of the embedding, normalised over channels."""
+        """Return the features (n, channels, positions) of each stage and of the embedding, normalised over channels."""
         maps = self.maps(x)
-        return [F.normalize(y.flatten(2), dim=1) for y in (*maps, self.embed(maps[-1])[..., None])]
+        embedding = self.embed(maps[-1])[..., None]  # as a layer with one position
+        return [F.normalize(features.flatten(2), dim=1) for features in (*maps, embedding)]
 
     def distances(self, x: Tensor) -> Tensor:
-        """Pairwise distances, float64 (n, n), as in LPIPS: the weighted squared difference of `layers`, averaged over
-        positions and summed over layers."""
+        """Return the distances between all pairs of frames, float64 (n, n).
+
+        As in LPIPS, a distance is the weighted squared difference of the frames' `layers`, averaged over positions and
+        summed over layers.
+        """
         total = torch.zeros(len(x), len(x), dtype=torch.float64)  # on the CPU, because MPS has no float64
         layers = self.layers(x)
-        for y, w in zip(layers, self.weights.split([y.shape[1] for y in layers]), strict=True):
-            y = (y * w.sqrt()[:, None]).flatten(1).cpu().double() / y.shape[2] ** 0.5
-            total += torch.cdist(y, y, compute_mode="donot_use_mm_for_euclid_dist") ** 2
+        weights_by_layer = self.weights.split([features.shape[1] for features in layers])
+        for features, channel_weights in zip(layers, weights_by_layer, strict=True):
+            positions = features.shape[2]
+            # Scaled so that the squared Euclidean distance of two vectors is this layer's term.
+            vectors = (features * channel_weights.sqrt()[:, None]).flatten(1).cpu().double() / positions**0.5
+            total += torch.cdist(vectors, vectors, compute_mode="donot_use_mm_for_euclid_dist") ** 2
         return total
 
     def read(self, z: Tensor) -> tuple[list[Tensor], Tensor]:

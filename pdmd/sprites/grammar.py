@@ -27,14 +27,21 @@ def plural(shape: str) -> str:
     return shape + ("es" if shape == "cross" else "s")
 
 
-#: Phrase -> the factor and the value that it states.
-MEANINGS = {
-    **{value: (name, value) for name in ("size", "colour", "shape", "speed") for value in FACTORS[name]},
-    **{plural(shape): ("shape", shape) for shape in FACTORS["shape"]},
-    **{phrase: ("count", value) for value, phrase in COUNTS.items()},
-    **{phrase: ("motion", value) for value, phrase in MOTIONS.items()},
-    **{phrase: ("ground", value) for value, phrase in PLACES.items()},
-}
+def _meanings() -> dict[str, tuple[str, str]]:
+    meanings = {}
+    for name in ("size", "colour", "shape", "speed"):  # these values are their own words
+        for value in FACTORS[name]:
+            meanings[value] = (name, value)
+    for shape in FACTORS["shape"]:
+        meanings[plural(shape)] = ("shape", shape)
+    for name, phrases in (("count", COUNTS), ("motion", MOTIONS), ("ground", PLACES)):
+        for value, phrase in phrases.items():
+            meanings[phrase] = (name, value)
+    return meanings
+
+
+#: The factor and the value that each phrase of one or two words states, such as "on sand": ("ground", "sand").
+MEANINGS = _meanings()
 VOCABULARY = tuple(sorted({"any", "shape", "shapes", "moving", *" ".join(MEANINGS).split()}))
 EXAMPLE = "two small red circles moving left quickly on sand"
 
@@ -65,14 +72,19 @@ def prompt(stated: Mapping[str, str]) -> str:
 
 
 def parse(text: str) -> dict[str, str]:
-    """The factors that a prompt states. Raises ValueError if the text is not a prompt of this grammar."""
+    """Return the factors that a prompt states.
+
+    Raises ValueError unless the text is exactly what `prompt` writes for these factors.
+    """
     stated: dict[str, str] = {}
     for previous, word in pairwise(["", *text.split()]):
-        if meaning := MEANINGS.get(word) or MEANINGS.get(f"{previous} {word}"):
-            stated[meaning[0]] = meaning[1]
+        meaning = MEANINGS.get(word) or MEANINGS.get(f"{previous} {word}")
+        if meaning:
+            name, value = meaning
+            stated[name] = value
         elif word not in VOCABULARY:
             raise ValueError(f"the built-in world has no word {word!r} (in {text!r})")
-    with contextlib.suppress(ValueError):
+    with contextlib.suppress(ValueError):  # `prompt` refuses factors that contradict each other
         if prompt(stated) == text:
             return stated
     raise ValueError(f"not a prompt of the built-in world: {text!r}")

@@ -10,7 +10,7 @@ A factor that cannot be read is None and counts as not shown.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 import numpy as np
@@ -54,8 +54,10 @@ class _Object:
 
 
 def fidelity(stated: Mapping[str, str], reading: Reading) -> float:
-    """The share of the stated factors that the clip shows, in [0, 1]; NaN if none is stated."""
-    return float(np.mean([reading.factors.get(k) == v for k, v in stated.items()])) if stated else float("nan")
+    """Return the share of a prompt's stated factors that the clip shows, in [0, 1], or NaN if none is stated."""
+    if not stated:
+        return float("nan")
+    return float(np.mean([reading.factors.get(name) == value for name, value in stated.items()]))
 
 
 def track_distance(first: np.ndarray, second: np.ndarray) -> float | None:
@@ -70,42 +72,70 @@ def mean_flow(reading: Reading) -> float | None:
     count = reading.factors["count"]
     if count is None or not np.isfinite(reading.speed):
         return None
-    covered = (1 + world.FACTORS["count"].index(count)) * np.pi * reading.radius**2
+    objects = 1 + world.FACTORS["count"].index(count)  # "one" is 1, and "two" is 2
+    covered = objects * np.pi * reading.radius**2
     return float(reading.speed * covered / world.SIZE**2)
 
 
 def read(video: np.ndarray) -> Reading:
-    """Read a video, uint8 (frames, 64, 64, 3), RGB. One frame is an image. Raises ValueError for any other array."""
+    """Return what a video, uint8 (frames, 64, 64, 3) in RGB, shows. An image is a video of one frame.
+
+    Raises ValueError for any other array.
+    """
     if video.ndim != 4 or video.shape[1:] != (world.SIZE, world.SIZE, 3) or video.dtype != np.uint8:
         raise ValueError(f"expected uint8 (frames, {world.SIZE}, {world.SIZE}, 3), got {video.dtype} {video.shape}")
     pixels = video.astype(np.float32)
-    ground = _nearest_ground(pixels)
-    colour = _nearest_colour(pixels, ground)
-    frames = [_objects(frame) for frame in _coverage(pixels, ground, colour)] if colour else []
-    seen = [frame for frame in frames if 1 <= len(frame) <= 2]
     factors: dict[str, str | None] = dict.fromkeys(world.FACTORS)
-    factors["ground"] = ground
     track = np.full((len(video), 2), np.nan)
-    if len(seen) < MIN_FRAMES * len(video):
+
+    # Find the objects. If too few frames show one or two objects, only the ground can be read.
+    ground = _nearest_ground(pixels)
+    factors["ground"] = ground
+    colour = _nearest_colour(pixels, ground)
+    objects_by_frame = [_objects(cover) for cover in _coverage(pixels, ground, colour)] if colour else []
+    legible_counts = [len(objects) for objects in objects_by_frame if 1 <= len(objects) <= 2]
+    if len(legible_counts) < MIN_FRAMES * len(video):
         return Reading(factors, float("nan"), track, float("nan"))
-    share_with_two = np.mean([len(frame) == 2 for frame in seen])
-    count = 2 if share_with_two > 0.5 else 1
-    if max(share_with_two, 1 - share_with_two) >= MIN_FRAMES:
-        factors["count"] = world.FACTORS["count"][count - 1]
-    objects = [item for frame in seen if len(frame) == count for item in frame]
-    overlaps = np.mean([item.overlaps for item in objects], axis=0)
-    if overlaps.max() >= MIN_OVERLAP:
-        factors["shape"] = world.FACTORS["shape"][int(overlaps.argmax())]
-    radius = float(np.mean([item.radius for item in objects]))
-    factors |= {"colour": colour, "size": "large" if radius > SIZE_BORDER else "small"}
-    for i, frame in enumerate(frames):
-        if len(frame) == count:
-            track[i] = np.mean([item.centre for item in frame], axis=0)
+
+    # From here on, use only the frames that show the most common number of objects.
+    count, factors["count"] = _most_common_count(legible_counts)
+    all_objects: list[_Object] = []
+    for frame, objects in enumerate(objects_by_frame):
+        if len(objects) == count:
+            all_objects += objects
+            track[frame] = np.mean([item.centre for item in objects], axis=0)
+
+    # Read what the objects look like.
+    radius = float(np.mean([item.radius for item in all_objects]))
+    factors["shape"] = _best_shape(all_objects)
+    factors["colour"] = colour
+    factors["size"] = "large" if radius > SIZE_BORDER else "small"
+
+    # Read how they move.
     motion, speed = _motion(track)
     factors["motion"] = motion
     if motion not in (None, "still"):
         factors["speed"] = "quickly" if speed > SPEED_BORDER else "slowly"
     return Reading(factors, radius, track, speed)
+
+
+def _most_common_count(counts: Sequence[int]) -> tuple[int, str | None]:
+    """Return the number of objects, 1 or 2, that most frames show, and that number as a value of the factor count.
+
+    The factor's value is None if too few frames agree.
+    """
+    share_with_two = counts.count(2) / len(counts)
+    count = 2 if share_with_two > 0.5 else 1
+    frames_agree = max(share_with_two, 1 - share_with_two) >= MIN_FRAMES
+    return count, (world.FACTORS["count"][count - 1] if frames_agree else None)
+
+
+def _best_shape(objects: Sequence[_Object]) -> str | None:
+    """Return the shape whose template overlaps the objects best on average, or None if it overlaps them too little."""
+    overlaps = np.mean([item.overlaps for item in objects], axis=0)
+    if overlaps.max() >= MIN_OVERLAP:
+        return world.FACTORS["shape"][int(overlaps.argmax())]
+    return None
 
 
 def _colour_distance(pixels: np.ndarray, others: np.ndarray) -> np.ndarray:
@@ -124,24 +154,33 @@ def _nearest_ground(pixels: np.ndarray) -> str:
 
 
 def _nearest_colour(pixels: np.ndarray, ground: str) -> str | None:
-    """The object colour that most pixels are nearest to, the ground aside. None if too few pixels are."""
+    """Return the name of the object colour that most pixels are nearest to, or None if too few pixels have it.
+
+    Pixels that are nearer to the ground than to any object colour do not count.
+    """
     from_ground = _colour_distance(pixels, world.ground(ground))
-    candidates, distances = pixels[from_ground > NEAR_GROUND], [from_ground[from_ground > NEAR_GROUND]]
-    low = 1 - world.OBJECT_TEXTURE[0]
+    differs_from_ground = from_ground > NEAR_GROUND
+    candidates = pixels[differs_from_ground]
+    distances = [from_ground[differs_from_ground]]  # from the ground, and then from each object colour
+    darkest = 1 - world.OBJECT_TEXTURE[0]  # the texture darkens a colour by up to its amplitude
     for rgb in world.COLOURS.values():
-        c = np.asarray(rgb, np.float32)
-        along = np.clip(candidates @ c / (c @ c), low, 1)  # the texture darkens by up to its amplitude
-        distances.append(_colour_distance(candidates, along[..., None] * c))
-    counts = np.bincount(np.argmin(distances, axis=0), minlength=len(distances))[1:]
-    return list(world.COLOURS)[int(counts.argmax())] if counts.max() >= MIN_AREA * len(pixels) / 2 else None
+        colour = np.asarray(rgb, np.float32)
+        brightness = np.clip(candidates @ colour / (colour @ colour), darkest, 1)
+        distances.append(_colour_distance(candidates, brightness[..., None] * colour))
+    pixel_counts = np.bincount(np.argmin(distances, axis=0), minlength=len(distances))[1:]  # without the ground
+    if pixel_counts.max() < MIN_AREA * len(pixels) / 2:
+        return None
+    return list(world.COLOURS)[int(pixel_counts.argmax())]
 
 
 def _coverage(pixels: np.ndarray, ground: str, colour: str) -> np.ndarray:
-    """The share of each pixel that an object covers, (frames, H, W) in [0, 1]: where the pixel's colour lies between
-    the ground's and the object's."""
-    back = world.ground(ground)
-    across = np.asarray(world.COLOURS[colour], np.float32) * (1 - world.OBJECT_TEXTURE[0] / 2) - back
-    return np.clip(((pixels - back) * across).sum(-1) / (across**2).sum(-1), 0, 1)
+    """Return the share of each pixel that an object covers, (frames, H, W) in [0, 1].
+
+    The share is the pixel's position on the line from the ground's colour to the object's mean colour.
+    """
+    background = world.ground(ground)
+    to_object = np.asarray(world.COLOURS[colour], np.float32) * (1 - world.OBJECT_TEXTURE[0] / 2) - background
+    return np.clip(((pixels - background) * to_object).sum(-1) / (to_object**2).sum(-1), 0, 1)
 
 
 def _objects(cover: np.ndarray) -> list[_Object]:
@@ -156,9 +195,10 @@ def _objects(cover: np.ndarray) -> list[_Object]:
             continue
         padded = np.pad(inside, 1)  # SciPy's dilation and erosion are slow on small pictures
         neighbours = padded[:-2, 1:-1], padded[2:, 1:-1], padded[1:-1, :-2], padded[1:-1, 2:]
-        near = inside | (np.any(neighbours, axis=0) & (labels == 0))
-        weight = np.where(near, cover, 0)
-        weight[inside & np.all(neighbours, axis=0)] = 1.0  # the texture lowers the coverage inside
+        rim = np.any(neighbours, axis=0) & (labels == 0)  # the partly covered pixels around the area
+        interior = inside & np.all(neighbours, axis=0)
+        weight = np.where(inside | rim, cover, 0)
+        weight[interior] = 1.0  # the texture lowers the coverage inside
         area = weight.sum()
         y, x = ndimage.center_of_mass(weight)
         centre, radius = np.array([x, y]) + 0.5, float(np.sqrt(area / np.pi))
@@ -171,10 +211,10 @@ def _objects(cover: np.ndarray) -> list[_Object]:
 
 
 def _motion(track: np.ndarray) -> tuple[str | None, float]:
-    """The motion of a track (frames, 2) and its speed in pixels per frame.
+    """Return the motion of a track (frames, 2), or None if it cannot be read, and its speed in pixels per frame.
 
-    The best least-squares fit in the complex plane, z = x + iy: standing z = a, straight z = a + b t, bouncing
-    z = a + b |t - TURN|.
+    Positions are complex numbers, z = x + iy. A track that moves is fitted with two models: straight, z = a + b t, and
+    bouncing, z = a + b |t - TURN|. The better fit decides the motion, and its b is the velocity.
     """
     seen = ~np.isnan(track[:, 0])
     if seen.sum() < max(4, MIN_FRAMES * len(track)):
@@ -183,15 +223,22 @@ def _motion(track: np.ndarray) -> tuple[str | None, float]:
     z = track[seen, 0] + 1j * track[seen, 1]
     if np.sqrt(np.mean(abs(z - z.mean()) ** 2)) < STILL_SPREAD:
         return "still", 0.0
-    fits = {}
-    for kind, moved in (("straight", time), ("bouncing", abs(time - world.TURN))):
-        basis = np.stack([np.ones_like(z), moved.astype(complex)], axis=1)
-        solution = np.linalg.lstsq(basis, z, rcond=None)[0]
-        fits[kind] = (float(np.mean(abs(z - basis @ solution) ** 2)), solution[1])
-    kind = min(fits, key=lambda kind: fits[kind][0])
-    b = fits[kind][1]
-    if kind == "bouncing":
-        return ("bouncing" if abs(b.imag) >= MIN_COSINE * abs(b) else None), float(abs(b))
-    cosines = {name: (b.real * x + b.imag * y) / abs(b) for name, (x, y) in world.DIRECTIONS.items()}
+
+    straight_error, velocity = _fit_line(z, time)
+    bouncing_error, bouncing_velocity = _fit_line(z, abs(time - world.TURN))
+    if bouncing_error < straight_error:
+        is_vertical = abs(bouncing_velocity.imag) >= MIN_COSINE * abs(bouncing_velocity)
+        return ("bouncing" if is_vertical else None), float(abs(bouncing_velocity))
+
+    cosines = {}
+    for name, (x, y) in world.DIRECTIONS.items():
+        cosines[name] = (velocity.real * x + velocity.imag * y) / abs(velocity)
     direction = max(cosines, key=lambda name: cosines[name])
-    return (direction if cosines[direction] >= MIN_COSINE else None), float(abs(b))
+    return (direction if cosines[direction] >= MIN_COSINE else None), float(abs(velocity))
+
+
+def _fit_line(z: np.ndarray, steps: np.ndarray) -> tuple[float, complex]:
+    """Fit z = a + b * steps by least squares. Return the mean squared error, and b."""
+    basis = np.stack([np.ones_like(z), steps.astype(complex)], axis=1)
+    solution = np.linalg.lstsq(basis, z, rcond=None)[0]
+    return float(np.mean(abs(z - basis @ solution) ** 2)), solution[1]

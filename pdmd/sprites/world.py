@@ -87,7 +87,9 @@ def sample_scene(rng: np.random.Generator, stated: Mapping[str, str] | None = No
     check_factors(stated)
     factors: dict[str, str | None] = {}
     for name, values in FACTORS.items():
-        allowed = values[1:] if name == "motion" and "speed" in stated else values
+        allowed = values
+        if name == "motion" and "speed" in stated:
+            allowed = tuple(value for value in values if value != "still")
         factors[name] = stated.get(name) or str(rng.choice(allowed))
     if factors["motion"] == "still":
         factors["speed"] = None
@@ -105,33 +107,42 @@ def check_factors(stated: Mapping[str, str]) -> None:
 
 
 def _place(rng: np.random.Generator, factors: Mapping[str, str | None], radius: float) -> np.ndarray:
-    """A random track (FRAMES, objects, 2) that keeps the objects inside the frame."""
+    """Return a random track (FRAMES, objects, 2) that keeps the objects inside the frame."""
     path, axis = _path(rng, str(factors["motion"]), factors["speed"])
-    side, above, below = (e * radius for e in EXTENTS[str(factors["shape"])])
+    side, above, below = (extent * radius for extent in EXTENTS[str(factors["shape"])])
+
+    # Two objects follow the same path, next to each other along the axis.
     offsets = np.zeros((1, 2))
     if factors["count"] == "two":
-        across = 2 * side if axis == 0 else above + below
-        apart = across + min(GAP, SIZE - 2 * MARGIN - 2 * across)
+        object_length = 2 * side if axis == 0 else above + below
+        between_centres = object_length + min(GAP, SIZE - 2 * MARGIN - 2 * object_length)
         offsets = np.zeros((2, 2))
-        offsets[:, axis] = (-apart / 2, apart / 2)
+        offsets[:, axis] = (-between_centres / 2, between_centres / 2)
     track = path[:, None, :] + offsets[None]
-    low = MARGIN - track.min((0, 1)) + np.array([side, above])
-    high = SIZE - MARGIN - track.max((0, 1)) - np.array([side, below])
-    return track + rng.uniform(low, np.maximum(low, high))  # equal if the objects fill the frame
+
+    # Move the whole track by a random shift that keeps every object away from the edges.
+    min_shift = MARGIN - track.min((0, 1)) + np.array([side, above])
+    max_shift = SIZE - MARGIN - track.max((0, 1)) - np.array([side, below])
+    return track + rng.uniform(min_shift, np.maximum(min_shift, max_shift))  # equal if the objects fill the frame
 
 
 def _path(rng: np.random.Generator, motion: str, speed: str | None) -> tuple[np.ndarray, int]:
-    """A path (FRAMES, 2) from the origin, and the axis (0 for x, 1 for y) along which two objects are placed."""
+    """Return a random path (FRAMES, 2) from the origin, and the axis (0 for x, 1 for y) along which two objects stand.
+
+    The axis lies across the motion. It is random for a still scene, which has no `speed`.
+    """
     time = np.arange(FRAMES, dtype=float)[:, None]
-    axis = int(rng.integers(2))
+    random_axis = int(rng.integers(2))
     if speed is None:
-        return np.zeros((FRAMES, 2)), axis
-    pixels = float(rng.uniform(*SPEEDS[speed]))
+        return np.zeros((FRAMES, 2)), random_axis
+    pixels_per_frame = float(rng.uniform(*SPEEDS[speed]))
     if motion in DIRECTIONS:
         direction = np.array(DIRECTIONS[motion], dtype=float)
-        return pixels * time * direction, int(direction[0] != 0)
-    away = rng.choice((-1, 1)) * pixels * (abs(time - TURN) - TURN)
-    return np.concatenate([np.zeros_like(time), away], axis=1), 0
+        is_horizontal = direction[0] != 0
+        return pixels_per_frame * time * direction, (1 if is_horizontal else 0)
+    # A bouncing object moves up or down until the frame TURN, and then back.
+    y = rng.choice((-1, 1)) * pixels_per_frame * (abs(time - TURN) - TURN)
+    return np.concatenate([np.zeros_like(time), y], axis=1), 0
 
 
 @cache
