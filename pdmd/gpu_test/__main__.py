@@ -23,6 +23,7 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from importlib import import_module
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -49,23 +50,45 @@ PARTS = {
 }
 TINY_TIME_FACTOR = 4  # tiny sizes run on CPUs, which are slower, so the deadlines are multiplied by this
 LOG_CHARACTERS = 4000  # the report keeps this much of the end of a failed part's output
+ROW_START = '{"what": '  # how a row begins in a part's output
+BAD_INPUT = 2  # the exit code of a part that raised UserError
 
 
 def rows_of(part: str, device: str, tiny: bool, seconds: float) -> Iterator[dict[str, Any]]:
-    """The rows of a part that has this much time. Its module is imported here, in the part's own process."""
-    module, function = PARTS[part][2].split(".")
+    """Return the rows of a part, which has `seconds` to run. Its module is imported here, in the part's own process."""
+    _, _, function_path = PARTS[part]
+    module, function = function_path.split(".")
     rows_of_part = getattr(import_module(f"{MODULE}.{module}"), function)
     return rows_of_part(part=part, device=device, tiny=tiny, seconds=seconds)
 
 
 def run_part(command: Sequence[str], seconds: float) -> dict[str, Any]:
-    """Run a command that prints its rows as JSON, one per line. After `seconds` it is killed with its children, and the
-    rows printed so far are kept.
+    """Run a part's command, which prints its rows as JSON, one per line. Return the part's entry in the report:
 
-    In the result, `error` is empty if the command finished. `log` has the end of its other output if the command or a
-    check failed.
+    seconds  how long the command ran
+    rows     the rows that it printed, even if it then crashed or ran out of time
+    code     its exit code, or minus the signal that ended it
+    error    why it did not finish; empty if it finished
+    log      the end of its other output; empty if it finished and all its checks passed
     """
-    start, error = time.monotonic(), ""
+    start = time.monotonic()
+    lines, code, error = _run_with_time_limit(command, seconds)
+    rows = [json.loads(line) for line in lines if line.startswith(ROW_START) and line.endswith("}")]
+    log = [line for line in lines if not line.startswith(ROW_START)]
+    if code and not error:
+        error = f"ended by signal {-code}" if code < 0 else f"exit code {code}"
+        if log:
+            error += f": {log[-1]}"
+    part = {"seconds": time.monotonic() - start, "rows": rows, "code": code, "error": error}
+    return part | {"log": "" if passed(part) else "\n".join(log)[-LOG_CHARACTERS:]}
+
+
+def _run_with_time_limit(command: Sequence[str], seconds: float) -> tuple[list[str], int, str]:
+    """Run a command, and kill it with its children after `seconds`.
+
+    Returns its lines of output, its exit code, and a message that is empty unless the time ran out.
+    """
+    timeout_message = ""
     with tempfile.TemporaryFile("w+", encoding="utf-8", errors="replace") as output:
         process = subprocess.Popen(
             command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT,
@@ -74,20 +97,14 @@ def run_part(command: Sequence[str], seconds: float) -> dict[str, Any]:
         try:
             code = process.wait(seconds)
         except subprocess.TimeoutExpired:
-            error, code = f"stopped after {seconds:.0f} s", -signal.SIGKILL
+            code = -signal.SIGKILL
+            timeout_message = f"stopped after {seconds:.0f} s"
         finally:
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             process.wait()
         output.seek(0)
-        lines = output.read().splitlines()
-    rows = [json.loads(line) for line in lines if line.startswith('{"what": ') and line.endswith("}")]
-    log = [line for line in lines if not line.startswith('{"what": ')]
-    if code and not error:
-        ended = f"ended by signal {-code}" if code < 0 else f"exit code {code}"
-        error = ": ".join([ended, *log[-1:]])
-    part = {"seconds": time.monotonic() - start, "rows": rows, "code": code, "error": error}
-    return part | {"log": "" if passed(part) else "\n".join(log)[-LOG_CHARACTERS:]}
+        return output.read().splitlines(), code, timeout_message
 
 
 def passed(part: Mapping[str, Any]) -> bool:
@@ -96,55 +113,77 @@ def passed(part: Mapping[str, Any]) -> bool:
 
 
 def gpus() -> list[str]:
-    """Name, memory, driver and power limit of each GPU; empty if nvidia-smi does not answer."""
+    """Return a line for each GPU, with its name, memory, driver and power limit. Empty if nvidia-smi does not
+    answer."""
     try:
-        return (
-            subprocess.run(NVIDIA_SMI, capture_output=True, text=True, timeout=20, check=True)
-            .stdout.strip()
-            .splitlines()
-        )
+        answer = subprocess.run(NVIDIA_SMI, capture_output=True, text=True, timeout=20, check=True)
     except (OSError, subprocess.SubprocessError):
         return []
+    return answer.stdout.strip().splitlines()
 
 
 def run_parts(names: Sequence[str], device: str, tiny: bool, out: Path) -> bool:
-    """Run the parts, and write the report to `out` after each one. Returns whether all ran to their end and all checks
-    passed."""
+    """Run the parts, and write the report into the folder `out` after each part.
+
+    Returns whether all parts ran to their end and all checks passed.
+    """
+    report = _empty_report(planned_parts=len(names))
+    report_name = report["name"]
+    start = time.monotonic()
+    for name in names:
+        title, deadline, _ = PARTS[name]
+        if tiny:
+            deadline *= TINY_TIME_FACTOR
+        seconds_left = max(0.0, deadline - (time.monotonic() - start))
+        print(f"{title} (at most {seconds_left:.0f} s)", flush=True)
+        part = run_part(_part_command(name, device, tiny, seconds_left), seconds_left)
+        print(part_text(part), flush=True)
+
+        report["parts"].append({"name": name, "title": title} | part)
+        report["seconds"] = time.monotonic() - start
+        write_text(out / f"{report_name}.json", json.dumps(report, indent=1) + "\n")
+        write_text(out / f"{report_name}.md", page(report))
+        if name == "device" and part["code"] == BAD_INPUT:
+            break  # there is no such device
+    print(f"report: {out / report_name}.md and .json")
+    return all(map(passed, report["parts"]))
+
+
+def _empty_report(planned_parts: int) -> dict[str, Any]:
+    """Return a report that describes this machine, and has no parts yet. It is named after the GPU and the time."""
     gpu_lines = gpus()
-    name = re.sub(r"[^a-z0-9]+", "-", (gpu_lines[0].partition(",")[0] if gpu_lines else "cpu").lower())
-    path = out / f"{name}-{time.strftime('%Y%m%d-%H%M')}"
-    report = provenance() | {
-        "name": path.name,
+    hardware = gpu_lines[0].partition(",")[0] if gpu_lines else "cpu"
+    name = re.sub(r"[^a-z0-9]+", "-", hardware.lower()) + "-" + time.strftime("%Y%m%d-%H%M")
+    return provenance() | {
+        "name": name,
         "command": shlex.join(["python", "-m", MODULE, *sys.argv[1:]]),
         "gpus": gpu_lines,
         "allocator": os.environ.get("PYTORCH_CUDA_ALLOC_CONF", ""),
-        "planned": len(names),
+        "planned": planned_parts,
         "parts": [],
     }
-    start = time.monotonic()
-    for name in names:
-        title, end, _ = PARTS[name]
-        left = max(0.0, end * (TINY_TIME_FACTOR if tiny else 1) - (time.monotonic() - start))
-        print(f"{title} (at most {left:.0f} s)", flush=True)
-        options = ["--device", device, "--seconds", f"{left:.0f}", *["--tiny"] * tiny]
-        part = run_part([sys.executable, "-m", MODULE, "--rows-of", name, *options], left)
-        print(part_text(part), flush=True)
-        report["parts"].append({"name": name, "title": title} | part)
-        report["seconds"] = time.monotonic() - start
-        write_text(path.with_name(f"{path.name}.json"), json.dumps(report, indent=1) + "\n")
-        write_text(path.with_name(f"{path.name}.md"), page(report))
-        if name == "device" and part["code"] == 2:
-            break  # there is no such device
-    print(f"report: {path}.md and .json")
-    return all(map(passed, report["parts"]))
+
+
+def _part_command(name: str, device: str, tiny: bool, seconds: float) -> list[str]:
+    """Return the command that runs one part in a child process."""
+    command = [sys.executable, "-m", MODULE, "--rows-of", name, "--device", device, "--seconds", f"{seconds:.0f}"]
+    if tiny:
+        command.append("--tiny")
+    return command
 
 
 def page(report: Mapping[str, Any]) -> str:
     """The whole report as Markdown, from the content of its JSON file."""
     parts = report["parts"]
-    checks = [row["passed"] for part in parts for row in part["rows"] if "passed" in row]
-    ended = sum(not part["error"] for part in parts)
-    commit = report["git"]["commit"] + " with changes" * report["git"]["changed"] if report["git"] else "unknown"
+    checks = []
+    for part in parts:
+        checks += [row["passed"] for row in part["rows"] if "passed" in row]
+    finished = [part for part in parts if not part["error"]]
+    commit = "unknown"
+    if report["git"]:
+        commit = report["git"]["commit"]
+        if report["git"]["changed"]:
+            commit += " with changes"
     machine = [*report["gpus"], f"{report['platform']}, Python {report['python']}"]
     machine.append(", ".join(f"{name} {version}" for name, version in report["packages"].items()))
     head = f"""# {report["name"]}
@@ -152,7 +191,7 @@ def page(report: Mapping[str, Any]) -> str:
     {report["command"]}
 
 {report["created"][:10]}, commit {commit}, {report["seconds"]:.0f} seconds.
-{ended} of {report["planned"]} parts ran to their end; {sum(checks)} of {len(checks)} checks passed.
+{len(finished)} of {report["planned"]} parts ran to their end; {sum(checks)} of {len(checks)} checks passed.
 
 """
     sections = (f"\n## {part['title']}\n\n{part['seconds']:.0f} seconds.\n\n{part_text(part)}\n" for part in parts)
@@ -160,13 +199,17 @@ def page(report: Mapping[str, Any]) -> str:
 
 
 def part_text(part: Mapping[str, Any]) -> str:
-    """A part's rows as a Markdown table with a column for each key, and why it did not run to its end."""
-    names = list(dict.fromkeys(name for row in part["rows"] for name in row))
-    cells = [names, ["---"] * len(names)]
-    for row in part["rows"]:
-        cells.append([cell(row.get(name, "")) for name in names])
-    lines = [f"| {' | '.join(line)} |" for line in cells if names]
-    return "\n".join([*lines, *([f"\n**Not finished**: {cell(part['error'])}"] if part["error"] else [])])
+    """Return a part's rows as a Markdown table with a column for each key, followed by its error if it has one."""
+    columns = list(dict.fromkeys(chain.from_iterable(part["rows"])))  # every key once, in order of appearance
+    lines = []
+    if columns:
+        table = [columns, ["---"] * len(columns)]
+        for row in part["rows"]:
+            table.append([cell(row.get(column, "")) for column in columns])
+        lines = [f"| {' | '.join(cells)} |" for cells in table]
+    if part["error"]:
+        lines.append(f"\n**Not finished**: {cell(part['error'])}")
+    return "\n".join(lines)
 
 
 def cell(value: object) -> str:

@@ -31,41 +31,46 @@ class _Tokenizer:
 
 
 class _Embeddings(Embeddings):
-    """Returns the embedding `row` for every prompt, without a text encoder.
+    """A stand-in for the disk cache of prompt embeddings.
 
-    Without a `row`, it computes embeddings and caches them in memory.
+    With a `fixed` embedding, it returns that embedding for every prompt, so no text encoder is needed. Without one, it
+    computes embeddings with the caller's `embed`, and caches them in memory.
     """
 
-    def __init__(self, row: Rows | None = None) -> None:
-        self.row, self.cache = row, dict[str, Rows]()
+    def __init__(self, fixed: Rows | None = None) -> None:
+        self.fixed = fixed
+        self.cache: dict[str, Rows] = {}
 
     def for_part(self, part: str) -> Embeddings:
         return _Embeddings()
 
     def add(self, prompts: Sequence[str], embed: Any, *_: object) -> None:
-        if not self.row:
-            self.cache |= zip(prompts, embed(list(prompts)), strict=True)
+        if not self.fixed:
+            self.cache.update(zip(prompts, embed(list(prompts)), strict=True))
 
     def rows(self, prompts: Sequence[str], embed: Any, device: torch.device, changes: str = "") -> list[Rows]:
         self.add([prompt for prompt in prompts if prompt not in self.cache], embed)
-        return [self.row or self.cache[prompt] for prompt in prompts]
+        return [self.fixed or self.cache[prompt] for prompt in prompts]
 
 
 def blank_teacher(spec: str, blueprint: Blueprint, compute: Compute) -> PipelineTeacher:
     """A teacher built from a blueprint and ready to run."""
-    family, dtype = FAMILIES[blueprint.pipeline], getattr(torch, compute.dtype)
+    family = FAMILIES[blueprint.pipeline]  # the class that adapts this kind of pipeline
+    dtype = getattr(torch, compute.dtype)
     experts = [in_dtype(build_part(blueprint.transformer), dtype) for _ in range(blueprint.experts)]
-    second = {"transformer_2": experts[1]} if len(experts) > 1 else {}
+    second_expert = {"transformer_2": experts[1]} if len(experts) > 1 else {}
     pipeline = family.pipeline_class(
         vae=build_part(blueprint.vae),
         scheduler=build_part(blueprint.scheduler),
         tokenizer=_Tokenizer(),
         text_encoder=None,
         transformer=experts[0],
-        **second,
+        **second_expert,
         **blueprint.options,
     )
-    teacher = family(pipeline, spec, Path(spec), family.settings_for(pipeline, find_planned(spec).pipeline.settings))
-    teacher.embeddings = _Embeddings({"embeds": torch.zeros(TOKENS, pipeline.transformer.config[family.text_width])})
+    settings = family.settings_for(pipeline, find_planned(spec).pipeline.settings)
+    teacher = family(pipeline, spec, Path(spec), settings)
+    text_width = pipeline.transformer.config[family.text_width]
+    teacher.embeddings = _Embeddings({"embeds": torch.zeros(TOKENS, text_width)})
     teacher.run_as(compute)
     return teacher

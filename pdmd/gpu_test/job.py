@@ -59,7 +59,8 @@ def write_model(folder: Path, lora: Path, settings: dict[str, object]) -> None:
     )
     pipeline.save_pretrained(folder)
     (folder / "pdmd.json").write_text(json.dumps(settings))
-    rng, factors = torch.Generator().manual_seed(0), {}
+    rng = torch.Generator().manual_seed(0)
+    factors = {}
     for name, layer in pipeline.transformer.named_modules():
         if name.endswith(".to_q"):
             factors[f"transformer.{name}.lora_A.weight"] = 0.05 * torch.randn(2, layer.in_features, generator=rng)

@@ -13,6 +13,7 @@ import traceback
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -28,8 +29,10 @@ from pdmd.teachers import check_device
 #: Column -> number, text, or whether a check passed.
 Measurement = dict[str, Any]
 
-#: The side of the matrices, and the attention's heads, tokens and head dimension, as in Wan2.1-14B.
-SIZES, TINY_SIZES = (8192, (40, 32760, 128)), (64, (2, 64, 16))
+#: The side of the square matrices that are multiplied.
+MATRIX_SIDE, TINY_MATRIX_SIDE = 8192, 64
+#: The attention's heads, tokens and head dimension, as in Wan2.1-14B.
+ATTENTION_SHAPE, TINY_ATTENTION_SHAPE = (40, 32760, 128), (2, 64, 16)
 #: How far the benchmark's networks may be from the CPU's values, as a share of the largest one. By default a GPU's
 #: convolutions round their input to 10 bits (TF32).
 TOLERANCE = 1e-2
@@ -76,10 +79,12 @@ def timed(run: Callable[[], object], device: str) -> Measurement:
 
 
 def speed(device: str, operations: float, seconds: float) -> Measurement:
-    """Columns with the speed, and its share of the GPU's peak by the data sheet."""
+    """Return cells with the work and the speed. A known GPU also gets the share of the peak on its data sheet."""
     row = {"TFLOP": operations / 1e12, "TFLOP/s": operations / seconds / 1e12}
     peak = peak_flops(torch.cuda.get_device_name(device)) if device.startswith("cuda") else None
-    return row | ({"of the peak": operations / seconds / peak} if peak else {})
+    if peak:
+        row["of the peak"] = operations / seconds / peak
+    return row
 
 
 def kernels(device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
@@ -89,7 +94,8 @@ def kernels(device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
     if device.startswith("cuda"):
         properties = torch.cuda.get_device_properties(device)
         yield {"what": f"{properties.name}, {properties.total_memory / 1e9:.0f} GB, torch {torch.__version__}"}
-    side, (heads, tokens, width) = TINY_SIZES if tiny else SIZES
+    side = TINY_MATRIX_SIDE if tiny else MATRIX_SIDE
+    heads, tokens, width = TINY_ATTENTION_SHAPE if tiny else ATTENTION_SHAPE
 
     def fastest(what: str, operations: float, run: Callable[[], object]) -> Measurement:
         seconds = min(timed(run, device)["seconds"] for _ in range(5))
@@ -97,7 +103,9 @@ def kernels(device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
 
     a = torch.randn(side, side, device=device, dtype=torch.bfloat16)
     yield fastest("matrix product", 2 * side**3, lambda: a @ a)
-    shape, operations = (1, heads, tokens, width), 7 * 2 * heads * tokens**2 * width  # 2 products forward, 5 backward
+
+    shape = (1, heads, tokens, width)
+    operations = 7 * 2 * heads * tokens**2 * width  # 2 products forward, 5 backward
     q, k, v = (torch.randn(shape, device=device, dtype=torch.bfloat16, requires_grad=True) for _ in range(3))
 
     def attend() -> None:
@@ -109,42 +117,52 @@ def kernels(device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
 
 
 def networks(device: str, **_: object) -> Iterator[Measurement]:
-    """The benchmark's networks on the device and on the CPU, with random weights where none come with the package."""
-    import timm
-    from torchvision.models import alexnet, optical_flow
-
+    """Check that each of the benchmark's networks gives the same values on the device as on the CPU."""
     from pdmd.benchmark.features.dino import Dinov3
     from pdmd.benchmark.features.lpips import Lpips
     from pdmd.benchmark.features.raft import Raft
     from pdmd.benchmark.features.sprites import SpritesEncoder
 
-    torch.manual_seed(0)
     rng = np.random.default_rng(0)
     images = rng.integers(0, 256, (4, 64, 64, 3), dtype=np.uint8)
-    wide = rng.integers(0, 256, (16, 17, 3), dtype=np.uint8).repeat(8, 0).repeat(8, 1)
-    pan = np.stack([wide[:, 2 * i : 2 * i + 128] for i in range(3)])
+    wide_picture = rng.integers(0, 256, (16, 17, 3), dtype=np.uint8).repeat(8, 0).repeat(8, 1)
+    pan = np.stack([wide_picture[:, 2 * i : 2 * i + 128] for i in range(3)])  # a clip that moves by 2 pixels a frame
+    with tempfile.TemporaryDirectory() as folder:
+        trunk_file, dinov3_file, raft_file = _write_random_weights(Path(folder))
+        outputs_by_network: dict[str, Callable[[str], np.ndarray]] = {
+            "sprites encoder": lambda device: SpritesEncoder(device).distances(images),
+            "LPIPS": lambda device: Lpips(trunk_file, device).distances(images),
+            "DINOv3": lambda device: Dinov3(dinov3_file, device).embed(images),
+            "RAFT": lambda device: np.stack([pair.flow for pair in Raft(raft_file, device).pairs(pan)]),
+        }
+        for what, outputs_on in outputs_by_network.items():
+            yield attempt(what, partial(_same_as_on_cpu, outputs_on, device))
+
+
+def _write_random_weights(folder: Path) -> list[Path]:
+    """Write random weights for the networks whose weights do not come with pdmd.
+
+    Returns the files of LPIPS's trunk (AlexNet), of DINOv3 and of RAFT.
+    """
+    import timm
+    from torchvision.models import alexnet, optical_flow
+
+    torch.manual_seed(0)
     raft = optical_flow.raft_large(weights=None)
     with torch.no_grad():
-        for p in raft.update_block.flow_head.conv2.parameters():
-            p *= 0.1  # flows of a few pixels
+        for parameter in raft.update_block.flow_head.conv2.parameters():
+            parameter *= 0.1  # flows of a few pixels
     vit = timm.create_model("vit_small_patch16_dinov3", num_classes=0, global_pool="token")
-    with tempfile.TemporaryDirectory() as folder:
-        files = [Path(folder) / name for name in ("trunk.pth", "dinov3.pth", "raft.pth")]
-        for net, file in zip((alexnet(weights=None), vit, raft), files, strict=True):
-            torch.save(net.state_dict(), file)
-        measured: dict[str, Callable[[str], np.ndarray]] = {
-            "sprites encoder": lambda device: SpritesEncoder(device).distances(images),
-            "LPIPS": lambda device: Lpips(files[0], device).distances(images),
-            "DINOv3": lambda device: Dinov3(files[1], device).embed(images),
-            "RAFT": lambda device: np.stack([pair.flow for pair in Raft(files[2], device).pairs(pan)]),
-        }
-        for what, run in measured.items():
+    files = [folder / name for name in ("trunk.pth", "dinov3.pth", "raft.pth")]
+    for net, file in zip((alexnet(weights=None), vit, raft), files, strict=True):
+        torch.save(net.state_dict(), file)
+    return files
 
-            def compare(run: Callable[[str], np.ndarray] = run) -> Measurement:
-                expected = run("cpu")
-                return within(run(device), expected, abs(expected).max(), TOLERANCE)
 
-            yield attempt(what, compare)
+def _same_as_on_cpu(outputs_on: Callable[[str], np.ndarray], device: str) -> Measurement:
+    """Return a check that a network's outputs on the device are within TOLERANCE of its outputs on the CPU."""
+    expected = outputs_on("cpu")
+    return within(outputs_on(device), expected, abs(expected).max(), TOLERANCE)
 
 
 def student(device: str, tiny: bool, seconds: float, **_: object) -> Iterator[Measurement]:
@@ -166,20 +184,28 @@ def student(device: str, tiny: bool, seconds: float, **_: object) -> Iterator[Me
     def metrics_row(what: str, path: Path) -> Measurement:
         return {"what": what} | {metric.name: metric.value for metric in schema.load(path).metrics}
 
+    # Time a few steps, to see how many steps fit. The first step is a warm-up.
     start = time.monotonic()
     config = make_config("phased", "sprites", None, [f"device={device}", *(TINY_SETTINGS if tiny else ())])
     task = prepare(config)
     trainer = RunTrainer(task)
     step_seconds = statistics.median([loop.train_step(trainer)["seconds"] for _ in range(5)][1:])
     yield {"what": "a step of training", "seconds": step_seconds}
-    left = TRAINING_SHARE * (seconds - (time.monotonic() - start))
-    steps = max(2, min(config.generator_steps, int(left / step_seconds)))
-    with tempfile.TemporaryDirectory() as name:
-        start, run = time.monotonic(), Run.create(Path(name) / "run", replace(config, generator_steps=steps))
+    training_seconds = TRAINING_SHARE * (seconds - (time.monotonic() - start))
+    steps = max(2, min(config.generator_steps, int(training_seconds / step_seconds)))
+
+    with tempfile.TemporaryDirectory() as folder:
+        # Train the student.
+        start = time.monotonic()
+        run = Run.create(Path(folder) / "run", replace(config, generator_steps=steps))
         loop.train(run, replace(task, config=run.config), False, Reporter(warn=print))
         yield {"what": f"training, {steps} steps", "seconds": time.monotonic() - start}
-        start, model = time.monotonic(), load_model(str(run.folder), compute=Compute(device=device))
-        limit, out = 2 if tiny else None, Path(name) / "bench"
+
+        # Benchmark it.
+        start = time.monotonic()
+        model = load_model(str(run.folder), compute=Compute(device=device))
+        limit = 2 if tiny else None
+        out = Path(folder) / "bench"
         (path,) = run_suite(Request(get_suite("motion"), [model], out, limit=limit, device=device, quiet=True))
         yield metrics_row("this student", path) | {"seconds": time.monotonic() - start}
     if BASELINE.exists():

@@ -22,8 +22,9 @@ from transformers import AutoTokenizer
 from pdmd.config import Config, make_config
 from pdmd.distributed.launcher import launch
 from pdmd.draw import draw, random_stream
-from pdmd.memory.estimate import GB, step_flops, total
-from pdmd.memory.machine import room
+from pdmd.memory.estimate import GB, step_flops
+from pdmd.memory.estimate import total as estimated_memory
+from pdmd.memory.machine import room as available_memory
 from pdmd.memory.sizes import build_encoder, find_size
 from pdmd.plan import METHODS
 from pdmd.sample import noise
@@ -85,9 +86,12 @@ def trace(method: str, teacher: str, settings: Sequence[str], device: str) -> np
 
 
 def logged(metrics: Path) -> np.ndarray:
-    """The METRICS in a run's log, (steps, metrics)."""
-    rows = [json.loads(line) for line in metrics.read_text().splitlines()]
-    return np.array([[row[name] for name in METRICS if name in row] for row in rows])
+    """Return the METRICS in a run's metrics.jsonl, (steps, metrics). Metrics that the run does not log are left out."""
+    steps = []
+    for line in metrics.read_text().splitlines():
+        row = json.loads(line)
+        steps.append([row[name] for name in METRICS if name in row])
+    return np.array(steps)
 
 
 @cache
@@ -110,11 +114,15 @@ def against_cpu(
 
 
 def losses(device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
-    """Compare the losses with the CPU's, for every method and every one of RUN_MODES."""
+    """Compare the losses with the CPU's: for Phased DMD in each of RUN_MODES, and then for every other method."""
+    run_modes = list(RUN_MODES.items())
+    other_methods = [method for method in METHODS if method != "phased"]
+    if tiny:
+        run_modes, other_methods = run_modes[:1], []
     yield against_cpu("phased", "phased", device)
-    for way, settings in list(RUN_MODES.items())[: 1 if tiny else None]:
-        yield against_cpu(f"phased, {way}", "phased", device, *settings)
-    for method in [] if tiny else [method for method in METHODS if method != "phased"]:
+    for mode, (shared, device_only) in run_modes:
+        yield against_cpu(f"phased, {mode}", "phased", device, shared, device_only)
+    for method in other_methods:
         yield against_cpu(method, method, device)
 
 
@@ -132,8 +140,10 @@ def two_processes(device: str, **_: object) -> Iterator[Measurement]:
 
     def compare_ranks() -> Measurement:
         with tempfile.TemporaryDirectory() as folder:
-            run, settings = Path(folder) / "run", [f"--set={setting}" for setting in SHORT_RUN]
-            if launch(["train", "--teacher", "sprites", "--device", device, "--out", str(run), *settings], 2):
+            run = Path(folder) / "run"
+            settings = [f"--set={setting}" for setting in SHORT_RUN]
+            exit_code = launch(["train", "--teacher", "sprites", "--device", device, "--out", str(run), *settings], 2)
+            if exit_code:
                 raise RuntimeError("a process failed; its output is in the log")
             together = logged(run / "metrics.jsonl")
         return within(together, alone, abs(alone), ALLOWED["float32"])
@@ -190,16 +200,18 @@ def training_step(part: str, device: str, tiny: bool, **_: object) -> Iterator[M
     size = find_size(spec)
     for savings in MEMORY_SAVINGS:
         config = make_config("dmd", part, None, [*ONE_CLIP, *savings, f"device={device}"])
-        if total(size, config) <= room(device, 1):
+        if estimated_memory(size, config) <= available_memory(device, 1):
             break
     start = time.perf_counter()
     teacher = random_teacher(spec, config)
     plan = config.plan()
-    phase, trainer = plan.phases[0], RunTrainer(Task(config, teacher, Batches(teacher, config)))
+    phase = plan.phases[0]
+    trainer = RunTrainer(Task(config, teacher, Batches(teacher, config)))
 
     def updates(frames: int) -> list[Measurement]:
-        """The critic update and the student update on a clip of this length."""
-        nets, rng = Nets(teacher, trainer.student, trainer.critic), random_stream(config.seed)
+        """Time a critic update and a student update on a clip of this length. Return a row for each."""
+        nets = Nets(teacher, trainer.student, trainer.critic)
+        rng = random_stream(config.seed)
         batch = draw(plan, phase, noise(teacher, [0], frames), teacher.encode([""]).to(teacher.device), rng)
         samples = fresh_samples(nets, plan, phase, batch)  # lazily, so the critic's time includes the rollout
         return [
@@ -207,11 +219,13 @@ def training_step(part: str, device: str, tiny: bool, **_: object) -> Iterator[M
             {"what": "an update of the student"} | timed(partial(update_student, nets, plan, phase, batch), device),
         ]
 
-    updates(frames=5)
-    kinds = f"student {config.student}, F {config.fake}{', offload' * config.offload}"
-    yield {"what": f"random weights and first calls; {kinds}", "seconds": time.perf_counter() - start}
+    updates(frames=5)  # a warm-up on a short clip
+    setup = f"student {config.student}, F {config.fake}"
+    if config.offload:
+        setup += ", offload"
+    yield {"what": f"random weights and first calls; {setup}", "seconds": time.perf_counter() - start}
     rows = updates(teacher.frames)
     yield from rows
     seconds = sum(row["seconds"] for row in rows)
-    expected = {"seconds": seconds, "GB": total(size, config) / GB}
+    expected = {"seconds": seconds, "GB": estimated_memory(size, config) / GB}
     yield {"what": "both, by the estimate"} | expected | speed(device, step_flops(size, config), seconds)
