@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import sys
 import time
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -13,15 +14,20 @@ from pdmd.errors import INTERRUPTED, Interrupted, UserError, check_known, check_
 from pdmd.io.files import named_files
 from pdmd.reproduce.tables import ABLATIONS, FAST_MOTION, PAPER_BASELINES, TABLES, THREE_METHODS
 
+if TYPE_CHECKING:
+    from pdmd.reproduce.students import ReproduceOptions
+
 ALL = "all"
+#: The tables that `pdmd reproduce all` makes.
 IN_ALL = ("figure2", "modes", *(name for name, table in TABLES.items() if table.in_all))
-BY_PROTOCOL = (FAST_MOTION, PAPER_BASELINES, THREE_METHODS)  # only these tables need the weights of metrics
+#: The tables whose tests were fixed in advance, by a protocol in reports/paper. Only they need the weights of metrics.
+BY_PROTOCOL = (FAST_MOTION, PAPER_BASELINES, THREE_METHODS)
 BY_PROTOCOL_TEXT = f"{FAST_MOTION}, {PAPER_BASELINES} and {THREE_METHODS}"
-FURTHER = tuple(name for name, table in TABLES.items() if not table.in_all)
-KNOWN = (*BY_PROTOCOL, ABLATIONS, *IN_ALL, ALL, *FURTHER)
+NOT_IN_ALL = tuple(name for name, table in TABLES.items() if not table.in_all)
+KNOWN = (*BY_PROTOCOL, ABLATIONS, *IN_ALL, ALL, *NOT_IN_ALL)
 TABLE_HELP = (
     f"The main tables are {FAST_MOTION} and {PAPER_BASELINES}. '{ABLATIONS}' adds the paper's two ablations to "
-    f"{FAST_MOTION}. '{ALL}' makes only {', '.join(IN_ALL)}. The others are {', '.join((THREE_METHODS, *FURTHER))}."
+    f"{FAST_MOTION}. '{ALL}' makes only {', '.join(IN_ALL)}. The others are {', '.join((THREE_METHODS, *NOT_IN_ALL))}."
 )
 
 
@@ -67,43 +73,28 @@ def reproduce(
     """
     check_known(f"there is no table {table!r}", table, KNOWN)
     trains_ablations = table == ABLATIONS
-    table = FAST_MOTION if trains_ablations else table
+    if trains_ablations:  # they are a section of that table's page
+        table = FAST_MOTION
+    overrides = tuple(set_ or ())
     check_number("--seeds", seeds)
     check_number("--limit", limit)
     if (weights or fetch) and table not in BY_PROTOCOL:
         raise UserError(f"only {BY_PROTOCOL_TEXT} take --weights and --fetch; leave them out for {table}")
-    if table == FAST_MOTION and (teacher, i2v_teacher) != ("sprites", "sprites-i2v"):
-        raise UserError(f"{FAST_MOTION} has its own teachers; leave out --teacher and --i2v-teacher")
-    if table == FAST_MOTION and {"lr", "seed"} & {text.partition("=")[0].strip() for text in set_ or ()}:
-        raise UserError(f"{FAST_MOTION} takes its learning rates and seeds from its protocol; leave out lr and seed")
+    if table == FAST_MOTION:
+        _check_fast_motion_options(teacher, i2v_teacher, overrides)
     files = named_files("--weights", weights or [])
 
     from pdmd.benchmark.results import provenance
-    from pdmd.reproduce import fast_motion, modes, one_dimension, three_methods
-    from pdmd.reproduce.make_table import make, prepare
     from pdmd.reproduce.model_results import all_lines
     from pdmd.reproduce.students import ReproduceOptions
 
-    overrides, command = tuple(set_ or ()), provenance.command()
+    command = provenance.command()
     options = ReproduceOptions(teacher, i2v_teacher, seeds, limit, overrides, runs, out, command, files, fetch)
     wanted = IN_ALL if table == ALL else (table,)
-    comparisons = [name for name in wanted if name in TABLES]
     start = time.monotonic()
     students_before, results_before = _finished_students(runs), all_lines(options)
     try:
-        if table == FAST_MOTION:
-            print(fast_motion.make(options, trains_ablations), flush=True)
-        elif table in BY_PROTOCOL:
-            print(three_methods.make(table, options), flush=True)
-        if "figure2" in wanted:
-            print(one_dimension.make(options), flush=True)
-        if "modes" in wanted:
-            print(modes.make(options), flush=True)
-        if comparisons:
-            # All at once, so that several processes can share the training.
-            learning_rates = prepare([part for name in comparisons for part in TABLES[name].parts], options)
-            for name in comparisons:
-                print(make(name, options, learning_rates), flush=True)
+        _make_tables(wanted, options, trains_ablations)
     except Interrupted as stop:
         print(f"interrupted at step {stop}; the same command continues", file=sys.stderr)
         raise typer.Exit(INTERRUPTED) from None
@@ -112,8 +103,43 @@ def reproduce(
     if "figure2" in wanted:
         print("trained the networks of figure2, which has no saved results")
     if table != "figure2":
-        print(_work_done(len(_finished_students(runs) - students_before), len(all_lines(options) - results_before)))
+        new_students = _finished_students(runs) - students_before
+        new_results = all_lines(options) - results_before
+        print(_work_done(len(new_students), len(new_results)))
     print(f"{(time.monotonic() - start) / 60:.0f} minutes")
+
+
+def _check_fast_motion_options(teacher: str, i2v_teacher: str, overrides: Sequence[str]) -> None:
+    """Check that the options change nothing that the protocol of `fast-motion` fixes. Raises UserError if they do."""
+    if (teacher, i2v_teacher) != ("sprites", "sprites-i2v"):
+        raise UserError(f"{FAST_MOTION} has its own teachers; leave out --teacher and --i2v-teacher")
+    keys = {text.partition("=")[0].strip() for text in overrides}
+    if "lr" in keys or "seed" in keys:
+        raise UserError(f"{FAST_MOTION} takes its learning rates and seeds from its protocol; leave out lr and seed")
+
+
+def _make_tables(names: Sequence[str], options: ReproduceOptions, trains_ablations: bool) -> None:
+    """Make these tables, and print the path of each page."""
+    from pdmd.reproduce import fast_motion, make_table, modes, one_dimension, three_methods
+
+    if FAST_MOTION in names:
+        print(fast_motion.make(options, trains_ablations), flush=True)
+    for name in PAPER_BASELINES, THREE_METHODS:
+        if name in names:
+            print(three_methods.make(name, options), flush=True)
+    if "figure2" in names:
+        print(one_dimension.make(options), flush=True)
+    if "modes" in names:
+        print(modes.make(options), flush=True)
+
+    # The remaining tables are data in tables.py. Prepare them all at once, so that several processes can share the
+    # training.
+    data_tables = [name for name in names if name in TABLES]
+    if data_tables:
+        parts = [part for name in data_tables for part in TABLES[name].parts]
+        learning_rates = make_table.prepare(parts, options)
+        for name in data_tables:
+            print(make_table.make(name, options, learning_rates), flush=True)
 
 
 def _finished_students(runs: Path) -> set[Path]:

@@ -19,7 +19,7 @@ from pdmd.pans.world import speed_and_blur
 
 from . import pans_pictures as pictures
 from . import pans_protocol as protocol
-from .pans_protocol import LEADS, MAIN, MAIN_SEEDS, PHASED, RATES, SGTS, JudgedStudents, MotionAndBlur, outcome
+from .pans_protocol import CHALLENGERS, MAIN, MAIN_SEEDS, PHASED, RATES, SGTS, JudgedStudents, MotionAndBlur, outcome
 from .pans_trials import DIS, LATENTS, RAFT, PansMethod, Subject, Teacher, Trial, column, measured, saved_line
 from .pans_worlds import PANS, World
 from .paper_page import origin
@@ -31,7 +31,7 @@ TEACHER, UNDISTILLED = Teacher(), Teacher(steps=4)
 #: A lead in motion counts if the leader's blur is at most this many times the other's.
 EQUAL_BLUR = 1.05
 #: The motion, in percent, with which a row beats the paper if it has no more blur than Phased DMD.
-AIM = 90
+WINNING_MOTION = 90
 #: The animation shows the ANIMATED prompts with the teacher's fastest clips, among the suite's first CANDIDATES.
 ANIMATED, CANDIDATES = 7, 30
 
@@ -97,7 +97,7 @@ Here each prompt also says where the camera starts.
 
 ## Other methods
 
-{leads_table(judged)}
+{challengers_table(judged)}
 
 {_sources(judged)}
 
@@ -109,7 +109,10 @@ Here each prompt also says where the camera starts.
 
 def with_interval(values: np.ndarray, style: str) -> str:
     interval = stats.t_interval(values)
-    return f"{values.mean():{style}}" + (f" ({interval.low:{style}} to {interval.high:{style}})" if interval else "")
+    text = f"{values.mean():{style}}"
+    if interval:
+        text += f" ({interval.low:{style}} to {interval.high:{style}})"
+    return text
 
 
 def _with_range(values: np.ndarray, style: str) -> str:
@@ -117,40 +120,47 @@ def _with_range(values: np.ndarray, style: str) -> str:
     return f"{values.mean():{style}}{spread}"
 
 
-def _cells(result: MotionAndBlur) -> list[str]:
+def _motion_and_blur_cells(result: MotionAndBlur) -> list[str]:
     return [_with_range(result.motion, ".0f"), _with_range(result.blur, ".3f")]
 
 
 def verdicts(judged: JudgedStudents, rows: Sequence[PansMethod] = MAIN) -> str:
-    """Phased DMD's motion against that of each of the other `rows`, with Holm's correction, as a Markdown table."""
+    """Return a table that tests Phased DMD's motion against each other row's, by t tests with Holm's correction."""
     outcomes = {row: outcome(judged.options, judged.trials(row, MAIN_SEEDS)) for row in rows}
-    ours = outcomes.pop(PHASED)
-    if len(ours.motion) < MAIN_SEEDS:
-        return f"**No verdict:** the protocol tests {MAIN_SEEDS} seeds, and this page has {len(ours.motion)}."
-    p_values = holm([t_test(ours.motion - other.motion) or 0.0 for other in outcomes.values()])
+    phased = outcomes.pop(PHASED)
+    if len(phased.motion) < MAIN_SEEDS:
+        return f"**No verdict:** the protocol tests {MAIN_SEEDS} seeds, and this page has {len(phased.motion)}."
+    # With this many seeds, `t_test` never returns None.
+    p_values = holm([t_test(phased.motion - other.motion) or 0.0 for other in outcomes.values()])
     lines = []
     for (row, other), p in zip(outcomes.items(), p_values, strict=True):
-        lead, blur = ours.motion - other.motion, ours.blur.mean() / other.blur.mean()
-        leaders_blur = blur if lead.mean() > 0 else 1 / blur
-        if p > ALPHA:
-            verdict = "no difference shown"
-        elif leaders_blur > EQUAL_BLUR:
-            verdict = "no verdict: the leader has more blur"
-        else:
-            verdict = "**more motion**" if lead.mean() > 0 else "**less motion**"
-        lines.append([row.label, verdict, with_interval(lead, "+.0f"), f"{p:.2g}", f"{blur:.2f}"])
+        leads = phased.motion - other.motion
+        blur_ratio = phased.blur.mean() / other.blur.mean()
+        verdict = _verdict(leads.mean(), blur_ratio, p)
+        lines.append([row.label, verdict, with_interval(leads, "+.0f"), f"{p:.2g}", f"{blur_ratio:.2f}"])
     return grid(["Phased DMD against", "test", "difference in points", "p after Holm", "ratio of blur"], lines)
+
+
+def _verdict(lead: float, blur_ratio: float, p: float) -> str:
+    """Return the verdict on Phased DMD, given its `lead` in motion, and its blur divided by the other row's."""
+    if p > ALPHA:
+        return "no difference shown"
+    leaders_blur_ratio = blur_ratio if lead > 0 else 1 / blur_ratio
+    if leaders_blur_ratio > EQUAL_BLUR:
+        return "no verdict: the leader has more blur"
+    return "**more motion**" if lead > 0 else "**less motion**"
 
 
 def ablations(judged: JudgedStudents, trains: bool) -> str:
     """Phased DMD without each of the paper's two ideas: the motion and the blur, the tests, and the sweep."""
-    options, sweeps = judged.options, protocol.ABLATION_RATES
+    options = judged.options
+    sweeps = protocol.ABLATION_RATES
     not_trained = "These students are not trained yet. `pdmd reproduce ablations` trains them, and adds them here."
-    if not (trains or protocol.are_saved(options, protocol.all_tuning_trials(options, sweeps))):
+    if not trains and not protocol.are_saved(options, protocol.all_tuning_trials(options, sweeps)):
         return not_trained
     judged = replace(judged, rates=judged.rates | protocol.choose_rates(options, sweeps))
     rows = PHASED, *protocol.ABLATIONS
-    if not (trains or protocol.are_saved(options, judged.main(rows))):
+    if not trains and not protocol.are_saved(options, judged.main(rows)):
         return not_trained
     lines = []
     for row in rows:
@@ -169,28 +179,34 @@ def ablations(judged: JudgedStudents, trains: bool) -> str:
 
 
 def main_table(judged: JudgedStudents) -> str:
-    """The true motion, the blur and the motion suite's metrics of the teacher and the main rows."""
+    """Return the table of the teacher and the main rows: true motion, blur, and the motion suite's metrics.
+
+    The suite estimates optical flow with DIS for all models, and with RAFT for the teacher and the first seeds.
+    """
     options = judged.options
     rows: dict[str, Sequence[Subject]] = {"teacher, 80 NFE": [TEACHER], "undistilled, 4 NFE": [UNDISTILLED]}
     rows |= {row.label: judged.trials(row, MAIN_SEEDS) for row in MAIN}
-    by_raft: list[Subject] = [TEACHER, *judged.main(MAIN, protocol.RAFT_SEEDS)]
-    if options.weights:
-        measured(options, by_raft, RAFT)
-    (teacher,) = measured(options, [TEACHER], DIS)
+    raft_models: list[Subject] = [TEACHER, *judged.main(MAIN, protocol.RAFT_SEEDS)]
+    if options.weights:  # without RAFT's weights, its columns show only what is saved
+        measured(options, raft_models, RAFT)
+    (teacher_by_dis,) = measured(options, [TEACHER], DIS)
     lines = []
     for label, models in rows.items():
-        result, by_dis = outcome(options, models), measured(options, models, DIS)
-        flow = 100 * column(by_dis, "optical_flow_dis") / teacher["optical_flow_dis"]
+        result = outcome(options, models)
+        by_dis = measured(options, models, DIS)
+        flow = 100 * column(by_dis, "optical_flow_dis") / teacher_by_dis["optical_flow_dis"]
         cells = [with_interval(result.motion, ".0f"), with_interval(result.blur, ".3f"), with_interval(flow, ".0f")]
         accuracy = f"{100 * column(by_dis, 'fidelity').mean():.1f}"
-        lines.append([label, *cells, accuracy, *_raft_cells(options, [model for model in models if model in by_raft])])
+        raft_cells = _raft_cells(options, [model for model in models if model in raft_models])
+        lines.append([label, *cells, accuracy, *raft_cells])
     columns = ["motion", "blur", "flow (dis-2)", "prompt accuracy, %", "flow (RAFT)", "dynamic degree (RAFT), %"]
     return grid(["", *columns], lines)
 
 
 def _raft_cells(options: ReproduceOptions, models: Sequence[Subject]) -> list[str]:
     """Each model's flow and dynamic degree by RAFT, as far as they are saved."""
-    teacher, flows, degrees = saved_line(options, TEACHER, RAFT), [], []
+    teacher = saved_line(options, TEACHER, RAFT)
+    flows, degrees = [], []
     for model in models:
         line = saved_line(options, model, RAFT)
         if teacher and line:
@@ -201,17 +217,19 @@ def _raft_cells(options: ReproduceOptions, models: Sequence[Subject]) -> list[st
 
 def costs(judged: JudgedStudents) -> str:
     """How each row is trained, and its blur shortly before the end and at the end."""
-    options, lines = judged.options, []
-    for row in (*MAIN, *LEADS):
+    options = judged.options
+    lines = []
+    for row in (*MAIN, *CHALLENGERS):
         trials = judged.trials(row, MAIN_SEEDS if row in MAIN else protocol.OTHER_SEEDS)
-        config, values = trials[0].config(options), measured(options, trials)
+        config = trials[0].config(options)
+        values = measured(options, trials)
         earlier = [of_seed["earlier_blur"] for of_seed in values if "earlier_blur" in of_seed]
         blur = f"{np.mean(earlier):.3f}, {column(values, 'blur').mean():.3f}" if earlier else "not measured"
         lines.append([row.label, f"`{row.options}`", f"{config.lr:g}", config.generator_steps, blur])
     return grid(["", "options", "`lr`", "`generator_steps`", "blur at five sixths, and at the end"], lines)
 
 
-def _curves(options: ReproduceOptions, sweeps: protocol.Sweeps = RATES) -> dict[str, list[MotionAndBlur]]:
+def _tuning_outcomes(options: ReproduceOptions, sweeps: protocol.Sweeps = RATES) -> dict[str, list[MotionAndBlur]]:
     curves = {}
     for row, rates in sweeps.items():
         curves[row.label] = [outcome(options, protocol.tuning_trials(options, row, lr)) for lr in rates]
@@ -220,56 +238,64 @@ def _curves(options: ReproduceOptions, sweeps: protocol.Sweeps = RATES) -> dict[
 
 def tuning_table(judged: JudgedStudents, sweeps: protocol.Sweeps = RATES) -> str:
     """Motion and blur at each learning rate, with the chosen rate in bold."""
+    outcomes = _tuning_outcomes(judged.options, sweeps)
     lines = []
-    for (row, rates), outcomes in zip(sweeps.items(), _curves(judged.options, sweeps).values(), strict=True):
+    for row, rates in sweeps.items():
         cells = []
-        for lr, result in zip(rates, outcomes, strict=True):
+        for lr, result in zip(rates, outcomes[row.label], strict=True):
             cell = f"{lr:g}: {result.motion.mean():.0f} ({result.blur.mean():.3f})"
             cells.append(f"**{cell}**" if lr == judged.rates[row] else cell)
         lines.append([row.label, *cells])
     return grid(["`lr`: motion (blur)", "low", "middle", "high"], lines)
 
 
-def _in_world(judged: JudgedStudents, row: PansMethod, world: World) -> MotionAndBlur:
+def _outcome_in_world(judged: JudgedStudents, row: PansMethod, world: World) -> MotionAndBlur:
     return outcome(judged.options, judged.trials(row, world=world))
 
 
 def worlds_table(judged: JudgedStudents) -> str:
-    """SGTS and Phased DMD at each top speed, and with a transformer."""
+    """Return a table of SGTS and Phased DMD on teachers with other top speeds, and on a transformer."""
     lines = []
     for world in (*protocol.SPEEDS, protocol.TRANSFORMER):
-        teachers_blur = _cells(outcome(judged.options, [Teacher(world)]))[1]
-        students = [*_cells(_in_world(judged, SGTS, world)), *_cells(_in_world(judged, PHASED, world))]
-        lines.append([world.network, f"{world.top_speed:g}", teachers_blur, *students])
+        _, teachers_blur = _motion_and_blur_cells(outcome(judged.options, [Teacher(world)]))
+        sgts = _motion_and_blur_cells(_outcome_in_world(judged, SGTS, world))
+        phased = _motion_and_blur_cells(_outcome_in_world(judged, PHASED, world))
+        lines.append([world.network, f"{world.top_speed:g}", teachers_blur, *sgts, *phased])
     return grid(["network", "top speed", "teacher's blur", "SGTS: motion", "blur", "Phased DMD: motion", "blur"], lines)
 
 
 def headings_table(judged: JudgedStudents) -> str:
-    """The rows that are trained on prompts with a heading. CFG may already slow their teacher."""
-    (usual,), lines = measured(judged.options, [TEACHER]), []
+    """Return a table of the rows whose prompts have a heading, which says where the camera starts.
+
+    With such prompts, CFG may already slow the teacher, so the table has the teacher's speed too.
+    """
+    (usual_teacher,) = measured(judged.options, [TEACHER])
+    lines = []
     for row, world in protocol.WITH_HEADINGS:
         (teacher,) = measured(judged.options, [Teacher(world)])
-        teachers_speed = f"{100 * teacher['speed'] / usual['speed']:.0f}"
-        lines.append([row.label, f"{world.guidance:g}", teachers_speed, *_cells(_in_world(judged, row, world))])
+        teachers_speed = f"{100 * teacher['speed'] / usual_teacher['speed']:.0f}"
+        cells = _motion_and_blur_cells(_outcome_in_world(judged, row, world))
+        lines.append([row.label, f"{world.guidance:g}", teachers_speed, *cells])
     return grid(["", "CFG scale", "teacher's speed, % of that without a heading", "motion", "blur"], lines)
 
 
-def leads_table(judged: JudgedStudents) -> str:
-    """The rows that may beat Phased DMD, on the same seeds."""
-    phased, lines = _in_world(judged, PHASED, PANS), []
-    for row in (PHASED, *LEADS):
-        result = _in_world(judged, row, PANS)
-        wins = result.motion.mean() >= AIM and result.blur.mean() <= phased.blur.mean()
-        verdict = "yes" if wins else "no"
-        lines.append([row.label, *_cells(result), "" if row == PHASED else verdict])
-    return grid(["", "motion", "blur", f"{AIM} % of the motion, and no more blur than Phased DMD"], lines)
+def challengers_table(judged: JudgedStudents) -> str:
+    """Return a table that says whether each challenger beats Phased DMD on the same training seeds."""
+    phased = _outcome_in_world(judged, PHASED, PANS)
+    lines = [[PHASED.label, *_motion_and_blur_cells(phased), ""]]
+    for row in CHALLENGERS:
+        result = _outcome_in_world(judged, row, PANS)
+        wins = result.motion.mean() >= WINNING_MOTION and result.blur.mean() <= phased.blur.mean()
+        lines.append([row.label, *_motion_and_blur_cells(result), "yes" if wins else "no"])
+    return grid(["", "motion", "blur", f"{WINNING_MOTION} % of the motion, and no more blur than Phased DMD"], lines)
 
 
 def _commits(options: ReproduceOptions, trials: Sequence[Trial]) -> str:
+    """Return the commits at which these students were measured, joined by "and"."""
     commits = set()
     for trial in trials:
-        line = saved_line(options, trial, LATENTS)
-        commits |= {line["commit"][:8]} if line else set()
+        if line := saved_line(options, trial, LATENTS):
+            commits.add(line["commit"][:8])
     return " and ".join(sorted(commits))
 
 
@@ -283,10 +309,10 @@ def _sources(judged: JudgedStudents) -> str:
 def _plot(judged: JudgedStudents, out: Path) -> None:
     options = judged.options
     references = {"teacher": outcome(options, [TEACHER]), "undistilled": outcome(options, [UNDISTILLED])}
-    pictures.plot_blur(_curves(options), references, out / f"{FAST_MOTION}-blur.png")
+    pictures.plot_blur(_tuning_outcomes(options), references, out / f"{FAST_MOTION}-blur.png")
     by_speed = {}
     for row in SGTS, PHASED:
-        by_speed[row.label] = [_in_world(judged, row, world) for world in protocol.SPEEDS]
+        by_speed[row.label] = [_outcome_in_world(judged, row, world) for world in protocol.SPEEDS]
     top_speeds = [world.top_speed for world in protocol.SPEEDS]
     pictures.plot_speed(top_speeds, by_speed, out / f"{FAST_MOTION}-speed.png")
 

@@ -20,47 +20,51 @@ from .paper_page import PartResult, Section
 from .readings import ClipReading, Clips
 from .students import ReproduceOptions, base_model
 from .tables import BASE
-from .verdict import Ordering, aligned, tested, with_verdicts
+from .verdict import Ordering, ordering_of, paired_values, with_verdicts
 
 SHORT, LONG = "1 x", "4 x"
 SAME, APART, DETAIL = "factors the same, share", "apart, pixels", "from a clean render, levels"
 
 
 def same_factors(a: ClipReading, b: ClipReading) -> float:
-    """The share of factors that are legible and equal in both clips."""
-    pairs = [(a.factors[name], b.factors[name]) for name in SpritesReader().choices(clips=True)]
-    return sum(x is not None and x == y for x, y in pairs) / len(pairs)
+    """Return the share of factors that are legible and equal in both clips."""
+    names = SpritesReader().choices(clips=True)
+    same = [name for name in names if a.factors[name] is not None and a.factors[name] == b.factors[name]]
+    return len(same) / len(names)
 
 
 def section(results: Sequence[PartResult], options: ReproduceOptions) -> list[Section]:
-    """The section that compares the two students' clips in composition and in detail."""
+    """Return the section that compares the two students' clips in composition and in detail."""
     (result,) = results
-    base_readings = find_readings(options, base_model(teacher_of(options, result.part.samples)))
-    clips, first_experts = {BASE: [base_readings.clips]}, {}
-    for label, students in result.students.items():
-        by_seed = [find_readings(options, student) for student in students]
-        clips[label] = [readings.clips for readings in by_seed]
-        first_experts[label] = [readings.first_expert for readings in by_seed]
-    short, long, base = clips[SHORT], clips[LONG], clips[BASE] * len(clips[SHORT])
-    to_long, to_base = f"{SHORT} and {LONG}", f"{SHORT} and base"
-    pairs = {to_long: (short, long), to_base: (short, base)}
-    if len(short) > 1:
-        pairs[f"{SHORT} and {SHORT} of another training seed"] = (short, [*short[1:], short[0]])
+    clips, first_experts = _load_readings(result, options)
 
-    factors, apart = {}, {}
-    for label, (first, second) in pairs.items():
-        factors[label] = _pairwise(same_factors, first, second)
-        apart[label] = _pairwise(_track_distance, first, second)
-    detail = {label: _details(row) for label, row in clips.items()}
-    judged = [  # one ordering per metric, so that Holm has nothing to adjust
-        *_judge(SAME, (to_long, to_base), factors[to_long], factors[to_base]),
-        *_judge(APART, (to_long, to_base), apart[to_base], apart[to_long]),
-        *_judge(DETAIL, (LONG, SHORT), detail[SHORT], detail[LONG]),
+    # Pair the short student's clips with those of other models, seed by seed.
+    short = clips[SHORT]
+    to_long, to_base = f"{SHORT} and {LONG}", f"{SHORT} and base"
+    partners = {to_long: clips[LONG], to_base: clips[BASE] * len(short)}  # the base model is repeated for each seed
+    if len(short) > 1:
+        partners[f"{SHORT} and {SHORT} of another training seed"] = [*short[1:], short[0]]
+
+    # Measure.
+    same, apart = {}, {}
+    for label, partner in partners.items():
+        same[label] = _pairwise(same_factors, short, partner)
+        apart[label] = _pairwise(_track_distance, short, partner)
+    detail = {label: _details(by_seed) for label, by_seed in clips.items()}
+
+    # Judge whether the short student is nearer to the long student than to the base model, and whether the long student
+    # is cleaner. Each metric has one ordering, so Holm's method has nothing to adjust.
+    judged = [
+        *_judge(SAME, (to_long, to_base), larger=same[to_long], smaller=same[to_base]),
+        *_judge(APART, (to_long, to_base), larger=apart[to_base], smaller=apart[to_long]),
+        *_judge(DETAIL, (LONG, SHORT), larger=detail[SHORT], smaller=detail[LONG]),
     ]
+
+    # Write the text.
     same_expert = first_experts[SHORT] == first_experts[LONG]
     composition_table = grid(
         ("clips of the same prompt and noise", SAME, APART),
-        [(label, _mean(factors[label]), _mean(apart[label])) for label in pairs],
+        [(label, _mean(same[label]), _mean(apart[label])) for label in partners],
     )
     detail_table = grid(
         ("", DETAIL, "clips, by training seed"),
@@ -72,6 +76,23 @@ def section(results: Sequence[PartResult], options: ReproduceOptions) -> list[Se
 
 {detail_table}"""
     return [Section("Composition and detail", text, judged)]
+
+
+def _load_readings(
+    result: PartResult, options: ReproduceOptions
+) -> tuple[dict[str, list[Clips]], dict[str, list[str | None]]]:
+    """Return the readings of each row's clips, and the checksums of its first experts, both by training seed.
+
+    The base model has a single set of clips, and no first expert.
+    """
+    base_readings = find_readings(options, base_model(teacher_of(options, result.part.samples)))
+    clips = {BASE: [base_readings.clips]}
+    first_experts = {}
+    for label, students in result.students.items():
+        by_seed = [find_readings(options, student) for student in students]
+        clips[label] = [readings.clips for readings in by_seed]
+        first_experts[label] = [readings.first_expert for readings in by_seed]
+    return clips, first_experts
 
 
 def _pairwise(
@@ -97,9 +118,12 @@ def _details(by_seed: Sequence[Clips]) -> pd.DataFrame:
 
 
 def _judge(metric: str, pair: tuple[str, str], larger: pd.DataFrame, smaller: pd.DataFrame) -> list[Ordering]:
-    """The verdict on whether `larger` exceeds `smaller`, over the prompts that both have."""
-    a, b = aligned(larger, smaller)
-    return with_verdicts([tested(metric, pair, a - b, "")])
+    """Return the verdict on whether `larger` exceeds `smaller`, over the prompts that both have.
+
+    The page prints the verdict under the labels in `pair`, of which the first is claimed to be better.
+    """
+    a, b = paired_values(larger, smaller)
+    return with_verdicts([ordering_of(metric, pair, a - b, reason="")])
 
 
 def _mean(values: pd.DataFrame) -> str:

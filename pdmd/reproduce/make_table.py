@@ -27,63 +27,97 @@ from .verdict import judge_part
 
 SWEEP = "sweep"  # the name of these samples and of the table
 LEARNING_RATES = (1e-4, 2e-4, 4e-4)
-SEED = 0  # so that the student with the chosen learning rate can be reused in the tables
-METRICS = ("fidelity", FRECHET, "factor_diversity", "sprites_distance")
+SWEEP_SEED = 0  # so that the student with the chosen learning rate can be reused in the tables
+SWEEP_METRICS = ("fidelity", FRECHET, "factor_diversity", "sprites_distance")
 PICTURE_PROMPTS = 2
 PICTURE_FRAMES = 5  # of a clip
 
 
 def learning_rates(options: ReproduceOptions, methods: Collection[str]) -> dict[str, float]:
-    """The learning rate of each method: the value of `--set lr`, or else the best of three.
+    """Return the learning rate of each method: the value of `--set lr`, or else the best of LEARNING_RATES.
 
-    Writes the comparison to sweep.md, including other methods whose results are cached. Raises UserError if a method
-    diverges at all three learning rates.
+    The best rate is the one whose student has the smallest Fréchet distance from the teacher. The sweep is written to
+    sweep.md. Other methods are included, on the page and in the returned rates, if all their results are saved. Raises
+    UserError if a method diverges at every learning rate.
     """
-    if options.lr is not None or not methods:
-        return dict.fromkeys(methods, options.lr or 0.0)
+    if options.lr is not None:
+        return dict.fromkeys(methods, options.lr)
+    if not methods:
+        return {}
     if options.limit is not None and options.limit < MIN_PROMPTS:
         raise UserError(f"the choice of learning rates needs --limit {MIN_PROMPTS} or more; or add --set lr=RATE")
+
+    # Train and measure a student for each method and learning rate.
     students = {}
     for method, variant in ALL_METHODS.items():
-        students[method] = [StudentRun(variant, options.teacher, lr, SEED) for lr in LEARNING_RATES]
-    missing = [run for method in methods for run in students[method] if not find_result(options, SWEEP, run)]
+        students[method] = [StudentRun(variant, options.teacher, lr, SWEEP_SEED) for lr in LEARNING_RATES]
+    missing = []
+    for method in methods:
+        missing += [student for student in students[method] if not find_result(options, SWEEP, student)]
     diverged = train(options, missing, lambda student: results_of(options, SWEEP, [student]))
-    chosen, lines = {}, []
-    for method, row in students.items():
-        cached = {student.lr: find_result(options, SWEEP, student) for student in row}
-        results = {lr: saved.result for lr, saved in cached.items() if saved}
-        if method not in methods and len(results) < len(row):
+
+    # Choose each method's rate.
+    chosen = {}
+    lines = []
+    for method, candidates in students.items():
+        metrics_by_lr = _saved_sweep_metrics(options, candidates)
+        if method not in methods and len(metrics_by_lr) < len(candidates):
             continue
-        if not results:
+        if not metrics_by_lr:
             raise UserError(f"{method} diverges at every learning rate: {next(iter(diverged.values()))}")
-        values = {}
-        for lr, result in results.items():
-            values[lr] = {metric.name: metric.value for metric in result.metrics}
-        chosen[method] = best = min(values, key=lambda lr: values[lr][FRECHET])
-        note = "chosen" + ", at the end of the range" * (best in (LEARNING_RATES[0], LEARNING_RATES[-1]))
-        for lr, numbers in values.items():
-            lines.append((method, f"{lr:g}", *(f"{numbers[name]:.4f}" for name in METRICS), note if lr == best else ""))
-    lines += [(name, "", *["–"] * len(METRICS), reason) for name, reason in diverged.items()]
+        chosen[method] = min(metrics_by_lr, key=lambda lr: metrics_by_lr[lr][FRECHET])
+        lines += _sweep_lines(method, metrics_by_lr, chosen[method])
+    _write_sweep_page(options, lines, diverged)
+    return chosen
+
+
+def _saved_sweep_metrics(options: ReproduceOptions, students: Sequence[StudentRun]) -> dict[float, dict[str, float]]:
+    """Return the metrics of those students that have a saved result, by learning rate and then by name."""
+    metrics_by_lr = {}
+    for student in students:
+        if saved := find_result(options, SWEEP, student):
+            metrics_by_lr[student.lr] = {metric.name: metric.value for metric in saved.result.metrics}
+    return metrics_by_lr
+
+
+def _sweep_lines(method: str, metrics_by_lr: Mapping[float, Mapping[str, float]], best: float) -> list[list[str]]:
+    """Return a method's lines in the table of sweep.md, with a note beside the `best` learning rate."""
+    note = "chosen"
+    if best in (LEARNING_RATES[0], LEARNING_RATES[-1]):
+        note += ", at the end of the range"
+    lines = []
+    for lr, metrics in metrics_by_lr.items():
+        cells = [f"{metrics[name]:.4f}" for name in SWEEP_METRICS]
+        lines.append([method, f"{lr:g}", *cells, note if lr == best else ""])
+    return lines
+
+
+def _write_sweep_page(options: ReproduceOptions, lines: Sequence[list[str]], diverged: Mapping[str, str]) -> None:
+    """Write sweep.md. Its table has these `lines`, and a line with the reason for each student that `diverged`."""
+    dashes = ["–"] * len(SWEEP_METRICS)
+    diverged_lines = [[name, "", *dashes, reason] for name, reason in diverged.items()]
+    table = grid(("method", "learning rate", *SWEEP_METRICS, ""), [*lines, *diverged_lines])
     n = len(suite_prompts(options, SWEEP).prompts)
+    seed = SWEEP_SEED
     text = f"""# Learning rates
 
 Each method gets the learning rate with the smallest `{FRECHET}`, the distance of its clips from the teacher's.
 The critic's learning rate is twice the student's.
 
-{grid(("method", "learning rate", *METRICS, ""), lines)}
+{table}
 
-Training seed {SEED}, with all updates. n = {n} prompts, 8 clips per prompt. The prompts are held out from training and
+Training seed {seed}, with all updates. n = {n} prompts, 8 clips per prompt. The prompts are held out from training and
 are not the benchmark's; the folder `results` has them.
 
 {origin(options)}
 """
     write_output(options.out / f"{SWEEP}.md", text)
-    return chosen
 
 
 def students_of(part: Part, options: ReproduceOptions, rates: Mapping[str, float]) -> dict[str, list[StudentRun]]:
     """The students of each row, one per training seed. `rates` has each method's learning rate."""
-    teacher, seeds = teacher_of(options, part.samples), range(options.seeds or part.seeds)
+    teacher = teacher_of(options, part.samples)
+    seeds = range(options.seeds or part.seeds)
     students = {}
     for label, variant in part.rows.items():
         students[label] = [StudentRun(variant, teacher, variant.lr or rates[variant.method], seed) for seed in seeds]
@@ -97,20 +131,25 @@ def prepare(parts: Sequence[Part], options: ReproduceOptions) -> dict[str, float
     """
     for part in parts:
         base_model(teacher_of(options, part.samples))  # raises UserError for a wrong teacher before anything is trained
-    methods = dict.fromkeys(variant.method for part in parts for variant in part.rows.values() if variant.lr is None)
-    rates = learning_rates(options, list(methods))
-    lacking: dict[StudentRun, list[Part]] = {}
+    methods_without_lr = []
+    for part in parts:
+        for variant in part.rows.values():
+            if variant.lr is None and variant.method not in methods_without_lr:
+                methods_without_lr.append(variant.method)
+    rates = learning_rates(options, methods_without_lr)
+
+    unmeasured: dict[StudentRun, list[Part]] = {}  # the parts that have no result of each student
     for part in parts:
         for student in chain.from_iterable(students_of(part, options, rates).values()):
             if not find_result(options, part.samples, student, part.with_readings):
-                lacking.setdefault(student, []).append(part)
+                unmeasured.setdefault(student, []).append(part)
 
     def benchmark_student(student: StudentRun) -> None:
-        for part in lacking[student]:
+        for part in unmeasured[student]:
             results_of(options, part.samples, [student], part.with_readings)
 
     # Seed by seed, so that an interrupted run leaves complete seeds.
-    train_all(options, sorted(lacking, key=lambda student: student.seed), benchmark_student)
+    train_all(options, sorted(unmeasured, key=lambda student: student.seed), benchmark_student)
     return rates
 
 
@@ -133,10 +172,10 @@ def part_result(part: Part, options: ReproduceOptions, rates: Mapping[str, float
     for label, row in students.items():
         results[label] = [by_name[student.name] for student in row]
     metrics = ["fidelity"]
-    for name in part.metrics:
+    for name in part.metrics:  # keep the metrics for which every result has a column
         if all(name in saved.rows(name)[0] for saved in by_name.values()):
             metrics.append(name)
-    rows = {label: read_values(row, metrics) for label, row in results.items()}
+    rows = {label: read_values(by_seed, metrics) for label, by_seed in results.items()}
     return PartResult(part, students, results, metrics, rows, judge_part(part, rows))
 
 
@@ -145,21 +184,22 @@ def plot(table: str, result: PartResult, options: ReproduceOptions) -> Path:
 
     An existing picture is left as it is if any samples are not on this machine.
     """
-    path = options.out / f"{table}-{re.sub('[^a-z]+', '-', result.part.title.lower())}.png"
+    part_name = re.sub("[^a-z]+", "-", result.part.title.lower())
+    path = options.out / f"{table}-{part_name}.png"
     bench = options.runs / "bench" / result.part.samples
-    folders = {label: bench / row[0].name for label, row in result.results.items()}
+    folders = {label: bench / by_seed[0].name for label, by_seed in result.results.items()}
     if not all((folder / "result.json").is_file() for folder in folders.values()):
         return path
     prompts = dict(list(result.prompts.items())[:PICTURE_PROMPTS])
     figure = Figure(figsize=(7 * len(prompts), 0.9 * len(folders) + 0.4), dpi=110, layout="constrained")
     axes = figure.subplots(len(folders), len(prompts), squeeze=False)
-    for line, (label, folder) in zip(axes, folders.items(), strict=True):
+    for row_axes, (label, folder) in zip(axes, folders.items(), strict=True):
         saved = read_saved(folder)
-        for axis, key in zip(line, prompts, strict=True):
-            axis.imshow(_strip(saved, key), interpolation="nearest")
+        for axis, prompt_id in zip(row_axes, prompts, strict=True):
+            axis.imshow(_strip(saved, prompt_id), interpolation="nearest")
             axis.set(xticks=[], yticks=[])
             axis.spines[:].set_visible(False)
-        line[0].set_ylabel(label, rotation=0, ha="right", va="center", fontsize=11)
+        row_axes[0].set_ylabel(label, rotation=0, ha="right", va="center", fontsize=11)
     for axis, text in zip(axes[0], prompts.values(), strict=True):
         axis.set_title(text, fontsize=11, parse_math=False)
     write_plot(path, figure)
@@ -171,5 +211,6 @@ def _strip(saved: SavedResult, prompt_id: str) -> np.ndarray:
     files = [row["file"] for row in saved.items if row["id"] == prompt_id]
     clips = [read_video(path_inside(saved.path.parent, file)).frames for file in files]
     if len(clips) > 1:
-        return contact_sheet([np.stack([clip[len(clip) // 2] for clip in clips])], columns=len(clips))
+        middle_frames = np.stack([clip[len(clip) // 2] for clip in clips])
+        return contact_sheet([middle_frames], columns=len(clips))
     return contact_sheet(clips, columns=PICTURE_FRAMES)

@@ -75,41 +75,55 @@ def suite_prompts(options: ReproduceOptions, samples: str) -> PromptSet:
 def results_of(
     options: ReproduceOptions, samples: str, models: Sequence[Model], with_readings: bool = False
 ) -> dict[str, SavedResult]:
-    """The results of the base model, as BASE, and of other models, by name.
+    """Return the results of these models by name, and the base model's result under the name BASE.
 
-    A model without a saved result is measured, and its result is saved. `with_readings` also saves what
-    `find_readings` returns.
+    A model without a saved result is measured, and its result is saved. `with_readings` also saves what `find_readings`
+    returns.
     """
     base = base_model(teacher_of(options, samples))
     by_name: dict[str, Model] = {BASE: base, **{model.name: model for model in models}}
-    cached = {name: find_result(options, samples, model, with_readings) for name, model in by_name.items()}
-    results = {name: saved for name, saved in cached.items() if saved}
+    results = {}
+    for name, model in by_name.items():
+        if saved := find_result(options, samples, model, with_readings):
+            results[name] = saved
+
     missing = [name for name in by_name if name not in results]
     if missing:
-        measure_here(options, samples, base)  # the others are compared with its samples
+        result_with_samples(options, samples, base)  # the others are compared with the base model's samples
     for name in missing:
-        results[name] = measure_here(options, samples, by_name[name])
+        results[name] = result_with_samples(options, samples, by_name[name])
         save_result(options, samples, by_name[name], results[name], with_readings)
-    for saved in results.values():  # a cached result may come from another version of an estimator
-        check_comparable(results[BASE], saved)
+
+    for result in results.values():  # a saved result may come from another version of an estimator
+        check_comparable(results[BASE], result)
     return results
 
 
-def base_at_guidance(options: ReproduceOptions, samples: str, weights: Sequence[float]) -> list[SavedResult]:
-    """The results of the base model at other guidance scales."""
-    models = [Guided(load_teacher(teacher_of(options, samples), weight)) for weight in weights]
-    for model, weight in zip(models, weights, strict=True):
-        model.name += f"-w{weight:g}"
+def base_at_guidance(options: ReproduceOptions, samples: str, scales: Sequence[float]) -> list[SavedResult]:
+    """Return the result of the base model at each of these guidance scales."""
+    models = []
+    for scale in scales:
+        model = Guided(load_teacher(teacher_of(options, samples), scale))
+        model.name += f"-w{scale:g}"
+        models.append(model)
     results = results_of(options, samples, models)
     return [results[model.name] for model in models]
 
 
-def measure_here(options: ReproduceOptions, samples: str, model: Model) -> SavedResult:
+def result_with_samples(options: ReproduceOptions, samples: str, model: Model) -> SavedResult:
     """The result of a model with its samples, in `options.runs`. The model is measured if it is missing."""
     loaded = load_model(str(model.folder(options))) if isinstance(model, StudentRun) else model
-    suite, out, file = SAMPLES[samples], options.runs / "bench" / samples, PROMPTS.get(samples)
-    base = base_model(teacher_of(options, samples)).name
-    request = Request(suite, [loaded], out, prompts=file, limit=options.limit, batch_size=16, reports=False, base=base)
+    out = options.runs / "bench" / samples
+    request = Request(
+        SAMPLES[samples],
+        [loaded],
+        out,
+        prompts=PROMPTS.get(samples),
+        limit=options.limit,
+        batch_size=16,
+        reports=False,
+        base=base_model(teacher_of(options, samples)).name,
+    )
     if not _has_result(out / loaded.name, loaded, suite_prompts(options, samples)):
         with lock_folder(out, print):  # another process may be measuring the same model
             print(f"{out}: {loaded.name}", flush=True)
@@ -123,21 +137,25 @@ def _has_result(folder: Path, model: Any, prompts: PromptSet) -> bool:
         generation = schema.load(folder / "result.json").generation
     except UserError:
         return False
-    identity = json.loads(json.dumps({"name": model.name, "domain": model.domain, **without_path(model.identity)}))
+    identity = _as_stored({"name": model.name, "domain": model.domain, **without_path(model.identity)})
     return without_path(generation.get("model", {})) == identity and same_prompts(generation, prompts)
 
 
 def read_values(results: Sequence[SavedResult], metrics: Sequence[str]) -> dict[str, pd.DataFrame]:
-    """A model's values by metric: a row per result, which is one per training seed, and a column per prompt id. Its
-    Fréchet distance has one column.
+    """Return a model's values by metric, each as (training seeds, prompt ids). `results` has one result for each seed.
 
-    Raises UserError if a prompt lacks a value. Only FLOW_READ may lack values, which are NaN.
+    The Fréchet distance is always added. It is one value for all prompts, so it has a single column. Raises UserError
+    if a prompt lacks a value. Only FLOW_READ may lack values, which are NaN.
     """
-    row = {}
+    by_metric = {}
     for metric in metrics:
-        row[metric] = pd.DataFrame([_by_prompt(saved, metric) for saved in results])
-    distances = [saved.result.metric(FRECHET) for saved in results]
-    return row | {FRECHET: pd.DataFrame({"": [distance and distance.value for distance in distances]}, dtype=float)}
+        by_metric[metric] = pd.DataFrame([_by_prompt(saved, metric) for saved in results])
+    distances = []
+    for saved in results:
+        frechet = saved.result.metric(FRECHET)
+        distances.append(frechet.value if frechet else None)
+    by_metric[FRECHET] = pd.DataFrame({"": distances}, dtype=float)
+    return by_metric
 
 
 def _by_prompt(saved: SavedResult, metric: str) -> Mapping[str, float]:
@@ -166,8 +184,8 @@ def write_line(options: ReproduceOptions, samples: str, name: str, content: Mapp
     with (options.runs / "results.lock").open("ab") as lock:
         wait_for_lock(lock)  # another process may be saving a result
         file = lines_file(options, samples)
-        others = [text for text in _lines(_file_to_read(file)) if _name(text) != name]
-        write_text(file, "".join(sorted([*others, line], key=_name)))
+        others = [text for text in _lines(_file_to_read(file)) if _model_name(text) != name]
+        write_text(file, "".join(sorted([*others, line], key=_model_name)))
 
 
 def find_line(options: ReproduceOptions, samples: str, model: Model) -> dict[str, Any] | None:
@@ -179,21 +197,25 @@ def find_line(options: ReproduceOptions, samples: str, model: Model) -> dict[str
     if row is None:
         return None
     identity = _identity(options, model)
-    if isinstance(model, StudentRun):  # settings that the line lacks count as their defaults
-        row["settings"] = json.loads(json.dumps(dataclasses.asdict(Config()))) | row["settings"]
+    if isinstance(model, StudentRun):
+        # Settings that the line lacks count as their defaults.
+        row["settings"] = _as_stored(dataclasses.asdict(Config())) | row["settings"]
+        # Settings that only affect the speed may differ, so accept the line's values.
         identity["settings"] |= {key: row["settings"][key] for key in SPEED_ONLY}
-    return row if identity == {key: row[key] for key in identity} else None
+    saved_identity = {key: row[key] for key in identity}
+    return row if saved_identity == identity else None
 
 
 def read_line(options: ReproduceOptions, samples: str, name: str) -> dict[str, Any] | None:
     """The line with this name; None if there is none. Raises UserError if the line was changed."""
     file = _file_to_read(lines_file(options, samples))
-    text = next((line for line in _lines(file) if _name(line) == name), None)
+    text = next((line for line in _lines(file) if _model_name(line) == name), None)
     if text is None:
         return None
     try:
         row = parse_json(text)
-        intact = row.pop("sha256") == json_sha256(row)
+        saved_checksum = row.pop("sha256")
+        intact = saved_checksum == json_sha256(row)
     except (ValueError, KeyError, AttributeError):
         intact = False
     if not intact:
@@ -233,22 +255,31 @@ def find_result(
     if row is None:
         return None
     file = _file_to_read(lines_file(options, kind))
-    saved = schema.from_json(row["result"], file)
-    if not same_prompts(saved.generation, suite_prompts(options, samples)):
+    result = schema.from_json(row["result"], file)
+    if not same_prompts(result.generation, suite_prompts(options, samples)):
         return None
-    items, prompts = (pd.DataFrame(row[rows]).to_dict("records") for rows in ("items", "prompts"))
-    return SavedResult(file, saved, [{"file": f"{item['id']}-{item['seed']}"} | item for item in items], prompts)
+    items = pd.DataFrame(row["items"]).to_dict("records")
+    prompts = pd.DataFrame(row["prompts"]).to_dict("records")
+    # The line does not keep the names of the samples' files, so each sample is named by its prompt and seed.
+    named_items = [{"file": f"{item['id']}-{item['seed']}"} | item for item in items]
+    return SavedResult(file, result, named_items, prompts)
 
 
 def _identity(options: ReproduceOptions, model: Model) -> dict[str, Any]:
-    """The teacher and all settings of training or sampling, in the form that JSON stores them."""
+    """Return what a model's line must agree with: the teacher's checksum, and all settings of training or sampling."""
     if isinstance(model, StudentRun):
-        sha256, settings = teacher_sha256(model.teacher), dataclasses.asdict(model.config(options))
+        sha256 = teacher_sha256(model.teacher)
+        settings = dataclasses.asdict(model.config(options))
     else:
         settings = without_path(model.identity)
         sha256 = settings.pop("sha256")
-    identity: dict[str, Any] = json.loads(json.dumps({"teacher_sha256": sha256, "settings": settings}))
-    return identity
+    return _as_stored({"teacher_sha256": sha256, "settings": settings})
+
+
+def _as_stored(content: dict[str, Any]) -> dict[str, Any]:
+    """Return a dict as it is read back from JSON, with lists for tuples, so that it can be compared with a file's."""
+    stored: dict[str, Any] = json.loads(json.dumps(content))
+    return stored
 
 
 def all_lines(options: ReproduceOptions) -> set[str]:
@@ -286,6 +317,6 @@ def _decompress(content: bytes) -> str:
     return gzip.decompress(content).decode("utf-8")
 
 
-def _name(line: str) -> str:
+def _model_name(line: str) -> str:
     """The model's name in a line, read without parsing the whole line."""
     return line.partition('"model": "')[2].partition('"')[0]

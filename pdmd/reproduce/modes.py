@@ -25,7 +25,10 @@ from .tables import ALL_METHODS, BASE, BOUNDARIES, INTERVALS, INTERVALS_4, PHASE
 from .verdict import judge_seeds
 
 TITLE = "How well each method preserves a mixture's modes"
-SEEDS, OTHER_MIXTURE_SEEDS, LR = 5, 2, 5e-4
+#: The number of training seeds on the default mixture, and on each of the other mixtures.
+SEEDS, OTHER_MIXTURE_SEEDS = 5, 2
+LR = 5e-4
+DEFAULT_MIXTURE = ""  # its key in MIXTURES
 FINISHED, NORMALISED = ("fake_samples=finished",), ("weight=normalised",)
 ROWS = {
     **ALL_METHODS,
@@ -110,17 +113,22 @@ All rows use the recipe `mixture-paper` with learning rate {LR:g}, twice that fo
 
 def make(options: ReproduceOptions) -> Path:
     """Train and measure the missing students, test the claims, and write modes.md. Returns its path."""
-    results = results_on(options, "", ROWS, SEEDS)
-    others = {name: results_on(options, name, OTHER_MIXTURE_ROWS, OTHER_MIXTURE_SEEDS) for name in MIXTURES if name}
-    nearness = {}
-    for label, row in results.items():
-        nearness[label] = [1 / modes.weights_tv for modes in row]
-    verdicts = []
+    results = results_on(options, DEFAULT_MIXTURE, ROWS, SEEDS)
+    on_other_mixtures = {}
+    for mixture in MIXTURES:
+        if mixture != DEFAULT_MIXTURE:
+            on_other_mixtures[mixture] = results_on(options, mixture, OTHER_MIXTURE_ROWS, OTHER_MIXTURE_SEEDS)
+
+    nearness = {}  # 1 / TV, because `judge_seeds` asks which row has more
+    for label, by_seed in results.items():
+        nearness[label] = [1 / modes.weights_tv for modes in by_seed]
+    sections = []
     for title, pairs in PAIRS.items():
-        verdicts.append(Section(title, orderings=judge_seeds(nearness, pairs, MODES), csv_only=title != PAPERS_CLAIMS))
+        sections.append(Section(title, orderings=judge_seeds(nearness, pairs, MODES), csv_only=title != PAPERS_CLAIMS))
+
     path = options.out / "modes.md"
     plot(results, path.with_suffix(".png"))
-    sections = [*verdicts, means_section(results, options), other_mixtures_section(others, options)]
+    sections += [means_section(results, options), other_mixtures_section(on_other_mixtures, options)]
     return publish(path, TITLE, NOTE, sections, origin(options))
 
 
@@ -155,19 +163,21 @@ def other_mixtures_section(by_mixture: Mapping[str, Results], options: Reproduce
 def results_on(options: ReproduceOptions, mixture: str, labels: Iterable[str], seeds: int) -> Results:
     """The modes of the base model and of some rows' students on one of MIXTURES. Trains the students that have no
     cached result."""
-    samples = f"modes-{mixture}" if mixture else "modes"
+    results_file = "modes" if mixture == DEFAULT_MIXTURE else f"modes-{mixture}"
     students = {}
     for label in labels:
         students[label] = [
             StudentRun(ROWS[label], "mixture", LR, seed, mixture) for seed in range(options.seeds or seeds)
         ]
     all_students = [student for row in students.values() for student in row]
-    cached = {student: find_line(options, samples, student) for student in all_students}
-    measured = {student: Modes(**line["modes"]) for student, line in cached.items() if line}
+    measured = {}
+    for student in all_students:
+        if line := find_line(options, results_file, student):
+            measured[student] = Modes(**line["modes"])
 
     def measure_student(student: StudentRun) -> None:
         measured[student] = measure(load_model(str(student.folder(options))))
-        save_line(options, samples, student, {"modes": dataclasses.asdict(measured[student])})
+        save_line(options, results_file, student, {"modes": dataclasses.asdict(measured[student])})
 
     train_all(options, [student for student in all_students if student not in measured], measure_student)
     results = {BASE: [measure(Guided(MIXTURES[mixture]))]}
@@ -181,10 +191,12 @@ def plot(rows: Results, to: Path) -> None:
     figure = Figure(figsize=(1.75 * len(PLOTTED) + 0.9, 2.3), dpi=150, layout="constrained")
     axes = figure.subplots(1, len(PLOTTED))
     side = round(len(WEIGHTS) ** 0.5)
+    true_shares = np.array(WEIGHTS) / sum(WEIGHTS)
     for axis, label in zip(axes, PLOTTED, strict=True):
         row = rows[label]
-        share = np.mean([modes.shares for modes in row], 0) / (np.array(WEIGHTS) / sum(WEIGHTS))
-        image = axis.imshow(np.log2(np.maximum(share, 1 / 16)).reshape(side, side).T, "RdBu_r", vmin=-2, vmax=2)
+        ratios = np.mean([modes.shares for modes in row], 0) / true_shares
+        log_ratios = np.log2(np.maximum(ratios, 1 / 16))  # an empty mode has no logarithm
+        image = axis.imshow(log_ratios.reshape(side, side).T, "RdBu_r", vmin=-2, vmax=2)
         axis.set(xticks=[], yticks=[], xlabel=f"TV {np.mean([modes.weights_tv for modes in row]):.2f}", title=label)
     ticks = (-2, -1, 0, 1, 2)
     bar = figure.colorbar(image, ax=axes, ticks=ticks, fraction=0.02)

@@ -25,13 +25,19 @@ from .students import ReproduceOptions
 from .verdict import Ordering, judge_seeds
 
 POINTS = Mixture(means=((-1.0,), (0.0,), (1.0,), (2.0,)), weights=(0.25,) * 4, std=0.0)
-S = 0.5
-STEPS, BATCH, LR, SEEDS, WIDTH = 1500, 512, 4e-3, 3, 64  # of the training
-EULER_STEPS, TRAJECTORIES, PLOTTED = (
-    100,
-    2000,
-    25,
-)  # Euler steps from t = 1 to t = s; trajectories compared, and plotted
+S = 0.5  # the noise level s at which the subinterval ends
+
+# Training.
+STEPS = 1500
+BATCH = 512
+LR = 4e-3
+SEEDS = 3
+WIDTH = 64
+
+# Sampling.
+EULER_STEPS = 100  # from t = 1 to t = s
+TRAJECTORIES = 2000  # how many trajectories are compared
+PLOTTED = 25  # how many trajectories are plotted
 NOISE_SEED = 1234
 #: Each network: its row in the table, the title of its panel, and its colour.
 NETWORKS = {
@@ -44,12 +50,17 @@ ORDERINGS = (("naive", "exact"), ("naive", "full"))
 
 
 def batch(name: str, x0: Tensor, rng: torch.Generator) -> tuple[Tensor, Tensor, Tensor, Tensor | float]:
-    """x_t, t, target and weight of a batch for one of NETWORKS. All but `full` know x_s only, and t in (s, 1)."""
+    """Return x_t, t, the target and the weight of the loss, for a training batch of one of NETWORKS.
+
+    The network `full` learns from x0 at any t. The other two see only x_s, and t in (s, 1).
+    """
     if name == "full":
-        t, eps = torch.rand(len(x0), generator=rng), torch.randn(x0.shape, generator=rng)
+        t = torch.rand(len(x0), generator=rng)
+        eps = torch.randn(x0.shape, generator=rng)
         return flow.renoise(x0, eps, 0.0, t), t, eps - x0, 1.0
     x_s = flow.renoise(x0, torch.randn(x0.shape, generator=rng), 0.0, S)
-    eps, t = torch.randn(x0.shape, generator=rng), S + (1 - S) * torch.rand(len(x0), generator=rng)
+    eps = torch.randn(x0.shape, generator=rng)
+    t = S + (1 - S) * torch.rand(len(x0), generator=rng)
     target = flow.subinterval_target(x_s, eps, S, t) if name == "exact" else flow.naive_target(x_s, eps)
     return flow.renoise(x_s, eps, S, t), t, target, flow.subinterval_weight(S, t)[:, None]
 
@@ -73,9 +84,10 @@ def regress(name: str, seed: int) -> nn.Module:
 @torch.no_grad()
 def trajectories(velocity: Callable[[Tensor, Tensor], Tensor], z: Tensor) -> Tensor:
     """Euler steps from the noise z (n,) at t = 1 to t = s: (EULER_STEPS + 1, n)."""
-    x, path = z[:, None], [z]
-    for t, s in pairwise(torch.linspace(1, S, EULER_STEPS + 1).tolist()):
-        x = flow.euler(x, velocity(x, torch.full((len(x),), t)), t, s)
+    x = z[:, None]
+    path = [z]
+    for t, t_next in pairwise(torch.linspace(1, S, EULER_STEPS + 1).tolist()):
+        x = flow.euler(x, velocity(x, torch.full((len(x),), t)), t, t_next)
         path.append(x[:, 0])
     return torch.stack(path)
 
@@ -109,31 +121,38 @@ def make(options: ReproduceOptions) -> Path:
     """Train and compare the networks, and write figure2.md and figure2.png. Returns the page's path."""
     seeds = range(options.seeds or SEEDS)
     z = torch.randn(TRAJECTORIES, generator=torch.Generator().manual_seed(NOISE_SEED))
-    quantiles = torch.special.ndtri((torch.arange(PLOTTED) + 0.5) / PLOTTED)
-    truth = trajectories(POINTS.exact_velocity, z)[-1]
-    paths = {"flow": trajectories(POINTS.exact_velocity, quantiles)}
+    plotted_z = torch.special.ndtri((torch.arange(PLOTTED) + 0.5) / PLOTTED)  # evenly spaced quantiles of the noise
+
+    # Train the networks, and sample them.
+    exact_end = trajectories(POINTS.exact_velocity, z)[-1]
+    paths = {"flow": trajectories(POINTS.exact_velocity, plotted_z)}
     ends: dict[str, list[Tensor]] = {name: [] for name in NETWORKS}  # x at t = s, by training seed
     for seed in seeds:
         for name in NETWORKS:
             net = regress(name, seed)
             ends[name].append(trajectories(net, z)[-1])
-            paths[name] = trajectories(net, quantiles)
-    from_flow = {}
+            paths[name] = trajectories(net, plotted_z)  # the plot shows the last seed
+
+    # Measure how far each network ends from the exact flow, and from the network `full` of the same seed.
+    from_flow, from_full = {}, {}
     for name in NETWORKS:
-        from_flow[name] = [distance(end, truth) for end in ends[name]]
-    from_full = {name: list(map(distance, ends[name], ends["full"])) for name in NETWORKS}
+        from_flow[name] = [distance(end, exact_end) for end in ends[name]]
+        from_full[name] = [distance(end, full_end) for end, full_end in zip(ends[name], ends["full"], strict=True)]
 
     judged = judge_seeds(from_flow, ORDERINGS, FROM_FLOW)
     path = options.out / "figure2.md"
     plot(paths, from_flow, path.with_suffix(".png"))
-
-    def cell(distances: Sequence[float]) -> str:
-        if not any(distances):
-            return "–"
-        return f"{sum(distances) / len(distances):.4f} ({min(distances):.4f} to {max(distances):.4f})"
-
-    rows = [(row, cell(from_flow[name]), cell(from_full[name])) for name, (row, *_) in NETWORKS.items()]
+    rows = []
+    for name, (label, _, _) in NETWORKS.items():
+        rows.append((label, _mean_with_range(from_flow[name]), _mean_with_range(from_full[name])))
     return write_page(path, rows, seeds, judged, origin(options))
+
+
+def _mean_with_range(distances: Sequence[float]) -> str:
+    """Return the mean and the range of distances as text. A network's distances from itself are 0, and give a dash."""
+    if not any(distances):
+        return "–"
+    return f"{sum(distances) / len(distances):.4f} ({min(distances):.4f} to {max(distances):.4f})"
 
 
 def write_page(

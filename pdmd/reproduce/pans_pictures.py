@@ -30,7 +30,7 @@ GREY = "#6b7280"
 CELL, GAP, LABEL_WIDTH = 96, 4, 110
 
 
-def _axes(x_label: str) -> tuple[Figure, Axes]:
+def _motion_figure(x_label: str) -> tuple[Figure, Axes]:
     figure = Figure(figsize=(7.5, 4.2), dpi=130, layout="constrained")
     axes = figure.subplots()
     axes.axhline(100, color=GREY, lw=0.8, ls="--")
@@ -49,7 +49,7 @@ def plot_blur(
     curves: Mapping[str, Sequence[MotionAndBlur]], references: Mapping[str, MotionAndBlur], path: Path
 ) -> None:
     """Motion against blur. A method's curve runs through its learning rates, with a larger dot for a higher rate."""
-    figure, axes = _axes("blur (larger dots: higher learning rates)")
+    figure, axes = _motion_figure("blur (larger dots: higher learning rates)")
     for label, outcomes in curves.items():
         blur = [outcome.blur.mean() for outcome in outcomes]
         motion = [outcome.motion.mean() for outcome in outcomes]
@@ -64,7 +64,7 @@ def plot_blur(
 
 def plot_speed(top_speeds: Sequence[float], curves: Mapping[str, Sequence[MotionAndBlur]], path: Path) -> None:
     """Motion against the world's top speed, with a dot for each seed."""
-    figure, axes = _axes("the world's top speed, in cells a frame")
+    figure, axes = _motion_figure("the world's top speed, in cells a frame")
     for label, outcomes in curves.items():
         axes.plot(top_speeds, [outcome.motion.mean() for outcome in outcomes], color=COLOURS[label], label=label)
         for speed, outcome in zip(top_speeds, outcomes, strict=True):
@@ -74,20 +74,27 @@ def plot_speed(top_speeds: Sequence[float], curves: Mapping[str, Sequence[Motion
 
 
 def animate(clips: Mapping[str, np.ndarray], path: Path) -> None:
-    """An animated WebP with a labelled row of clips, uint8 (n, frames, H, W, 3), for each model. It plays forwards and
-    backwards, because the clips are short."""
-    count, frames = next(iter(clips.values())).shape[:2]
-    size = LABEL_WIDTH + count * (CELL + GAP), len(clips) * (CELL + GAP) + GAP
-    font, pictures = ImageFont.load_default(15), []
-    for frame in [*range(frames), *range(frames - 2, 0, -1)]:
-        picture = Image.new("RGB", size, "white")
-        for row, (label, of_model) in enumerate(clips.items()):
-            top = GAP + row * (CELL + GAP)
-            ImageDraw.Draw(picture).text((2 * GAP, top + CELL / 2), label, "black", font, "lm")
-            for column, clip in enumerate(of_model):
-                cell = Image.fromarray(clip[frame]).resize((CELL, CELL), Image.Resampling.BICUBIC)
-                picture.paste(cell, (LABEL_WIDTH + column * (CELL + GAP), top))
-        pictures.append(picture)
-    first, *others = pictures
+    """Write an animated WebP with a labelled row for each model's clips, which are uint8 (n, frames, H, W, 3).
+
+    The animation plays forwards and backwards, because the clips are short.
+    """
+    first_row, *_ = clips.values()
+    columns, frames = first_row.shape[:2]
+    size = LABEL_WIDTH + columns * (CELL + GAP), len(clips) * (CELL + GAP) + GAP
+    forwards, backwards = range(frames), range(frames - 2, 0, -1)
+    first, *others = [_frame_sheet(clips, frame, size) for frame in (*forwards, *backwards)]
     options = {"save_all": True, "append_images": others, "duration": 1000 // FPS, "loop": 0, "quality": 75}
-    write_atomically(path, lambda part: first.save(part, "WEBP", **options))
+    write_atomically(path, lambda temporary: first.save(temporary, "WEBP", **options))
+
+
+def _frame_sheet(clips: Mapping[str, np.ndarray], frame: int, size: tuple[int, int]) -> Image.Image:
+    """Return one picture of the animation, of this width and height, which shows the same frame of every clip."""
+    font = ImageFont.load_default(15)
+    picture = Image.new("RGB", size, "white")
+    for row, (label, row_clips) in enumerate(clips.items()):
+        top = GAP + row * (CELL + GAP)
+        ImageDraw.Draw(picture).text((2 * GAP, top + CELL / 2), label, "black", font, "lm")
+        for column, clip in enumerate(row_clips):
+            cell = Image.fromarray(clip[frame]).resize((CELL, CELL), Image.Resampling.BICUBIC)
+            picture.paste(cell, (LABEL_WIDTH + column * (CELL + GAP), top))
+    return picture

@@ -24,16 +24,26 @@ DISJOINT = PansMethod("phased-disjoint", "Phased DMD, disjoint intervals", "phas
 STEPWISE = PansMethod("stepwise", "stepwise", "stepwise")
 TRAJECTORY = PansMethod("trajectory", "trajectory", "trajectory")
 
+#: The rows of the main test, which compares Phased DMD with each of the others.
 MAIN = (FEW_STEP, SGTS, SGTS_2, SGTS_FINISHED, PHASED)
+#: Phased DMD without each of the paper's two ideas.
 ABLATIONS = (NAIVE_TARGET, DISJOINT)
-LEADS = (WARM_START, NO_STOP, TRAJECTORY, STEPWISE)
-#: The learning rates that each row is tried with. The other rows take that of Phased DMD.
+#: The rows that might beat Phased DMD.
+CHALLENGERS = (WARM_START, NO_STOP, TRAJECTORY, STEPWISE)
+
 SWEEP = (6e-5, 2e-4, 6e-4)
+#: The learning rates that each row is tried with. Rows that are not listed take the rate of Phased DMD.
 RATES = dict.fromkeys((*MAIN, STEPWISE), SWEEP) | {TRAJECTORY: (2e-4, 6e-4, 2e-3)}
 ABLATION_RATES = dict.fromkeys(ABLATIONS, SWEEP)
-TUNING_SEEDS, FIRST_SEED = (0, 1), 100
-MAIN_SEEDS, OTHER_SEEDS, RAFT_SEEDS = 8, 3, 2
 
+TUNING_SEEDS = (0, 1)  # the training seeds on which learning rates are chosen
+FIRST_SEED = 100  # the training seeds of the judged students count up from here
+MAIN_SEEDS = 8  # how many seeds the main rows and the ablations have
+OTHER_SEEDS = 3  # how many seeds all other students have
+RAFT_SEEDS = 2  # how many seeds of the main rows are also measured with RAFT
+
+# The variants of the world: other top speeds, another network, and prompts with a heading, which says where the camera
+# starts.
 SPEEDS = (World(top_speed=0.25), World(top_speed=1.0), PANS, World(top_speed=3.0))
 TRANSFORMER = World(network="transformer")
 HEADINGS, HEADINGS_WITHOUT_CFG = World(headings=True), World(headings=True, guidance=1.0)
@@ -95,7 +105,10 @@ class JudgedStudents:
     first_seed: int = FIRST_SEED
 
     def trials(self, row: PansMethod, seeds: int = OTHER_SEEDS, world: World = PANS) -> list[Trial]:
-        lr, count = self.rates.get(row, self.rates[PHASED]), min(seeds, self.options.seeds or seeds)
+        """Return a row's students in a world, one for each of `seeds` training seeds. `--seeds` can lower the
+        number."""
+        lr = self.rates.get(row, self.rates[PHASED])
+        count = min(seeds, self.options.seeds or seeds)
         return [Trial(row, lr, self.first_seed + number, world) for number in range(count)]
 
     def main(self, rows: tuple[PansMethod, ...] = MAIN, seeds: int = MAIN_SEEDS) -> list[Trial]:
@@ -106,7 +119,7 @@ class JudgedStudents:
 
     def others(self) -> list[Trial]:
         """The students of all further questions."""
-        pairs = [*WITH_HEADINGS, *product(LEADS, [PANS]), *product((SGTS, PHASED), (*SPEEDS, TRANSFORMER))]
+        pairs = [*WITH_HEADINGS, *product(CHALLENGERS, [PANS]), *product((SGTS, PHASED), (*SPEEDS, TRANSFORMER))]
         trials = []
         for row, world in pairs:
             trials += self.trials(row, world=world)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import cycle
 from typing import Any
 
 import numpy as np
@@ -22,9 +23,11 @@ from pdmd.sample import Sampler
 from .pans_worlds import PANS, World
 from .replicates import Values
 
-#: The clips of each prompt: those whose latents are read, and the first of them that are decoded.
-LATENT_CLIPS, STUDENT_CLIPS, TEACHER_CLIPS = 512, 8, 32
-#: A student's noises begin at its training seed times this number, and the teacher's at 0.
+#: The number of clips per prompt whose latents are measured.
+LATENT_CLIPS = 512
+#: How many of these clips are also decoded, for a student and for the teacher.
+STUDENT_CLIPS, TEACHER_CLIPS = 8, 32
+#: A student's noise seeds begin at its training seed times this number. The teacher's begin at 0.
 NOISES = 100_000
 MIDDLE = FRAMES // 2
 #: The width of a mode in velocity, in cells a frame.
@@ -32,12 +35,17 @@ VELOCITY_STEP = 0.5
 
 
 def prompts_of(world: World, limit: int | None) -> list[str]:
-    """The diversity suite's prompts. In a world with headings, they get the four headings in turn."""
+    """Return the diversity suite's prompts.
+
+    In a world with headings, each prompt also says where the camera starts: north, east, south and west in turn.
+    """
     texts = [prompt.text for prompt in load_prompts(DIVERSITY, PANS.name, limit=limit).prompts]
     if not world.headings:
         return texts
-    headings = grammar.FACTORS["heading"]
-    return [grammar.prompt(grammar.parse(text) | {"heading": headings[i % HEADINGS]}) for i, text in enumerate(texts)]
+    prompts = []
+    for text, heading in zip(texts, cycle(grammar.FACTORS["heading"])):
+        prompts.append(grammar.prompt(grammar.parse(text) | {"heading": heading}))
+    return prompts
 
 
 def draw_latents(model: Sampler, prompts: Sequence[str], seed: int, count: int) -> dict[str, Tensor]:
@@ -55,8 +63,12 @@ def as_clips(latents: Tensor) -> np.ndarray:
 
 
 def without_blur(latents: Tensor) -> Tensor:
-    """Latents whose frames are the nearest perfect ones. The scene's code is scaled up until it mixes no scenes."""
-    return torch.cat([spot(path_and_blur(latents)[0]), 1e4 * latents[:, FRAMES:]], dim=1)
+    """Return the latents with each frame replaced by the nearest perfect frame.
+
+    The last row of a latent is the code of its scene. It is scaled up until the decoder mixes no scenes.
+    """
+    path, _ = path_and_blur(latents)
+    return torch.cat([spot(path), 1e4 * latents[:, FRAMES:]], dim=1)
 
 
 def effective_modes(path: Tensor) -> float:
@@ -74,7 +86,8 @@ def spread(values: Tensor) -> float:
 
 def spread_and_lpips(latents: dict[str, Tensor], decoded: int, lpips: Any) -> Values:
     """The means over prompts of the true measures, and of those that look at each prompt's first `decoded` clips."""
-    reader, by_prompt = PansReader(), []
+    reader = PansReader()
+    by_prompt = []
     for prompt, x in latents.items():
         path, blur = path_and_blur(x)
         clips, perfect_clips = as_clips(x[:decoded]), as_clips(without_blur(x[:decoded]))
@@ -90,10 +103,16 @@ def spread_and_lpips(latents: dict[str, Tensor], decoded: int, lpips: Any) -> Va
             "blur": float(blur.mean()),
         }
         by_prompt.append(values)
-    return {key: float(np.mean([values[key] for values in by_prompt])) for key in by_prompt[0]}
+    means = {}
+    for measure in by_prompt[0]:
+        means[measure] = float(np.mean([values[measure] for values in by_prompt]))
+    return means
 
 
 def similarity(latents: dict[str, Tensor], dinov2: Any) -> Values:
-    """The mean cosine of DINOv2's embeddings between the middle frames of a prompt."""
-    embeddings = [dict(enumerate(dinov2.embed(as_clips(x)[:, MIDDLE]))) for x in latents.values()]
-    return {"dinov2_similarity": float(seeds_alike(embeddings).mean())}
+    """Return the mean cosine of DINOv2's embeddings between the middle frames of each prompt's clips."""
+    by_prompt = []
+    for x in latents.values():
+        embeddings = dinov2.embed(as_clips(x)[:, MIDDLE])
+        by_prompt.append(dict(enumerate(embeddings)))  # `seeds_alike` takes a prompt's embeddings by seed
+    return {"dinov2_similarity": float(seeds_alike(by_prompt).mean())}

@@ -7,7 +7,7 @@ several processes can share the work.
 from __future__ import annotations
 
 import shutil
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from functools import cache
 from pathlib import Path
@@ -42,14 +42,14 @@ from .tables import FAST_MOTION
 #: The true speed and the blur are means over this many clips.
 CLIPS = 2400
 #: The blur is also read after this share of the updates, to see whether it has settled.
-EARLIER = 5 / 6
+EARLIER_SHARE = 5 / 6
 #: The ways to measure a model: from its latents, and by the motion suite with each estimator of optical flow.
 LATENTS, DIS, RAFT = "latents", "dis", "raft"
 #: The ways to measure its diversity, named by their networks. The first includes the true spread.
 LPIPS, DINOV2 = "lpips_trunk", "dinov2"
 PANS_DIVERSITY = "diversity"  # the name of their file of results, and of their page
 #: The metrics that are kept of a run of the motion suite.
-METRICS = {DIS: ("optical_flow_dis", "dynamic_degree_dis", "fidelity"), RAFT: ("optical_flow", "dynamic_degree")}
+SUITE_METRICS = {DIS: ("optical_flow_dis", "dynamic_degree_dis", "fidelity"), RAFT: ("optical_flow", "dynamic_degree")}
 
 
 @dataclass(frozen=True)
@@ -77,13 +77,16 @@ class Teacher:
 
     @property
     def name(self) -> str:
-        return self.world.name + (f"-unguided-{self.steps}-calls" if self.steps else "")
+        if self.steps:
+            return f"{self.world.name}-unguided-{self.steps}-calls"
+        return self.world.name
 
     def identity(self, options: ReproduceOptions) -> dict[str, Any]:
         return asdict(self.world)
 
     def load(self, options: ReproduceOptions) -> Sampler:
-        model = load_model(_spec(self.world, options), self.steps, 1.0 if self.steps else None)
+        guidance = 1.0 if self.steps else None  # None is the teacher's usual scale
+        model = load_model(_teacher_argument(self.world, options), self.steps, guidance)
         assert isinstance(model, Guided)
         model.name = self.name
         return model
@@ -112,7 +115,7 @@ class Trial:
         config = replace(_config(self.row.method, options.overrides), **chosen)
         for _ in range(2):  # a warm start keeps its length, so the compute is not quite proportional to the updates
             config = replace(config, generator_steps=round(config.generator_steps * budget / training_compute(config)))
-        return replace(config, checkpoint_every=max(1, round(EARLIER * config.generator_steps)))
+        return replace(config, checkpoint_every=max(1, round(EARLIER_SHARE * config.generator_steps)))
 
     def settings(self, options: ReproduceOptions) -> dict[str, Any]:
         """The settings that differ from pdmd's defaults for any teacher."""
@@ -125,7 +128,8 @@ class Trial:
     def load(self, options: ReproduceOptions) -> Sampler:
         """The student, which is trained first unless its run is finished."""
         settings = {key: value for key, value in self.settings(options).items() if key != "method"}
-        teacher, folder = _spec(self.world, options), self.folder(options)
+        teacher = _teacher_argument(self.world, options)
+        folder = self.folder(options)
         student = distill(teacher, self.row.method, out=folder, recipe=PANS.name, quiet=True, **settings)
         student.name = self.name
         return student
@@ -139,7 +143,7 @@ def _config(method: str, overrides: tuple[str, ...]) -> Config:
     return make_config(method, PANS.name, None, overrides)
 
 
-def _spec(world: World, options: ReproduceOptions) -> FlowModel | str:
+def _teacher_argument(world: World, options: ReproduceOptions) -> FlowModel | str:
     """`pans` itself goes by its name, as it does in a user's commands."""
     return PANS.name if world == PANS else teacher_of(world, options.runs)
 
@@ -163,49 +167,52 @@ def _identity(options: ReproduceOptions, subject: Subject, way: str) -> dict[str
     return identity
 
 
-def _table(way: str) -> str:
+def _results_file(way: str) -> str:
     return PANS_DIVERSITY if way in (LPIPS, DINOV2) else FAST_MOTION
 
 
 def saved_line(options: ReproduceOptions, subject: Subject, way: str) -> dict[str, Any] | None:
-    """The line of a measurement with this teacher and these settings; None if there is none."""
-    line, identity = read_line(options, _table(way), f"{subject.name} {way}"), _identity(options, subject, way)
-    return line if line and identity.items() <= line.items() else None
+    """Return the saved line of a measurement, or None if there is no line with this teacher and these settings."""
+    line = read_line(options, _results_file(way), f"{subject.name} {way}")
+    identity = _identity(options, subject, way)
+    if line and identity.items() <= line.items():  # the line has every key and value of the identity
+        return line
+    return None
 
 
 def measured(options: ReproduceOptions, subjects: Sequence[Subject], way: str = LATENTS) -> list[Values]:
-    """The values of these models. Those that are not saved are trained and measured first. Models that another process
-    is working on are waited for at the end."""
-    for wait in None, print:
+    """Return the values of each model. Models that have no saved values are trained and measured first.
+
+    A first pass skips the models that another process is working on, and a second pass waits for them.
+    """
+    for wait in False, True:
         for subject in subjects:
             if not saved_line(options, subject, way):
-                _measure_unless_taken(options, subject, way, wait)
+                _measure_and_save(options, subject, way, wait)
     lines = [saved_line(options, subject, way) for subject in subjects]
     return [line["values"] for line in lines if line]
 
 
-def _measure_unless_taken(
-    options: ReproduceOptions, subject: Subject, way: str, wait: Callable[[str], object] | None
-) -> None:
-    """Measure a model and save its line. If another process has the model, wait for it with `wait`, or else return."""
+def _measure_and_save(options: ReproduceOptions, subject: Subject, way: str, wait: bool) -> None:
+    """Measure a model and save its line. If another process has locked the model, `wait` for it or do nothing."""
     try:
-        lock = lock_folder(options.runs / "locks" / subject.name, wait)
+        lock = lock_folder(options.runs / "locks" / subject.name, log=print if wait else None)  # with a log, it waits
     except UserError:
         if wait:
             raise
         return
     with lock:
-        if saved_line(options, subject, way):
+        if saved_line(options, subject, way):  # the other process may have saved it meanwhile
             return
         print(f"{subject.name}: {way}", flush=True)
         if way == LATENTS:
-            values = _from_latents(options, subject)
-        elif way in METRICS:
-            values = _by_the_suite(options, subject, way)
+            values = _measure_latents(options, subject)
+        elif way in SUITE_METRICS:
+            values = _measure_by_suite(options, subject, way)
         else:
-            values = _diversity(options, subject, way)
+            values = _measure_diversity(options, subject, way)
         content = _identity(options, subject, way) | {"values": values, "commit": provenance.commit_text()}
-        write_line(options, _table(way), f"{subject.name} {way}", content)
+        write_line(options, _results_file(way), f"{subject.name} {way}", content)
 
 
 def true_motion(model: Sampler, prompts: Sequence[str]) -> Values:
@@ -215,7 +222,7 @@ def true_motion(model: Sampler, prompts: Sequence[str]) -> Values:
     return {"speed": float(speed.mean()), "blur": float(blur.mean())}
 
 
-def _from_latents(options: ReproduceOptions, subject: Subject) -> Values:
+def _measure_latents(options: ReproduceOptions, subject: Subject) -> Values:
     teacher = teacher_of(subject.world, options.runs)
     values = true_motion(subject.load(options), teacher.prompts)
     if isinstance(subject, Trial):
@@ -228,23 +235,36 @@ def _from_latents(options: ReproduceOptions, subject: Subject) -> Values:
     return values
 
 
-def _by_the_suite(options: ReproduceOptions, subject: Subject, way: str) -> Values:
+def _measure_by_suite(options: ReproduceOptions, subject: Subject, way: str) -> Values:
     """The means of the motion suite, as `pdmd bench` measures them."""
-    out, flow = options.runs / "bench" / FAST_MOTION / way, "dis-2" if way == DIS else None
-    model, limit, weights = subject.load(options), options.limit, options.weights
-    request = Request(MOTION, [model], out, limit=limit, weights=weights, flow=flow, quiet=True, reports=False)
+    request = Request(
+        MOTION,
+        [subject.load(options)],
+        options.runs / "bench" / FAST_MOTION / way,
+        limit=options.limit,
+        weights=options.weights,
+        flow="dis-2" if way == DIS else None,
+        quiet=True,
+        reports=False,
+    )
     (result,) = run_suite(request)
-    return means_of(result.parent, *METRICS[way])
+    return means_of(result.parent, *SUITE_METRICS[way])
 
 
-def _diversity(options: ReproduceOptions, subject: Subject, way: str) -> Values:
-    """The measures of diversity by one of the networks in the options' `weights`."""
+def _measure_diversity(options: ReproduceOptions, subject: Subject, way: str) -> Values:
+    """Return the measures of diversity by the network `way`, whose weights must be in the options."""
     network = _network(way, options.weights[way])
-    model, prompts = subject.load(options), pans_spread.prompts_of(subject.world, options.limit)
-    seed, decoded = (subject.seed, STUDENT_CLIPS) if isinstance(subject, Trial) else (0, TEACHER_CLIPS)
+    model = subject.load(options)
+    prompts = pans_spread.prompts_of(subject.world, options.limit)
+    if isinstance(subject, Trial):
+        seed, decoded_clips = subject.seed, STUDENT_CLIPS
+    else:
+        seed, decoded_clips = 0, TEACHER_CLIPS
     if way == DINOV2:
-        return pans_spread.similarity(pans_spread.draw_latents(model, prompts, seed, decoded), network)
-    return pans_spread.spread_and_lpips(pans_spread.draw_latents(model, prompts, seed, LATENT_CLIPS), decoded, network)
+        latents = pans_spread.draw_latents(model, prompts, seed, decoded_clips)
+        return pans_spread.similarity(latents, network)
+    latents = pans_spread.draw_latents(model, prompts, seed, LATENT_CLIPS)
+    return pans_spread.spread_and_lpips(latents, decoded_clips, network)
 
 
 def column(values: Sequence[Values], key: str) -> np.ndarray:

@@ -61,8 +61,12 @@ class World:
 
     @property
     def name(self) -> str:
-        guidance = "" if self.guidance == PANS.guidance else f"-cfg{self.guidance:g}"
-        return self.weights_name + "-headings" * self.headings + guidance
+        name = self.weights_name
+        if self.headings:
+            name += "-headings"
+        if self.guidance != PANS.guidance:
+            name += f"-cfg{self.guidance:g}"
+        return name
 
 
 PANS = World()
@@ -75,18 +79,19 @@ def teacher_of(world: World, runs: Path) -> FlowModel:
     model = replace(teacher.flow_model(net), name=world.name, guidance=world.guidance)
     if not world.headings:
         return model
-    stated = product(grammar.SCENES, grammar.FACTORS["heading"])
-    return replace(model, prompts=[grammar.prompt({**scene, "heading": heading}) for scene, heading in stated])
+    combinations = product(grammar.SCENES, grammar.FACTORS["heading"])
+    return replace(model, prompts=[grammar.prompt({**scene, "heading": heading}) for scene, heading in combinations])
 
 
 def _trained(world: World, teachers: Path) -> nn.Module:
-    network, folder = NETWORKS[world.network], teachers / world.weights_name
+    network = NETWORKS[world.network]
+    folder = teachers / world.weights_name
     file = folder / "teacher.safetensors"
     with lock_folder(folder, print):  # another process may be training it
         if not file.is_file():
             print(f"training the teacher {world.weights_name}", flush=True)
             weights = teacher.train(network, world.top_speed).state_dict()
-            write_atomically(file, lambda part: save_file(weights, part))
+            write_atomically(file, lambda temporary: save_file(weights, temporary))
     net = network()
     net.load_state_dict(load_file(file))
     return net

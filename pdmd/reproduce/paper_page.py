@@ -8,7 +8,6 @@ import math
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 
 from pdmd.benchmark.judging.paired_tests import FLOW_FLOOR
@@ -103,10 +102,12 @@ def origin(options: ReproduceOptions) -> str:
 
 
 def section(result: PartResult, picture: Path) -> Section:
-    """The section of a comparison: its verdicts, its means, and its picture if the file exists."""
+    """Return the section of a comparison: its verdicts, its means, and its picture if the file exists."""
     generation = result.results[BASE][0].result.generation
-    prompts, count = generation["prompts"], len(generation["suite"]["seeds"])
-    seeds = [student.seed for student in next(iter(result.students.values()))]
+    prompts = generation["prompts"]
+    count = len(generation["suite"]["seeds"])
+    first_row, *_ = result.students.values()  # all rows have the same training seeds
+    seeds = [student.seed for student in first_row]
     samples = f"{count} {'sample' if count == 1 else 'samples'} per prompt"
     text = f"""{means_table(result.rows, [*result.metrics, FRECHET])}
 
@@ -137,11 +138,14 @@ def mean_text(values: Sequence[float], digits: int) -> str:
 
 def learning_rates_text(results: Sequence[PartResult], options: ReproduceOptions) -> str:
     """The sentence that names each method's learning rate, and the sweep if it chose them."""
-    students = [row[0] for result in results for row in result.students.values()]
+    students = []  # one of each row
+    for result in results:
+        students += [by_seed[0] for by_seed in result.students.values()]
     is_fixed = options.lr is not None or all(student.variant.lr for student in students)
     source = "" if is_fixed else ", chosen in [sweep.md](sweep.md)"
     rates = {student.variant.method: student.lr for student in students}
-    return f"Learning rates{source}: {', '.join(f'{method} {lr:g}' for method, lr in rates.items())}."
+    listed = ", ".join(f"{method} {lr:g}" for method, lr in rates.items())
+    return f"Learning rates{source}: {listed}."
 
 
 def publish(path: Path, title: str, note: str, sections: Sequence[Section], made_by: str) -> Path:
@@ -149,13 +153,13 @@ def publish(path: Path, title: str, note: str, sections: Sequence[Section], made
 
     The page opens with the verdict, followed by the `note`. `made_by` names the command and the commit.
     """
-    tests = path.with_suffix(".csv")
+    csv_path = path.with_suffix(".csv")
     orderings = [ordering for part in sections for ordering in part.orderings]
-    links = f"[Legend](README.md#how-to-read-the-pages), [all tests]({tests.name})."
+    links = f"[Legend](README.md#how-to-read-the-pages), [all tests]({csv_path.name})."
     blocks = [f"# {title}", verdict_text(orderings), note]
     blocks += [part.markdown() for part in sections if not part.csv_only]
     write_output(path, "\n\n".join([*blocks, f"{made_by} {links}"]) + "\n")
-    write_output(tests, tests_csv(sections), kind="")
+    write_output(csv_path, tests_csv(sections), kind="")
     update_readme(path, title, orderings)
     return path
 
@@ -163,7 +167,7 @@ def publish(path: Path, title: str, note: str, sections: Sequence[Section], made
 def count_verdicts(orderings: Sequence[Ordering]) -> tuple[int, int, int, int]:
     """How many orderings hold, are reversed, are undecided, and are undecided because their fidelities differ."""
     verdicts = [ordering.verdict for ordering in orderings]
-    unequal = sum(ordering.is_unequal for ordering in orderings)
+    unequal = len([ordering for ordering in orderings if ordering.is_unequal])
     return verdicts.count(HOLDS), verdicts.count(FAILS), verdicts.count(UNDECIDED), unequal
 
 
@@ -171,27 +175,38 @@ def verdict_text(orderings: Sequence[Ordering]) -> str:
     """The first sentence of a page, which counts its verdicts."""
     held, reversed_, undecided, unequal = count_verdicts(orderings)
     counts = {"in favour (bold)": held, "against (struck through)": reversed_, "undecided": undecided}
-    text = ", ".join(f"{count} {verdict}" for verdict, count in counts.items() if count)
-    return f"**Verdicts: {text}.**" + (f" Prompt accuracy differs in {unequal} of these tests (†)." if unequal else "")
+    listed = ", ".join(f"{count} {verdict}" for verdict, count in counts.items() if count)
+    text = f"**Verdicts: {listed}.**"
+    if unequal:
+        text += f" Prompt accuracy differs in {unequal} of these tests (†)."
+    return text
 
 
 def update_readme(page: Path, title: str, orderings: Sequence[Ordering]) -> None:
-    """Add or replace a page's row in the README.md of its folder.
+    """Add or replace a page's row in the table of counts, in the README.md of the page's folder.
 
     An index that has the legend but no table of counts, like that of reports/paper, stays as it is.
     """
     readme = page.with_name("README.md")
     text = readme.read_text(encoding="utf-8") if readme.is_file() else ""
-    opening, heading, generated = text.partition(COUNTS_HEADING)
-    if not heading and text.startswith(README_TITLE) and LEGEND_HEADING in text:
+    opening, has_counts, old_counts = text.partition(COUNTS_HEADING)
+    if not has_counts and text.startswith(README_TITLE) and LEGEND_HEADING in text:
         return
-    rows: dict[str, Sequence[object]] = {}
-    for line in re.finditer(r"^\| (\[.*\]\((.*)\) \|.*) \|$", generated, re.MULTILINE):
-        rows[line[2]] = line[1].split(" | ")
+    rows = _parse_counts(old_counts)
     rows[page.name] = [f"[{title}]({page.name})", *count_verdicts(orderings)]
-    counts = grid(COUNTS_COLUMNS, rows.values())
-    write = write_text if heading else partial(write_output, kind="")  # without the heading, it is the user's own
-    write(readme, f"{opening if heading else README_TITLE}{COUNTS_HEADING}\n{counts}\n\n{LEGEND}")
+    generated = f"{COUNTS_HEADING}\n{grid(COUNTS_COLUMNS, rows.values())}\n\n{LEGEND}"
+    if has_counts:
+        write_text(readme, opening + generated)
+    else:  # an existing README without the heading is the user's, so it must not be overwritten
+        write_output(readme, README_TITLE + generated, kind="")
+
+
+def _parse_counts(markdown: str) -> dict[str, Sequence[object]]:
+    """Return the cells of each row such as `| [Title](page.md) | 1 | 0 | 2 | 0 |`, by the file that it links to."""
+    rows: dict[str, Sequence[object]] = {}
+    for row in re.finditer(r"^\| (?P<cells>\[.*\]\((?P<file>.*)\) \|.*) \|$", markdown, re.MULTILINE):
+        rows[row["file"]] = row["cells"].split(" | ")
+    return rows
 
 
 def tests_csv(sections: Sequence[Section]) -> str:
@@ -201,7 +216,7 @@ def tests_csv(sections: Sequence[Section]) -> str:
     writer.writerow(CSV_COLUMNS)
     for part in sections:
         for test in part.orderings:
-            statistics = (test.d, test.over_prompts, test.over_seeds, test.p)
+            statistics = (test.d, test.p_over_prompts, test.p_over_seeds, test.p)
             numbers = ["" if value is None else f"{value:.3g}" for value in statistics]
             names = (part.title, test.claim, test.metric)
             writer.writerow((*names, test.n, lead_text(test), *numbers, test.verdict, test.reason))
@@ -214,13 +229,20 @@ def is_ratio(metric: str) -> bool:
 
 
 def lead_text(ordering: Ordering) -> str:
-    """A lead with its interval, as a difference, or for flow as a ratio of geometric means."""
+    """Return a lead with its interval, such as "+0.0200 (+0.0100 to +0.0300)", or "" if nothing was compared.
+
+    A lead in flow is a ratio of geometric means, such as "x 1.105".
+    """
     if ordering.n == 0:
         return ""
-    interval = ordering.interval
-    bounds = [ordering.lead] + ([interval.low, interval.high] if interval else [])
-    texts = [f"x {math.exp(bound):.3f}" if is_ratio(ordering.metric) else f"{bound:+.4f}" for bound in bounds]
-    return texts[0] + (f" ({texts[1]} to {texts[2]})" if interval else "")
+
+    def number(value: float) -> str:
+        return f"x {math.exp(value):.3f}" if is_ratio(ordering.metric) else f"{value:+.4f}"
+
+    text = number(ordering.lead)
+    if ordering.interval:
+        text += f" ({number(ordering.interval.low)} to {number(ordering.interval.high)})"
+    return text
 
 
 def verdict_grid(orderings: Sequence[Ordering]) -> str:
@@ -230,13 +252,23 @@ def verdict_grid(orderings: Sequence[Ordering]) -> str:
     metrics = list(dict.fromkeys(ordering.metric for ordering in orderings))
     rows: dict[str, dict[str, str]] = {}
     for ordering in orderings:
-        rows.setdefault(ordering.claim, dict.fromkeys(metrics, ""))[ordering.metric] = cell(ordering)
+        if ordering.claim not in rows:
+            rows[ordering.claim] = dict.fromkeys(metrics, "")
+        rows[ordering.claim][ordering.metric] = cell(ordering)
     return grid(("", *metrics), [(claim, *cells.values()) for claim, cells in rows.items()])
 
 
 def cell(ordering: Ordering) -> str:
-    """The lead and p of an ordering, marked by the verdict."""
-    size = f"x {math.exp(ordering.lead):.3g}" if is_ratio(ordering.metric) else f"{ordering.lead:+.2g}"
-    text = f"{size if ordering.n else '–'}, p {'–' if ordering.p is None else format(ordering.p, '.2g')}"
-    text = {HOLDS: f"**{text}**", FAILS: f"~~{text}~~"}.get(ordering.verdict, text)
-    return text + (" †" if ordering.is_unequal else "")
+    """Return the lead and the p-value of an ordering, marked by the verdict, such as "**+0.1, p 0.012**"."""
+    lead = f"x {math.exp(ordering.lead):.3g}" if is_ratio(ordering.metric) else f"{ordering.lead:+.2g}"
+    if ordering.n == 0:
+        lead = "–"
+    p = "–" if ordering.p is None else f"{ordering.p:.2g}"
+    text = f"{lead}, p {p}"
+    if ordering.verdict == HOLDS:
+        text = f"**{text}**"
+    elif ordering.verdict == FAILS:
+        text = f"~~{text}~~"
+    if ordering.is_unequal:
+        text += " †"
+    return text

@@ -69,7 +69,8 @@ def to_json(saved: SavedResult, student: Path | None) -> dict[str, Any]:
     """The fields of Readings for a result whose clips are on this machine. `student` is None for the base model."""
     clips = {}
     for item in saved.items:
-        clips[item["id"]] = read_clip(read_video(path_inside(saved.path.parent, item["file"])).frames)
+        file = path_inside(saved.path.parent, item["file"])
+        clips[item["id"]] = read_clip(read_video(file).frames)
     return {"clips": clips, "first_expert": first_expert_sha256(student) if student else None}
 
 

@@ -41,6 +41,8 @@ from .students import ReproduceOptions, StudentRun, base_model, train_all
 from .tables import THREE_METHODS, Variant
 
 REPLICATES, FIRST_SEED = 8, 100
+#: The rows that are not students: the teacher, and the undistilled baselines, which sample it in few steps with and
+#: without CFG.
 TEACHER, UNTRAINED, UNGUIDED = "teacher", "untrained", "unguided"
 #: The steps of the undistilled baselines, with and without CFG. Both have the NFE of a student.
 UNTRAINED_STEPS, UNGUIDED_STEPS = 2, 4
@@ -139,7 +141,8 @@ def complete(options: ReproduceOptions, rows: Sequence[str]) -> list[dict[str, d
     Raises UserError before the first training if the weights of a metric are missing.
     """
     count = options.seeds or REPLICATES
-    if count > REPLICATES or (options.limit or REPLICATES) < REPLICATES:
+    too_few_prompts = options.limit and options.limit < REPLICATES  # RAFT needs a clip for each replicate
+    if count > REPLICATES or too_few_prompts:
         raise UserError(f"this table takes --seeds up to {REPLICATES}, and --limit {REPLICATES} or more")
     replicates = [Replicate(options, number) for number in range(count)]
     unfinished = [replicate for replicate in replicates if replicate.missing(rows)]
@@ -152,8 +155,8 @@ def complete(options: ReproduceOptions, rows: Sequence[str]) -> list[dict[str, d
 def finish(replicate: Replicate, rows: Sequence[str], weights: Mapping[str, Path]) -> None:
     """Train and measure those of a replicate's `rows` that are not saved."""
     students = replicate.students()
-    untrained = [students[row] for row in replicate.missing(rows) if row in students]
-    train_all(replicate.options, untrained, lambda _: None)
+    unmeasured = [students[row] for row in replicate.missing(rows) if row in students]
+    train_all(replicate.options, unmeasured, measure=lambda _: None)  # they are measured together below
     with lock_folder(replicate.folder, print):  # another process may be measuring it
         if missing := replicate.missing(rows):
             measure_and_save(replicate, missing, weights)
@@ -172,23 +175,28 @@ def find_weights(options: ReproduceOptions) -> dict[str, Path]:
 
 def measure_and_save(replicate: Replicate, rows: Sequence[str], weights: Mapping[str, Path]) -> None:
     """Measure these rows of a replicate, and save a line for each."""
-    options, teachers, students = replicate.options, replicate.teachers(), replicate.students()
-    noise = NOISES * replicate.seed
-    motion = replace(MOTION, seeds=(noise,))
-    diversity = replace(DIVERSITY, seeds=tuple(noise + seed for seed in DIVERSITY.seeds))
-    second_draw = replace(MOTION, seeds=(noise + NOISES // 2,))
-    other_noise = _sample(replicate, "other-noise", second_draw, teachers[TEACHER], weights)
-    same_noise = _sample(replicate, "motion", motion, teachers[TEACHER], weights)
+    options = replicate.options
+    teachers, students = replicate.teachers(), replicate.students()
+
+    # Give the benchmark's suites this replicate's noise.
+    first_seed = NOISES * replicate.seed
+    motion = replace(MOTION, seeds=(first_seed,))
+    diversity = replace(DIVERSITY, seeds=tuple(first_seed + seed for seed in DIVERSITY.seeds))
+    motion_with_other_noise = replace(MOTION, seeds=(first_seed + NOISES // 2,))
+
+    # Each row's clips are compared with two sets of the teacher's clips.
+    teacher_other_noise = _sample(replicate, "other-noise", motion_with_other_noise, teachers[TEACHER], weights)
+    teacher_same_noise = _sample(replicate, "motion", motion, teachers[TEACHER], weights)
     checksums = {name: features.load(name, weights).digest for name in NETWORKS}
 
     for row in rows:
-        model = teachers.get(row) or load_model(str(students[row].folder(options)))
+        model = teachers[row] if row in teachers else load_model(str(students[row].folder(options)))
         assert isinstance(model, Sampler)
-        clips = same_noise if row == TEACHER else _sample(replicate, "motion", motion, model, weights)
+        clips = teacher_same_noise if row == TEACHER else _sample(replicate, "motion", motion, model, weights)
         images = _sample(replicate, "diversity", diversity, model, weights)
         values = {
-            "distance": _distance(clips, other_noise),
-            "distance_same_noise": _distance(clips, same_noise),
+            "distance": _distance(clips, teacher_other_noise),
+            "distance_same_noise": _distance(clips, teacher_same_noise),
             **means_of(clips, "fidelity", "optical_flow_dis"),
             **_by_raft(replicate, clips, weights),
             **means_of(images, "lpips"),
@@ -196,13 +204,14 @@ def measure_and_save(replicate: Replicate, rows: Sequence[str], weights: Mapping
             "dinov2_similarity": _dinov2_similarity(images, weights),
         }
         content = {"limit": options.limit, "network_calls": model.network_calls, "values": values, "weights": checksums}
-        identified = teachers.get(row) or students[row]
-        save_line(options, THREE_METHODS, identified, content | {"commit": provenance.commit_text()})
+        saved_as = teachers[row] if row in teachers else students[row]  # a student's line names its training run
+        save_line(options, THREE_METHODS, saved_as, content | {"commit": provenance.commit_text()})
 
 
 def _sample(replicate: Replicate, name: str, suite: Suite, model: Sampler, weights: Mapping[str, Path]) -> Path:
     """Run a suite for a model, with DIS for the flow. Returns the folder of the result."""
-    out, limit = replicate.folder / name, replicate.options.limit
+    out = replicate.folder / name
+    limit = replicate.options.limit
     request = Request(
         suite, [model], out, limit=limit, batch_size=BATCH_SIZE, weights=weights, flow="dis-1", reports=False
     )
@@ -211,21 +220,27 @@ def _sample(replicate: Replicate, name: str, suite: Suite, model: Sampler, weigh
 
 
 def means_of(folder: Path, *metrics: str) -> Values:
-    """The means of a result's metrics. Motion that RAFT sees in blank frames does not count."""
-    saved, means = read_saved(folder), {}
+    """Return the means of these metrics over the samples of the benchmark result in a folder.
+
+    Motion that RAFT sees in blank frames does not count. Raises UserError if a sample lacks a value.
+    """
+    saved = read_saved(folder)
+    means = {}
     for metric in metrics:
         measured = without_blank(saved, metric)
-        if measured.missing or measured.problems:
-            reason = next(iter([*measured.missing.values(), *measured.problems.values()]))
-            raise UserError(f"{folder}: {metric} of {reason}; delete that folder, and run the command again")
+        reasons = [*measured.missing.values(), *measured.problems.values()]
+        if reasons:
+            raise UserError(f"{folder}: {metric} of {reasons[0]}; delete that folder, and run the command again")
         means[metric] = float(np.mean(list(measured.samples.values())))
     return means
 
 
 def _distance(first: Path, second: Path) -> float:
-    """The Fréchet distance between the clips of two results, which have the same prompts."""
-    ours, theirs = (embeddings.load(folder / embeddings.WORLD) for folder in (first, second))
-    return frechet_sprites(list(ours.values()), [theirs[prompt] for prompt in ours]).value
+    """Return the Fréchet distance between the clips of two results, which have the same prompts."""
+    first_by_prompt = embeddings.load(first / embeddings.WORLD)
+    second_by_prompt = embeddings.load(second / embeddings.WORLD)
+    in_the_same_order = [second_by_prompt[prompt] for prompt in first_by_prompt]
+    return frechet_sprites(list(first_by_prompt.values()), in_the_same_order).value
 
 
 def _by_raft(replicate: Replicate, clips: Path, weights: Mapping[str, Path]) -> Values:
@@ -237,16 +252,18 @@ def _by_raft(replicate: Replicate, clips: Path, weights: Mapping[str, Path]) -> 
     media = replace(media, samples=share, prompts=len(share))
     scorer = make_scorer(request, load_networks(request, [media]), media.domain)
     print(f"{media.name}: RAFT on {len(share)} clips", flush=True)
-    scored, folder = score(media, scorer), out / media.name
+    scored = score(media, scorer)
+    folder = out / media.name
     write_result(make_result(media, scorer, scored, folder, base=folder), scored, folder)
-    return means_of(out / media.name, "optical_flow", "dynamic_degree")
+    return means_of(folder, "optical_flow", "dynamic_degree")
 
 
 def _dinov2_similarity(images: Path, weights: Mapping[str, Path]) -> float:
-    """The mean cosine of DINOv2's embeddings between the seeds of a prompt."""
-    media, encoder = read_media(images, DIVERSITY.name), features.load("dinov2", weights)
-    prompts = []
+    """Return the mean cosine of DINOv2's embeddings between the images that one prompt gives with different seeds."""
+    media = read_media(images, DIVERSITY.name)
+    encoder = features.load("dinov2", weights)
+    by_prompt = []
     for samples in grouped(media.samples, lambda sample: sample.id).values():
         frames = [media.middle(sample)[1] for sample in samples]
-        prompts.append(dict(enumerate(encoder.embed(np.stack(frames)))))
-    return float(seeds_alike(prompts).mean())
+        by_prompt.append(dict(enumerate(encoder.embed(np.stack(frames)))))  # `seeds_alike` takes embeddings by seed
+    return float(seeds_alike(by_prompt).mean())

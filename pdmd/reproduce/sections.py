@@ -6,8 +6,10 @@ import math
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pandas as pd
+from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from scipy import stats
 
@@ -18,10 +20,20 @@ from . import freeze
 from .model_results import base_at_guidance, read_values
 from .paper_page import PartResult, Section, means_table
 from .students import ReproduceOptions
-from .tables import BASE, CURVES, FLOW_READ, WEIGHTS, Part, guided, same_price
-from .verdict import Ordering, Row, judge_part, leads, select_prompts, t_test, unequal, why_unequal, with_verdicts
+from .tables import BASE, CURVE_METHODS, FLOW_READ, GUIDANCE_SCALES, Part, at_equal_compute, label_at
+from .verdict import (
+    Ordering,
+    Row,
+    judge_part,
+    leads,
+    select_prompts,
+    t_test,
+    unequal,
+    why_rows_are_unequal,
+    with_verdicts,
+)
 
-GUIDANCE = (1.0, 2.0)
+LOWER_GUIDANCE = (1.0, 2.0)
 OPEN, STATED = "leaves the motion open", "states the motion"
 CURVE_CLAIMS = "stepwise > sgts; phased > sgts; phased > stepwise"
 #: What a panel of the curves shows, by kind of samples: the metric, and the names on the axes.
@@ -29,52 +41,71 @@ PANELS = {"images": ("factor_diversity", "images", "diversity"), "motion": (FLOW
 
 
 def base_by_guidance(results: Sequence[PartResult], options: ReproduceOptions) -> list[Section]:
-    """The base model at other guidance scales w. Guidance also reduces diversity, and a student starts as the
-    network at w = 1."""
+    """Return sections with the base model's metrics at lower guidance scales w.
+
+    They matter because guidance also reduces diversity, and a student starts as the teacher's network at w = 1.
+    """
     sections = []
     for result in results:
-        by_weight = base_at_guidance(options, result.part.samples, GUIDANCE)
-        rows = {f"w = {w:g}": read_values([x], result.metrics) for w, x in zip(GUIDANCE, by_weight, strict=True)}
+        saved_by_scale = base_at_guidance(options, result.part.samples, LOWER_GUIDANCE)
+        rows: dict[str, Row] = {}
+        for w, saved in zip(LOWER_GUIDANCE, saved_by_scale, strict=True):
+            rows[f"w = {w:g}"] = read_values([saved], result.metrics)
+        rows["default w"] = result.rows[BASE]
         title = f"{result.part.title}: the base model by guidance scale"
-        table = means_table(rows | {"default w": result.rows[BASE]}, result.metrics)
-        sections.append(Section(title, table))
+        sections.append(Section(title, means_table(rows, result.metrics)))
     return sections
 
 
 def by_stated_motion(results: Sequence[PartResult], options: ReproduceOptions) -> list[Section]:
-    """The verdicts for prompts that state a motion and for prompts that do not, and whether the lead in flow differs
-    between the two groups."""
+    """Return sections with separate verdicts for the prompts that leave the motion open and those that state it.
+
+    A third section tests whether the lead in flow differs between these two groups of prompts.
+    """
     sections = []
     for result in results:
-        is_open = {key for key, text in result.prompts.items() if "motion" not in grammar.parse(text)}
-        groups = {OPEN: is_open, STATED: result.prompts.keys() - is_open}
-        for group, ids in groups.items():
+        open_ids = {key for key, text in result.prompts.items() if "motion" not in grammar.parse(text)}
+        stated_ids = result.prompts.keys() - open_ids
+        for group, ids in (OPEN, open_ids), (STATED, stated_ids):
             if ids:
-                sections.append(over_prompts(result, f"{result.part.title}, where the prompt {group}", ids))
-        if all(groups.values()) and FLOW_READ in result.metrics:
+                sections.append(subset_section(result, f"{result.part.title}, where the prompt {group}", ids))
+        if open_ids and stated_ids and FLOW_READ in result.metrics:
             title = f"{result.part.title}: the lead with open motion divided by the lead with stated motion"
-            judged = compare_flow_leads(result.part, *(select_prompts(result.rows, ids) for ids in groups.values()))
-            sections.append(Section(title, orderings=judged))
+            open_rows, stated_rows = select_prompts(result.rows, open_ids), select_prompts(result.rows, stated_ids)
+            sections.append(Section(title, orderings=compare_flow_leads(result.part, open_rows, stated_rows)))
     return sections
 
 
 def compare_flow_leads(part: Part, subset: Mapping[str, Row], others: Mapping[str, Row]) -> list[Ordering]:
-    """Whether each ordering's lead in flow is larger on a subset of the prompts than on the others.
+    """Return, for each claim, the verdict on whether its lead in flow is larger on a subset of the prompts.
 
-    The test over prompts is Welch's. The verdict is undecided unless both groups are at equal fidelity. An ordering is
-    skipped if one group has no legible clips.
+    `subset` and `others` are the same rows, each with one group of prompts. The groups are not paired, so the test over
+    prompts is Welch's. A verdict needs equal fidelity in both groups. Claims about "dmd" are skipped, and so is a claim
+    for which one group has no legible clips.
     """
     family = []
-    for pair in (pair for pair in part.pairs if "dmd" not in pair):
-        inside, outside = (leads(rows, pair, FLOW_READ) for rows in (subset, others))
-        if not inside.size or not outside.size:
+    for pair in part.pairs:
+        if "dmd" in pair:
             continue
-        by_seed = inside.mean(1) - outside.mean(1)
-        counts = inside.shape[1], outside.shape[1]
-        welch = stats.ttest_ind(inside.mean(0), outside.mean(0), equal_var=False).pvalue if min(counts) > 1 else None
-        reason = why_unequal(subset, pair) or why_unequal(others, pair)
-        tested = Ordering(FLOW_READ, *pair, sum(counts), float(by_seed.mean()), reason=reason)
-        family.append(replace(tested, over_prompts=welch, over_seeds=t_test(by_seed)))
+        subset_leads, other_leads = leads(subset, pair, FLOW_READ), leads(others, pair, FLOW_READ)  # (seeds, prompts)
+        if not subset_leads.size or not other_leads.size:
+            continue
+        by_seed = subset_leads.mean(1) - other_leads.mean(1)
+        prompt_counts = subset_leads.shape[1], other_leads.shape[1]
+        welch_p = None
+        if min(prompt_counts) > 1:
+            welch_p = stats.ttest_ind(subset_leads.mean(0), other_leads.mean(0), equal_var=False).pvalue
+        reason = why_rows_are_unequal(subset, pair) or why_rows_are_unequal(others, pair)
+        ordering = Ordering(
+            FLOW_READ,
+            *pair,
+            n=sum(prompt_counts),
+            lead=float(by_seed.mean()),
+            p_over_prompts=welch_p,
+            p_over_seeds=t_test(by_seed),
+            reason=reason,
+        )
+        family.append(ordering)
     return with_verdicts(family)
 
 
@@ -86,43 +117,56 @@ def equal_fidelity_only(results: Sequence[PartResult], options: ReproduceOptions
         phased, sgts, base = (result.rows[label]["fidelity"].mean() for label in ("phased", "sgts", BASE))
         ids = {key for key in result.prompts if not unequal(phased[key], sgts[key], base[key])}
         if ids:
-            again = replace(result, part=replace(result.part, looks=result.part.looks + 1))
-            sections.append(over_prompts(again, title, ids))
+            part = replace(result.part, looks=result.part.looks + 1)
+            sections.append(subset_section(replace(result, part=part), title, ids))
         else:
             sections.append(Section(title, f"n = 0 of {len(result.prompts)} prompts."))
     return sections
 
 
-def over_prompts(result: PartResult, title: str, ids: Collection[str]) -> Section:
+def subset_section(result: PartResult, title: str, ids: Collection[str]) -> Section:
     """A comparison's verdicts on the prompts in `ids`."""
     judged = judge_part(result.part, select_prompts(result.rows, ids))
     return Section(title, f"n = {len(ids)} of {len(result.prompts)} prompts.", judged)
 
 
 def curves(results: Sequence[PartResult], options: ReproduceOptions) -> list[Section]:
-    """Each method's diversity and motion against its fidelity, at several guidance scales: the plot, and the verdicts
-    on the methods' means over all scales."""
-    plotted, sections = {}, []
+    """Plot each method's diversity and motion against its fidelity, at several guidance scales.
+
+    Returns a section with the plot, followed by the verdicts on the methods' means over all scales.
+    """
+    rows_by_samples = {}
+    sections = []
     for result in results:
-        rows: dict[str, list[Row]] = {}
-        for label in CURVES:
-            rows[label] = [result.rows[guided(label, w)] for w in WEIGHTS]
-        base = base_at_guidance(options, result.part.samples, WEIGHTS)
-        rows[BASE] = [read_values([saved], result.metrics) for saved in base]
-        plotted[result.part.samples] = rows
-        means = {}
-        for label, by_weight in rows.items():
-            means[label] = {metric: mean_over_guidance(by_weight, metric) for metric in result.metrics}
-        title = f"{result.part.title}: means over all guidance scales"
-        methods = {label: same_price(label) for label in CURVES}
-        judged = judge_part(replace(result.part, rows=methods, claims=CURVE_CLAIMS), means)
-        sections.append(Section(title, orderings=judged))
+        rows = _rows_by_guidance(result, options)
+        rows_by_samples[result.part.samples] = rows
+        sections.append(_means_section(result, rows))
     picture = options.out / "curves.png"
-    plot_curves(plotted, picture)
+    plot_curves(rows_by_samples, picture)
     text = f"""![diversity and motion against prompt accuracy]({picture.name})
 
 The numbers are the CFG scales. The bars are standard errors over training seeds."""
     return [Section("The curves", text), *sections]
+
+
+def _rows_by_guidance(result: PartResult, options: ReproduceOptions) -> dict[str, list[Row]]:
+    """Return the values at each of GUIDANCE_SCALES, for each method and for the base model."""
+    rows: dict[str, list[Row]] = {}
+    for method in CURVE_METHODS:
+        rows[method] = [result.rows[label_at(method, w)] for w in GUIDANCE_SCALES]
+    base_results = base_at_guidance(options, result.part.samples, GUIDANCE_SCALES)
+    rows[BASE] = [read_values([saved], result.metrics) for saved in base_results]
+    return rows
+
+
+def _means_section(result: PartResult, rows: Mapping[str, Sequence[Row]]) -> Section:
+    """Return the section that tests CURVE_CLAIMS on each method's means over the guidance scales."""
+    means = {}
+    for label, by_scale in rows.items():
+        means[label] = {metric: mean_over_guidance(by_scale, metric) for metric in result.metrics}
+    methods = {method: at_equal_compute(method) for method in CURVE_METHODS}
+    judged = judge_part(replace(result.part, rows=methods, claims=CURVE_CLAIMS), means)
+    return Section(f"{result.part.title}: means over all guidance scales", orderings=judged)
 
 
 def mean_over_guidance(rows: Sequence[Row], metric: str) -> pd.DataFrame:
@@ -135,27 +179,35 @@ def mean_over_guidance(rows: Sequence[Row], metric: str) -> pd.DataFrame:
 
 
 def plot_curves(curves: Mapping[str, Mapping[str, Sequence[Row]]], to: Path) -> None:
-    """A panel per kind of samples: each method's diversity or motion against its fidelity."""
+    """Plot a panel for each kind of samples, with a curve for each model. `curves[samples][label]` is a curve's
+    data."""
     figure = Figure(figsize=(5.2 * len(curves), 4), dpi=130, layout="constrained")
-    for axis, (samples, rows) in zip(figure.subplots(1, len(curves), squeeze=False)[0], curves.items(), strict=True):
+    (axes,) = figure.subplots(1, len(curves), squeeze=False)
+    for axis, (samples, rows) in zip(axes, curves.items(), strict=True):
         metric, media, y_label = PANELS[samples]
-        for label, by_weight in rows.items():
-            # By guidance scale and training seed. NaN where no clip has a legible object.
-            missing = math.nan * by_weight[0]["fidelity"]
-            x = pd.DataFrame([row["fidelity"].mean(axis=1) for row in by_weight], WEIGHTS)
-            y = pd.DataFrame([row.get(metric, missing).mean(axis=1) for row in by_weight], WEIGHTS)
-            points = pd.DataFrame({"x": x.mean(axis=1), "y": y.mean(axis=1)})
-            style = {"color": "0.5", "ls": ":"} if label == BASE else {}
-            (line,) = axis.plot(*points.sort_values("x").to_numpy().T, marker="o", label=label, **style)
-            colour = line.get_color()
-            errors = y.sem(axis=1).fillna(0), x.sem(axis=1).fillna(0)
-            axis.errorbar(points.x, points.y, *errors, fmt="none", color=colour, alpha=0.4)
-            for weight, point in points.iterrows():
-                axis.annotate(f"{weight:g}", point, (4, 4), textcoords="offset points", color=colour, size=8)
+        for label, by_scale in rows.items():
+            _plot_curve(axis, label, by_scale, metric)
         axis.set(xlabel=f"prompt accuracy of {media}", ylabel=y_label)
         axis.spines[["top", "right"]].set_visible(False)
     figure.legend(*axis.get_legend_handles_labels(), loc="outside lower center", ncols=len(rows), frameon=False)
     write_plot(to, figure)
+
+
+def _plot_curve(axis: Axes, label: str, by_scale: Sequence[Row], metric: str) -> None:
+    """Plot one model's metric against its fidelity, with a labelled point and error bars for each guidance scale."""
+    # x and y are (guidance scales, training seeds). y is NaN where no clip has a legible object.
+    missing = math.nan * by_scale[0]["fidelity"]
+    x = pd.DataFrame([row["fidelity"].mean(axis=1) for row in by_scale], GUIDANCE_SCALES)
+    y = pd.DataFrame([row.get(metric, missing).mean(axis=1) for row in by_scale], GUIDANCE_SCALES)
+    points = pd.DataFrame({"x": x.mean(axis=1), "y": y.mean(axis=1)})
+
+    style: dict[str, Any] = {"color": "0.5", "ls": ":"} if label == BASE else {}
+    (line,) = axis.plot(*points.sort_values("x").to_numpy().T, marker="o", label=label, **style)
+    colour = line.get_color()
+    y_errors, x_errors = y.sem(axis=1).fillna(0), x.sem(axis=1).fillna(0)
+    axis.errorbar(points.x, points.y, y_errors, x_errors, fmt="none", color=colour, alpha=0.4)
+    for scale, point in points.iterrows():
+        axis.annotate(f"{scale:g}", point, (4, 4), textcoords="offset points", color=colour, size=8)
 
 
 #: The additional sections of a table, by its name.

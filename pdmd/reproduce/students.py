@@ -38,7 +38,7 @@ from .tables import Variant
 #: Settings that override the recipe of `sprites`. The student updates are doubled, because the cost of SGTS shows late
 #: in training. `pool=0` samples new starts for the second phase in each step. Validation is off, because it would take
 #: a tenth of the time.
-WORLD_SETTINGS = ("keep=1", "probe_every=0", "generator_steps=480", "pool=0")
+SPRITES_SETTINGS = ("keep=1", "probe_every=0", "generator_steps=480", "pool=0")
 DEFAULT_RECIPE_SETTINGS = ("keep=1", "probe_every=0")  # these change no weight
 MIXTURE_SETTINGS = ("keep=1", "probe_every=180")
 #: The critic's learning rate divided by the student's, as in the built-in teacher's recipe.
@@ -82,9 +82,11 @@ class ReproduceOptions:
 
     @property
     def lr(self) -> float | None:
-        """The learning rate in `overrides`; None if each method's rate is to be chosen."""
-        texts = [text for text in self.overrides if text.partition("=")[0].strip() == "lr"]
-        return make_config("phased", self.teacher, recipe(self.teacher), texts).lr if texts else None
+        """The learning rate that the user has set in `overrides`; None if each method's rate is to be chosen."""
+        lr_overrides = [text for text in self.overrides if text.partition("=")[0].strip() == "lr"]
+        if not lr_overrides:
+            return None
+        return make_config("phased", self.teacher, recipe(self.teacher), lr_overrides).lr
 
     def default_lr(self, method: str) -> float:
         """A method's learning rate in the recipe that users get, unless `overrides` has one."""
@@ -111,22 +113,23 @@ class StudentRun:
         return None if self.variant.default_recipe else recipe(self.teacher)
 
     def settings(self, options: ReproduceOptions) -> list[str]:
-        """All settings that override the recipe, as key=value."""
+        """Return all settings that override the recipe, as key=value."""
         if self.variant.default_recipe:
             return [*DEFAULT_RECIPE_SETTINGS, *self.variant.settings, f"seed={self.seed}", *options.overrides]
-        texts = [
-            *(MIXTURE_SETTINGS if self.teacher == "mixture" else WORLD_SETTINGS),
+        settings = [
+            *(MIXTURE_SETTINGS if self.teacher == "mixture" else SPRITES_SETTINGS),
             *self.variant.settings,
             f"seed={self.seed}",
             f"lr={self.lr:g}",
             f"fake_lr={CRITIC_LR_FACTOR * self.lr:g}",
             *(text for text in options.overrides if text.partition("=")[0] != "lr"),
         ]
-        if self.variant.last_phase > 1:
-            steps = make_config(self.variant.method, self.teacher, self.recipe, texts).generator_steps
-            early = steps // 2
-            texts += [f"early_steps={early}", f"generator_steps={early + self.variant.last_phase * (steps - early)}"]
-        return texts
+        if self.variant.last_phase > 1:  # lengthen the second phase, and keep the first
+            usual_steps = make_config(self.variant.method, self.teacher, self.recipe, settings).generator_steps
+            first_phase = usual_steps // 2
+            second_phase = self.variant.last_phase * (usual_steps - first_phase)
+            settings += [f"early_steps={first_phase}", f"generator_steps={first_phase + second_phase}"]
+        return settings
 
     def config(self, options: ReproduceOptions) -> Config:
         return make_config(self.variant.method, self.teacher, self.recipe, self.settings(options))
@@ -152,8 +155,10 @@ class StudentRun:
 
 
 def recipe(teacher: str) -> Path | None:
-    """The name of the recipe of the tables' students; None if they use the teacher's default recipe."""
-    return None if teacher == "sprites-i2v" else Path("mixture-paper" if teacher == "mixture" else "sprites-paper")
+    """Return the name of the recipe that the tables use with this teacher, or None for the teacher's default recipe."""
+    if teacher == "sprites-i2v":
+        return None
+    return Path("mixture-paper" if teacher == "mixture" else "sprites-paper")
 
 
 @cache
@@ -186,18 +191,18 @@ def train(
     for student in waiting:
         check_folder(options, student)  # before hours of training
     while waiting:
-        elsewhere = []
+        locked = []
         for student in waiting:
             try:
-                if train_here(options, student):
+                if train_unless_locked(options, student):
                     measure(student)
                 else:
-                    elsewhere.append(student)
+                    locked.append(student)
             except loop.Diverged as error:
                 diverged[student.name] = str(error)
-        if elsewhere == waiting:
+        if locked == waiting:  # other processes have all the remaining students
             time.sleep(POLL_SECONDS)
-        waiting = elsewhere
+        waiting = locked
     return diverged
 
 
@@ -207,7 +212,8 @@ def train_all(
     """Train and measure the students that are not finished. Raises UserError if any student diverged."""
     diverged = train(options, students, measure)
     if diverged:
-        raise UserError(f"{', '.join(diverged)}: {next(iter(diverged.values()))}")
+        first_message, *_ = diverged.values()
+        raise UserError(f"{', '.join(diverged)}: {first_message}")
 
 
 def check_folder(options: ReproduceOptions, student: StudentRun) -> None:
@@ -225,7 +231,7 @@ def check_folder(options: ReproduceOptions, student: StudentRun) -> None:
         raise UserError(f"{path.parent} was trained with another {', '.join(changed)}; give another --runs")
 
 
-def train_here(options: ReproduceOptions, student: StudentRun) -> bool:
+def train_unless_locked(options: ReproduceOptions, student: StudentRun) -> bool:
     """Train a student to the end, unless another process is training it. Returns whether it is finished."""
     check_folder(options, student)
     folder, config = student.folder(options), student.config(options)
@@ -235,11 +241,8 @@ def train_here(options: ReproduceOptions, student: StudentRun) -> bool:
     try:
         run = Run.reopen(folder) if resume else Run.create(folder, config)
     except UserError:
-        if folder.is_dir():
-            try:
-                lock_folder(folder).close()
-            except UserError:
-                return False
+        if folder.is_dir() and _is_locked(folder):
+            return False
         raise
 
     def print_progress(step: int, total: int, *_: object) -> None:
@@ -253,3 +256,12 @@ def train_here(options: ReproduceOptions, student: StudentRun) -> bool:
             loop.train(run, student.task(options), resume, Reporter(on_step=print_progress, warn=print))
             shutil.rmtree(run.checkpoints)  # each checkpoint is a copy of all networks
     return True
+
+
+def _is_locked(folder: Path) -> bool:
+    """Return whether the folder cannot be locked, as when another process is using it."""
+    try:
+        lock_folder(folder).close()
+    except UserError:
+        return True
+    return False

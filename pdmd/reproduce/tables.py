@@ -5,8 +5,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import product
 
 BASE = "base"  # the row of the base model
 THREE_METHODS, PAPER_BASELINES = "three-methods", "paper-baselines"  # the tables of three_methods.py
@@ -22,15 +23,20 @@ Pairs = tuple[tuple[str, str], ...]
 
 
 def pairs_of(claims: str, rows: Iterable[str]) -> Pairs:
-    """The pairs of rows in claims as the pages print them: "phased > sgts; base > phased".
+    """Parse claims as the pages print them. "a > b; base > a" gives (("a", "b"), ("base", "a")).
 
-    Raises ValueError if one is neither the base model nor in `rows`.
+    Raises ValueError for a label that is neither BASE nor in `rows`.
     """
-    split = (claim.partition(" > ") for claim in claims.split("; ") if claim)
-    pairs = tuple((first, second) for first, _, second in split)
-    if unknown := {label for pair in pairs for label in pair} - {BASE, *rows}:
+    pairs = []
+    labels: set[str] = set()
+    for claim in claims.split("; "):
+        if claim:
+            first, _, second = claim.partition(" > ")
+            pairs.append((first, second))
+            labels |= {first, second}
+    if unknown := labels - {BASE, *rows}:
         raise ValueError(f"{claims!r}: there is no row {', '.join(sorted(unknown))!r}")
-    return pairs
+    return tuple(pairs)
 
 
 @dataclass(frozen=True)
@@ -119,7 +125,7 @@ INTERVALS_4 = {
     "disjoint": Variant("phased-4-disjoint", "phased", ("phases=4", "interval=disjoint")),
 }
 LONGER_PHASE = {"1 x": PHASED, "4 x": Variant("phased-longer", "phased", last_phase=4)}
-TWICE = {
+TWICE_THE_UPDATES = {
     "sgts": SGTS,
     "sgts, 2 x": Variant("sgts-longer", "sgts", ("generator_steps=960",)),
     "phased": PHASED,
@@ -130,39 +136,55 @@ TWICE = {
 #: pdmd/reproduce/same_price.py at commit e58d5e0. With "finished", the critic sees only finished samples.
 UPDATES = {"sgts": 320, "sgts, finished": 261, "phased": 401, "phased, finished": 367, "stepwise": 188}
 TRAJECTORY_UPDATES = 186  # 20 calls for each sample of an update, where `sgts` makes 11.6
-WEIGHTS = (2.0, 3.0, 4.5)  # guidance scales of the teacher, whose default is 3
-CURVES = ("sgts", "phased", "stepwise")
+GUIDANCE_SCALES = (2.0, 3.0, 4.5)  # the teacher's default is 3
+CURVE_METHODS = ("sgts", "phased", "stepwise")  # these methods are trained at every guidance scale
 
 
-def same_price(label: str, weight: float = 3.0) -> Variant:
-    """A row of UPDATES, trained by pdmd's recipe with this guidance scale."""
+def at_equal_compute(label: str, guidance: float = 3.0) -> Variant:
+    """Return the variant of a row of UPDATES, trained by pdmd's recipe with this guidance scale."""
     method, _, finished = label.partition(", ")
-    settings = ["fits=1", "image_fits=4", "ema=0.95", "pool=512", *["fake_samples=finished"] * bool(finished)]
-    settings += [f"generator_steps={UPDATES[label]}", f"guidance={weight:g}"]
-    return Variant(f"curves-{label.replace(', ', '-')}-w{weight:g}", method, tuple(settings), lr=2e-4)
+    settings = ["fits=1", "image_fits=4", "ema=0.95", "pool=512"]
+    if finished:
+        settings.append("fake_samples=finished")
+    settings += [f"generator_steps={UPDATES[label]}", f"guidance={guidance:g}"]
+    return Variant(f"curves-{label.replace(', ', '-')}-w{guidance:g}", method, tuple(settings), lr=2e-4)
 
 
-def without_critic(weight: float) -> Variant:
-    """A `trajectory` student, which has no critic, for the same number of network calls as the rows of UPDATES."""
-    settings = ("ema=0.95", "beta1=0.9", f"generator_steps={TRAJECTORY_UPDATES}", f"guidance={weight:g}")
-    return Variant(f"trajectory-w{weight:g}", "trajectory", settings, lr=5e-4)
+def without_critic(guidance: float) -> Variant:
+    """Return a `trajectory` variant, which has no critic, with as many network calls as the rows of UPDATES."""
+    settings = ("ema=0.95", "beta1=0.9", f"generator_steps={TRAJECTORY_UPDATES}", f"guidance={guidance:g}")
+    return Variant(f"trajectory-w{guidance:g}", "trajectory", settings, lr=5e-4)
 
 
-def guided(label: str, weight: float) -> str:
-    """The name of a method's row with this guidance."""
-    return f"{label}, w = {weight:g}"
+def label_at(method: str, guidance: float) -> str:
+    """Return the label of a method's row at a guidance scale, such as "sgts, w = 3"."""
+    return f"{method}, w = {guidance:g}"
 
 
-SAME_PRICE = (
+def _rows_at(scales: Sequence[float]) -> dict[str, Variant]:
+    """Return a row for each of CURVE_METHODS at each of these guidance scales."""
+    return {label_at(method, w): at_equal_compute(method, w) for method, w in product(CURVE_METHODS, scales)}
+
+
+EQUAL_COMPUTE_NOTE = (
     "Students with a critic use pdmd's recipe: an EMA, and one critic update per step on clips. The numbers of "
     "updates differ, to give about equal training compute: by [the protocol's count](protocol.md), `phased` gets 7.5 % "
     "more than `sgts`. How far `stepwise` pulls its steps to the finished sample was chosen with training seed 0, on "
     "these same prompts."
 )
-SAME_PRICE_CLAIMS = (
+EQUAL_COMPUTE_CLAIMS = (
     "sgts, finished > sgts; phased, finished > phased; stepwise > sgts; phased > sgts; phased > stepwise"
 )
-MORE_GUIDANCE = "; ".join(f"{guided(label, max(WEIGHTS))} > {guided(label, min(WEIGHTS))}" for label in CURVES)
+MORE_GUIDANCE_CLAIMS = "; ".join(
+    f"{label_at(method, max(GUIDANCE_SCALES))} > {label_at(method, min(GUIDANCE_SCALES))}" for method in CURVE_METHODS
+)
+
+# The table `trajectory` compares that method with each of CURVE_METHODS at the same guidance scale.
+TRAJECTORY_SCALES = GUIDANCE_SCALES[1:]
+TRAJECTORY_ROWS = {label_at("trajectory", w): without_critic(w) for w in TRAJECTORY_SCALES}
+TRAJECTORY_CLAIMS = "; ".join(
+    f"{label_at('trajectory', w)} > {label_at(method, w)}" for w, method in product(TRAJECTORY_SCALES, CURVE_METHODS)
+)
 
 DIVERSITY_CLAIMS = "phased > sgts; phased > dmd; base > phased; base > sgts; base > dmd"
 POWER_CLAIMS = "phased > sgts; base > phased; base > sgts"
@@ -224,7 +246,7 @@ TABLES = {
     "longer": Table(
         "Twice the training",
         images_and_clips(
-            TWICE,
+            TWICE_THE_UPDATES,
             "phased, 2 x > sgts, 2 x; phased, 2 x > sgts; sgts > sgts, 2 x; phased > phased, 2 x; base > phased, 2 x",
             fidelity=False,
         ),
@@ -248,31 +270,24 @@ TABLES = {
     ),
     "methods": Table(
         "The methods at about equal training compute",
-        images_and_clips({label: same_price(label) for label in UPDATES}, SAME_PRICE_CLAIMS, seeds=5),
-        f"{SAME_PRICE} With **finished**, the critic learns from finished samples only (`fake_samples=finished`). "
-        "The first two comparisons were chosen before the students were trained, the others when training seed 0 was "
-        "known.",
+        images_and_clips({label: at_equal_compute(label) for label in UPDATES}, EQUAL_COMPUTE_CLAIMS, seeds=5),
+        f"{EQUAL_COMPUTE_NOTE} With **finished**, the critic learns from finished samples only "
+        "(`fake_samples=finished`). The first two comparisons were chosen before the students were trained, the others "
+        "when training seed 0 was known.",
         in_all=False,
     ),
     "trajectory": Table(
         "A student without a critic",
-        images_and_clips(
-            {guided("trajectory", w): without_critic(w) for w in WEIGHTS[1:]}
-            | {guided(label, w): same_price(label, w) for label in CURVES for w in WEIGHTS[1:]},
-            "; ".join(f"{guided('trajectory', w)} > {guided(label, w)}" for w in WEIGHTS[1:] for label in CURVES),
-            seeds=5,
-        ),
-        f"{SAME_PRICE} w is the teacher's CFG scale. The learning rate and momentum of `trajectory` were chosen "
-        "on other prompts. Its students with w = 3 are from commit 3bb2a0c, which queried the teacher at random points "
-        "of a step.",
+        images_and_clips(TRAJECTORY_ROWS | _rows_at(TRAJECTORY_SCALES), TRAJECTORY_CLAIMS, seeds=5),
+        f"{EQUAL_COMPUTE_NOTE} w is the teacher's CFG scale. The learning rate and momentum of `trajectory` were "
+        "chosen on other prompts. Its students with w = 3 are from commit 3bb2a0c, which queried the teacher at random "
+        "points of a step.",
         in_all=False,
     ),
     "curves": Table(
         "The methods at three CFG scales",
-        images_and_clips(
-            {guided(label, w): same_price(label, w) for label in CURVES for w in WEIGHTS}, MORE_GUIDANCE, seeds=5
-        ),
-        f"Each method is trained with several CFG scales w of the teacher. {SAME_PRICE}\n\n"
+        images_and_clips(_rows_at(GUIDANCE_SCALES), MORE_GUIDANCE_CLAIMS, seeds=5),
+        f"Each method is trained with several CFG scales w of the teacher. {EQUAL_COMPUTE_NOTE}\n\n"
         "These comparisons were chosen when the curves were known. The question asked in advance was which method "
         "keeps more at equal prompt accuracy. It is undecided, because the curves of `sgts` do not overlap the others.",
         in_all=False,

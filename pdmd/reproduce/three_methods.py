@@ -96,8 +96,10 @@ class Measure:
 
     def text(self, values: np.ndarray, sign: str = "", unit: str | None = None) -> str:
         """The mean of the replicates, with its interval unless they are all equal."""
-        style = f"{sign}z.{self.digits}f"
-        mean = f"{values.mean():{style}}{self.unit if unit is None else unit}"
+        if unit is None:
+            unit = self.unit
+        style = f"{sign}z.{self.digits}f"  # z turns -0 into 0
+        mean = f"{values.mean():{style}}{unit}"
         interval = stats.t_interval(values)
         if interval is None or np.ptp(values) <= stats.ROUNDING:
             return mean
@@ -172,12 +174,17 @@ The unit is a forward pass of one sample. A backward pass counts as two.
 
 
 def table(replicates: Replicates, rows: Sequence[str], measures: Sequence[Measure], with_nfe: bool = False) -> str:
-    """A Markdown table of these models and measures."""
+    """Return a Markdown table of these models and measures. `with_nfe` adds each model's network calls per sample."""
+    header = ["", "NFE"] if with_nfe else [""]
+    header += [measure.title for measure in measures]
     lines = []
     for row in rows:
-        nfe = [replicates[0][row]["network_calls"]] if with_nfe else []
-        lines.append([LABELS[row], *nfe, *(measure.text(measure.of(row, replicates)) for measure in measures)])
-    return grid(["", *["NFE"] * with_nfe, *(measure.title for measure in measures)], lines)
+        cells = [LABELS[row]]
+        if with_nfe:
+            cells.append(replicates[0][row]["network_calls"])
+        cells += [measure.text(measure.of(row, replicates)) for measure in measures]
+        lines.append(cells)
+    return grid(header, lines)
 
 
 def verdicts(replicates: Replicates, comparisons: Sequence[tuple[str, str]]) -> str:
@@ -186,7 +193,7 @@ def verdicts(replicates: Replicates, comparisons: Sequence[tuple[str, str]]) -> 
         return f"**No verdict:** the protocol tests {REPLICATES} replicates, and this page has {len(replicates)}."
     tests = list(product(comparisons, TESTED))
     leads = [measure.of(first, replicates) - measure.of(second, replicates) for (first, second), measure in tests]
-    p_values = holm([t_test(lead) or 0.0 for lead in leads])
+    p_values = holm([t_test(lead) or 0.0 for lead in leads])  # with this many replicates, `t_test` never returns None
     lines = []
     for ((first, second), measure), lead, p in zip(tests, leads, p_values, strict=True):
         verdict = "no difference shown"

@@ -36,7 +36,8 @@ class Ordering:
     """Whether the model `first` has more of `metric` than `second`.
 
     `lead` is the mean difference over `n` prompts on the metric's scale, and `interval` is its 95 % t interval. `d` is
-    the lead divided by its standard deviation over prompts. `over_prompts` and `over_seeds` are the two p-values. These
+    the lead divided by its standard deviation over prompts. `p_over_prompts` and `p_over_seeds` are the two p-values.
+    These
     are None if there are too few prompts or training seeds.
 
     `p` is the larger p-value after Holm's adjustment, or None if either is missing. `reason` says why the ordering is
@@ -50,8 +51,8 @@ class Ordering:
     lead: float = 0.0
     interval: stats.Interval | None = None
     d: float | None = None
-    over_prompts: float | None = None
-    over_seeds: float | None = None
+    p_over_prompts: float | None = None
+    p_over_seeds: float | None = None
     reason: str = ""
     p: float | None = None
     verdict: str = UNDECIDED
@@ -63,22 +64,25 @@ class Ordering:
         return f"{self.first} > {self.second}"
 
 
-def tested(metric: str, pair: tuple[str, str], leads: np.ndarray, reason: str) -> Ordering:
-    """Test the leads of a pair's first model over the second: (training seeds, prompts). A `reason` keeps the ordering
-    undecided."""
+def ordering_of(metric: str, pair: tuple[str, str], leads: np.ndarray, reason: str) -> Ordering:
+    """Return the ordering with both p-values, but no verdict yet, for leads (training seeds, prompts).
+
+    The leads are those of the pair's first model over the second. `reason` says how the models' fidelities differ, and
+    keeps the ordering undecided. It is "" if the models may be compared.
+    """
     if leads.size == 0:
         return Ordering(metric, *pair, 0, reason=reason)
-    prompts, seeds = leads.mean(0), leads.mean(1)
-    spread = prompts.std(ddof=1) if len(prompts) > 1 else 0.0
+    by_prompt, by_seed = leads.mean(0), leads.mean(1)
+    spread = by_prompt.std(ddof=1) if len(by_prompt) > 1 else 0.0
     return Ordering(
         metric,
         *pair,
-        n=len(prompts),
+        n=len(by_prompt),
         lead=float(leads.mean()),
-        interval=stats.t_interval(prompts),
+        interval=stats.t_interval(by_prompt),
         d=float(leads.mean() / spread) if spread > 0 else None,
-        over_prompts=stats.sign_flip(prompts).p if len(prompts) > 1 else None,
-        over_seeds=t_test(seeds),
+        p_over_prompts=stats.sign_flip(by_prompt).p if len(by_prompt) > 1 else None,
+        p_over_seeds=t_test(by_seed),
         reason=reason,
     )
 
@@ -91,7 +95,7 @@ def t_test(differences: np.ndarray) -> float | None:
     if len(differences) < 2:
         return None
     if np.ptp(differences) <= ROUNDING:
-        return float(differences.mean() == 0)
+        return 1.0 if differences.mean() == 0 else 0.0
     t = abs(differences.mean()) / differences.std(ddof=1) * np.sqrt(len(differences))
     return float(2 * special.stdtr(len(differences) - 1, -t))
 
@@ -106,43 +110,52 @@ def holm(p_values: Sequence[float]) -> list[float]:
 
 
 def unequal(first: float, second: float, base: float, with_base: bool = False) -> str:
-    """Why two models of these fidelities may not be compared in diversity or motion; "" if they may.
+    """Return why two models with these fidelities may not be compared in diversity or motion, or "" if they may.
 
-    They may if they are within 2 points of each other and within 5 of the base model. With `with_base`, the first
-    model is the base model, and 5 points suffice.
+    They may be compared if they are within 2 points of each other, and within 5 points of the base model. `with_base`
+    says that the first model is the base model, and then 5 points suffice.
     """
     if not with_base and abs(first - second) > NEAR_EACH_OTHER + ROUNDING:
         return f"fidelity {first:.3f} against {second:.3f}"
-    outliers = [fidelity for fidelity in (first, second) if abs(fidelity - base) > NEAR_BASE + ROUNDING]
-    return f"fidelity {outliers[0]:.3f}, the base has {base:.3f}" if outliers else ""
+    for fidelity in first, second:
+        if abs(fidelity - base) > NEAR_BASE + ROUNDING:
+            return f"fidelity {fidelity:.3f}, the base has {base:.3f}"
+    return ""
 
 
 def with_verdicts(family: Sequence[Ordering], looks: int = 1) -> list[Ordering]:
-    """The verdicts on one family of orderings, with p-values adjusted by Holm over the family.
+    """Return the orderings with their verdicts. Holm's method adjusts the p-values over the whole `family`.
 
-    `looks` is the number of interim analyses of the growing data. The p-values are multiplied by it.
+    `looks` says how often the growing data were analysed. The p-values are multiplied by it.
     """
-    larger = [
-        1.0 if x.over_prompts is None or x.over_seeds is None else max(x.over_prompts, x.over_seeds) for x in family
-    ]
-    return [_judged(x, min(1.0, looks * p)) for x, p in zip(family, holm(larger), strict=True)]
+    adjusted = holm([_larger_p(ordering) for ordering in family])
+    return [_with_verdict(ordering, min(1.0, looks * p)) for ordering, p in zip(family, adjusted, strict=True)]
 
 
-def _judged(ordering: Ordering, adjusted: float) -> Ordering:
+def _larger_p(ordering: Ordering) -> float:
+    """Return the larger of an ordering's two p-values, or 1 if either is missing."""
+    if ordering.p_over_prompts is None or ordering.p_over_seeds is None:
+        return 1.0
+    return max(ordering.p_over_prompts, ordering.p_over_seeds)
+
+
+def _with_verdict(ordering: Ordering, adjusted: float) -> Ordering:
+    """Return the ordering with the verdict that its `adjusted` p-value gives, or with the reason why there is none."""
     verdict = UNDECIDED
     if ordering.reason:
         reason = f"{UNEQUAL}: {ordering.reason}"
     elif ordering.n == 0:
         reason = "no prompt to compare"
-    elif ordering.over_seeds is None:
+    elif ordering.p_over_seeds is None:
         reason = "needs two training seeds"
-    elif ordering.over_prompts is None:
+    elif ordering.p_over_prompts is None:
         reason = "needs two prompts"
     elif adjusted > ALPHA:
         reason = f"adjusted p above {ALPHA}"
     else:
-        reason, verdict = "", HOLDS if ordering.lead > 0 else FAILS
-    p = None if None in (ordering.over_prompts, ordering.over_seeds) else adjusted
+        reason = ""
+        verdict = HOLDS if ordering.lead > 0 else FAILS
+    p = None if None in (ordering.p_over_prompts, ordering.p_over_seeds) else adjusted
     return replace(ordering, p=p, verdict=verdict, reason=reason, is_unequal=bool(ordering.reason))
 
 
@@ -158,7 +171,8 @@ def judge_seeds(values: Mapping[str, Sequence[float]], pairs: Pairs, metric: str
         leads = np.atleast_1d(np.subtract(np.log(values[first]), np.log(values[second])))
         p = t_test(leads)
         interval = stats.t_interval(leads)
-        family.append(Ordering(metric, first, second, len(leads), float(leads.mean()), interval, None, p, p))
+        lead = float(leads.mean())
+        family.append(Ordering(metric, first, second, len(leads), lead, interval, p_over_prompts=p, p_over_seeds=p))
     return with_verdicts(family)
 
 
@@ -179,7 +193,7 @@ def select_prompts(rows: Mapping[str, Row], ids: Container[str]) -> dict[str, Ro
     return selected
 
 
-def aligned(first: pd.DataFrame, second: pd.DataFrame) -> tuple[np.ndarray, np.ndarray]:
+def paired_values(first: pd.DataFrame, second: pd.DataFrame) -> tuple[np.ndarray, np.ndarray]:
     """Both models' values over the prompts that both have in all seeds: (training seeds, prompts) each. A model with
     one seed, as the base model, is paired with each seed of the other."""
     second = second.dropna(axis=1)
@@ -189,29 +203,45 @@ def aligned(first: pd.DataFrame, second: pd.DataFrame) -> tuple[np.ndarray, np.n
 
 
 def leads(rows: Mapping[str, Row], pair: tuple[str, str], metric: str) -> np.ndarray:
-    """How far a pair's first model leads the second: (training seeds, prompts). Flow is compared by logarithms."""
-    a, b = aligned(*(rows[label][metric] for label in pair))
-    if metric == FLOW_READ:
-        return Ratio(a, b).drops
-    scale = scale_of(metric, a.ravel(), b.ravel())
-    return (scale(a, b) if spec(metric).direction == "higher" else scale(b, a)).drops
+    """Return how far a pair's first model leads the second, (training seeds, prompts).
+
+    A lead is a difference on the metric's scale, which is logarithmic for flow. It is positive if the first model is
+    better, also for a metric in which lower is better.
+    """
+    first_label, second_label = pair
+    first, second = paired_values(rows[first_label][metric], rows[second_label][metric])
+    # A scale's `drops` are its first argument minus its second.
+    if metric == FLOW_READ:  # the benchmark declares no scale for this column
+        return Ratio(first, second).drops
+    scale = scale_of(metric, first.ravel(), second.ravel())
+    if spec(metric).direction == "higher":
+        return scale(first, second).drops
+    return scale(second, first).drops
 
 
-def why_unequal(rows: Mapping[str, Row], pair: tuple[str, str]) -> str:
-    """Why a pair may not be compared in diversity or motion; "" if it may."""
-    first, second, base = (float(np.mean(seed_means(rows[label]["fidelity"]))) for label in (*pair, BASE))
-    return unequal(first, second, base, pair[0] == BASE)
+def why_rows_are_unequal(rows: Mapping[str, Row], pair: tuple[str, str]) -> str:
+    """Return why a pair of rows may not be compared in diversity or motion, or "" if it may."""
+
+    def mean_fidelity(label: str) -> float:
+        return float(np.mean(seed_means(rows[label]["fidelity"])))
+
+    first, second = pair
+    return unequal(mean_fidelity(first), mean_fidelity(second), mean_fidelity(BASE), with_base=first == BASE)
 
 
 def judge_part(part: Part, rows: Mapping[str, Row]) -> list[Ordering]:
-    """The verdict on every claim of a part, for every metric that the rows have. P-values are adjusted by Holm over the
-    claims."""
-    orderings = []
+    """Return the verdict on every claim of a comparison, for each of its metrics that the rows have.
+
+    Holm's method adjusts the p-values over the claims, separately for each metric.
+    """
     metrics = [metric for metric in part.metrics if metric in rows[BASE]]
-    for metric in ["fidelity", *metrics] if part.fidelity else metrics:
+    if part.fidelity:
+        metrics.insert(0, "fidelity")
+    orderings = []
+    for metric in metrics:
         family = []
         for pair in part.pairs:
-            reason = "" if metric == "fidelity" else why_unequal(rows, pair)
-            family.append(tested(metric, pair, leads(rows, pair, metric), reason))
+            reason = "" if metric == "fidelity" else why_rows_are_unequal(rows, pair)
+            family.append(ordering_of(metric, pair, leads(rows, pair, metric), reason))
         orderings += with_verdicts(family, part.looks)
     return orderings

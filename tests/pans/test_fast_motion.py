@@ -107,7 +107,7 @@ def test_values_by_different_weights_of_raft_are_not_mixed(tmp_path):
 
 def test_users_get_the_judged_students_and_all_rows_have_the_same_compute():
     rates, budget = pans_protocol.choose_rates(SAVED), training_compute(make_config("phased", "pans"))
-    for row in *pans_protocol.MAIN, *pans_protocol.LEADS:
+    for row in *pans_protocol.MAIN, *pans_protocol.CHALLENGERS:
         (trial,) = JudgedStudents(SAVED, rates).trials(row, seeds=1)
         judged, default = trial.config(SAVED), make_config(row.method, "pans")
         assert training_compute(judged) == pytest.approx(budget, rel=0.01)

@@ -45,7 +45,7 @@ def made_up(mean: float, seeds: int = 3, prompts: int = 21, of_seeds: float = 0.
 
 
 def judged(leads: np.ndarray, reason: str = "") -> Ordering:
-    (ordering,) = verdict.with_verdicts([verdict.tested("optical_flow_dis", PAIR, leads, reason)])
+    (ordering,) = verdict.with_verdicts([verdict.ordering_of("optical_flow_dis", PAIR, leads, reason)])
     return ordering
 
 
@@ -68,13 +68,13 @@ def test_an_ordering_holds_where_prompts_and_training_seeds_both_show_it(differe
 
 def test_the_p_value_is_the_larger_one_and_holm_s_is_larger_still() -> None:
     first, second, none = (
-        verdict.tested("x", PAIR, x, "") for x in (made_up(0.8), made_up(0.8, of_seeds=0.5), 0.0 * made_up(0.8))
+        verdict.ordering_of("x", PAIR, x, "") for x in (made_up(0.8), made_up(0.8, of_seeds=0.5), 0.0 * made_up(0.8))
     )
-    assert first.over_prompts > first.over_seeds
-    assert second.over_seeds > second.over_prompts
-    assert verdict.with_verdicts([first, second])[0].p == pytest.approx(2 * first.over_prompts)
+    assert first.p_over_prompts > first.p_over_seeds
+    assert second.p_over_seeds > second.p_over_prompts
+    assert verdict.with_verdicts([first, second])[0].p == pytest.approx(2 * first.p_over_prompts)
     adjusted = [x.p for x in verdict.with_verdicts([none, first, second], looks=2)]
-    assert adjusted == pytest.approx([1, 6 * first.over_prompts, 4 * second.over_seeds])
+    assert adjusted == pytest.approx([1, 6 * first.p_over_prompts, 4 * second.p_over_seeds])
     assert first.d == pytest.approx(0.8 / made_up(0.8).mean(0).std(ddof=1))
     assert first.interval.low < 0.8 < first.interval.high
 
@@ -379,11 +379,11 @@ def test_the_readme_keeps_its_handwritten_opening_and_the_other_tables(tmp_path)
 
 
 def test_a_cell_marks_what_holds_what_does_not_and_what_may_not_be_judged() -> None:
-    ratio = Ordering("flow_read", *PAIR, 3, 0.1, over_prompts=0.012, over_seeds=0.01, p=0.012)
+    ratio = Ordering("flow_read", *PAIR, 3, 0.1, p_over_prompts=0.012, p_over_seeds=0.01, p=0.012)
     assert cell(ratio) == "x 1.11, p 0.012"
     assert cell(replace(ratio, metric="factor_diversity", verdict=HOLDS)) == "**+0.1, p 0.012**"
     assert cell(replace(ratio, verdict=FAILS)) == "~~x 1.11, p 0.012~~"
     (unequal,) = verdict.with_verdicts([replace(ratio, reason=verdict.unequal(0.9, 0.8, 0.9))])
     assert cell(unequal) == "x 1.11, p 0.012 †"
-    (nothing,) = verdict.with_verdicts([verdict.tested("flow_read", PAIR, np.empty((2, 0)), "")])
+    (nothing,) = verdict.with_verdicts([verdict.ordering_of("flow_read", PAIR, np.empty((2, 0)), "")])
     assert (nothing.reason, cell(nothing)) == ("no prompt to compare", "–, p –")
