@@ -1,6 +1,16 @@
 """What a model's prompts are about: the open world, or a test world in which the truth about each sample is known.
 
-General code asks `domain_of(teacher.domain)` and never names a test world. To add one:
+A test world, such as `sprites`, is a small synthetic data set whose prompts follow a grammar, and whose samples a
+program can read. Every other model belongs to the open domain. A `Domain` gives the trainer and the benchmark what
+depends on this choice, such as the default training prompts and the reader of samples. Open open.py first.
+
+open.py      the open domain, and the interface of a test world
+sprites.py   the test world `sprites`
+pans.py      the test world `pans`
+captions.py  the default training prompts of the open domain
+compat.py    the default training prompts of earlier versions
+
+General code asks `domain_of(teacher.domain)` and never names a test world. To add a test world:
 
 1. Write its Domain, as sprites.py does for `pdmd/sprites/`, and list it in WORLDS below.
 2. Name it as the `domain` in its teacher's pdmd.json. To ship that teacher, add it to SHIPPED in
@@ -8,13 +18,8 @@ General code asks `domain_of(teacher.domain)` and never names a test world. To a
    FlowModel comes from the Domain's `module` instead, and is listed in BUILT_IN_MODULES.
 3. Put its prompts for the benchmark's suites into prompts/NAME/, with the same file names as in prompts/.
 
-The world then has fidelity and factor diversity. Metrics by its own `encoder` go into benchmark/metrics/world/.
-
-open.py      the open domain, and the interface of a test world
-sprites.py   the test world `sprites`
-pans.py      the test world `pans`
-captions.py  the default training prompts of the open domain
-compat.py    the default training prompts of earlier versions
+The benchmark then measures the world's fidelity (prompt accuracy) and factor diversity. Metrics that use the world's
+`encoder` go into benchmark/metrics/world/.
 """
 
 from pdmd.domains.open import Domain, Reader
@@ -27,6 +32,9 @@ WORLDS: dict[str, Domain] = {world.name: world for world in [Sprites(), Pans()]}
 
 
 def domain_of(name: str) -> Domain:
-    """The test world of this name, or else the open domain. A teacher's pdmd.json may call its own prompts anything,
-    and a saved result may come from a version with more worlds, so other names are not errors here."""
+    """Return the test world of this name, or the open domain for any other name.
+
+    An unknown name is no error: a teacher's pdmd.json may give its domain any name, and a saved result may come from a
+    version with more worlds.
+    """
     return WORLDS.get(name, OPEN)

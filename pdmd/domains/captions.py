@@ -1,7 +1,19 @@
-"""The captions that a run trains on if it has no file of prompts.
+"""Composes the captions that a run trains on if the user gives no file of prompts. The entry point is `compose`.
 
-prompts/scenes.txt has scenes whose parts belong together: what happens, the place, the light, how it is seen. A caption
-is a scene with some of its parts, and with fewer of them for a text encoder that reads little.
+The material is prompts/scenes.txt, which has scenes whose sentences belong together. A scene begins with `== NAME`, and
+each of its lines is `KIND: TEXT`. A scene can have several lines of each kind:
+
+    main      an action: what happens
+    place     a detail of the surroundings
+    light     the lighting
+    view      the framing, such as a close-up
+    move      a camera move
+    short     a whole caption of a few words
+    together  a flag: the scene's actions can happen at the same time
+    drawn     a flag: the view names a style of drawing, so a long caption always includes the view
+
+A caption is one action with a random selection of the scene's other sentences. It gets fewer sentences if the teacher's
+text encoder would cut it off.
 """
 
 from __future__ import annotations
@@ -35,20 +47,21 @@ SECOND_ACTION_OPENINGS = (
 )
 
 
-#: The parts of a caption, in the order in which a short caption keeps them.
+#: The parts of a caption, from the most to the least important. A shortened caption keeps the important parts.
 ACTION, MOVE, VIEW, LIGHT, PLACE, SECOND_ACTION = range(6)
 
+#: The texts of a scene's lines, by their kind, such as "main" or "light".
 Scene = dict[str, list[str]]
-#: A sentence of a caption, after the part that it is.
+#: A sentence of a caption: which part it is, such as LIGHT, and its text.
 Sentence = tuple[int, str]
-#: Whether a teacher reads all of a caption.
+#: A function that says whether a teacher's text encoder reads all of a caption.
 Fits = Callable[[str], bool]
 T = TypeVar("T")
 
 
 @cache
 def read_scenes() -> list[Scene]:
-    """The scenes of prompts/scenes.txt: the lines of each by their names."""
+    """Return the scenes of prompts/scenes.txt."""
     scenes: list[Scene] = []
     for line in files("pdmd.prompts").joinpath("scenes.txt").read_text(encoding="utf-8").splitlines():
         if line.startswith("=="):
@@ -115,6 +128,7 @@ def _draw_sentences(scene: Scene, actions: list[str], rng: Random, clips: bool) 
 
 
 def _joined(sentences: Iterable[Sentence]) -> str:
+    """Return the sentences as one text. No space follows a Chinese full stop."""
     return " ".join(text for _, text in sentences).replace("。 ", "。")
 
 
@@ -135,8 +149,10 @@ def _shortened(sentences: Sequence[Sentence], fits: Fits) -> str:
 
 
 def _short_line(scene: Scene, caption: str) -> str:
-    """A short line of the scene, in the place of a caption. It has a generator of its own, so that the other captions
-    are the same for all teachers."""
+    """Return one of the scene's short lines, to replace a caption that cannot be shortened enough.
+
+    The line is drawn with a separate generator, so that the other captions are the same for all teachers.
+    """
     rng = Random(caption)
     return fill_choices(pick(scene["short"], rng), rng)
 
@@ -155,7 +171,8 @@ def fill_choices(line: str, rng: Random) -> str:
     return CHOICE.sub(choose, line)
 
 
-# Random.random alone gives the same numbers in every version of Python.
+# These two replace Random.choice and Random.shuffle, because only Random.random is sure to give the same numbers in
+# every version of Python.
 
 
 def pick(options: Sequence[T], rng: Random) -> T:

@@ -1,4 +1,8 @@
-"""The default training prompts of earlier versions. A run that began with them also resumes with them."""
+"""The default training prompts of earlier versions of pdmd.
+
+A run that began with these prompts also resumes with them; train/training_prompts.py recognises such a run by the
+checksum of its prompts. New runs get their prompts from captions.py.
+"""
 
 from __future__ import annotations
 
@@ -8,6 +12,6 @@ import numpy as np
 
 
 def earlier_captions(n: int, seed: int) -> list[str]:
-    """At most n random lines of prompts/training.txt, deterministic for a seed."""
+    """Return at most n random lines of prompts/training.txt. The same seed gives the same lines."""
     lines = files("pdmd.prompts").joinpath("training.txt").read_text(encoding="utf-8").splitlines()
     return [lines[i] for i in np.random.default_rng(seed).permutation(len(lines))[:n]]

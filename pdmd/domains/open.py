@@ -1,4 +1,10 @@
-"""The open domain, in which any prompt is allowed and no program knows what a sample shows. Test worlds override it."""
+"""The class `Domain`, which says what a model's prompts are about, and the interfaces that a test world implements.
+
+`Domain` itself is the open domain of real models: any prompt is allowed, and no program knows what a sample shows. A
+test world, such as `sprites`, is a small synthetic data set with a subclass of `Domain`. Its scenes are described by
+factors, such as colour or motion, and a prompt states the values of some factors. The world's `Reader` reads the
+factors back from pixels, so the benchmark can tell exactly whether a sample shows what its prompt asked for.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +19,7 @@ from pdmd.flow_model import FlowModel
 
 
 class WorldReading(Protocol):
-    """What a sample shows: the value of each factor, such as colour or motion; None if it cannot be read."""
+    """What a sample shows. `factors` maps each factor's name to its value, or to None if the value cannot be read."""
 
     @property
     def factors(self) -> Mapping[str, str | None]: ...
@@ -25,23 +31,24 @@ class Reader(Protocol):
     name: str
     #: The height and width of the samples that it can read.
     size: tuple[int, int]
-    #: What results record for a metric over the factors of `choices`. It has to change when these factors do.
+    #: The name that results record instead of `name` for a metric over the factors that `choices` returns. It has to
+    #: change when these factors change.
     choices_name: str
 
     def stated(self, prompt: str) -> dict[str, str]:
-        """The factors that a prompt states. Raises ValueError for a prompt of another world."""
+        """Return the factors that a prompt states. Raises ValueError for a prompt of another world."""
 
     def read(self, frames: np.ndarray) -> WorldReading:
-        """What frames, uint8 (F, H, W, 3), show."""
+        """Return what the frames, uint8 (F, H, W, 3), show."""
 
     def fidelity(self, stated: Mapping[str, str], reading: Any) -> float:
-        """The share of the stated factors that a reading shows."""
+        """Return the share of the stated factors that a reading shows."""
 
     def mean_flow(self, reading: Any) -> float | None:
-        """The true optical flow in pixels a frame; None if it cannot be read."""
+        """Return the true optical flow in pixels a frame, or None if it cannot be read."""
 
     def choices(self, clips: bool) -> Mapping[str, int]:
-        """How many values each factor can take, for the factors that count towards the diversity of images or clips."""
+        """Return the factors that count towards the diversity of clips or of images, each with its number of values."""
 
 
 class Renderer(Protocol):
@@ -52,21 +59,30 @@ class Renderer(Protocol):
     frames: int
 
     def render(self, prompt: str, seed: int, frames: int) -> np.ndarray:
-        """Frames, uint8 (frames, H, W, 3), that show what the prompt states. The seed decides the rest."""
+        """Return frames, uint8 (frames, H, W, 3), that show what the prompt states. The seed decides the rest."""
 
     def merged(self, first_frame: str, prompt: str) -> str:
-        """One prompt that states what both texts state. Raises ValueError for texts of another world."""
+        """Return one prompt that states the factors of a first frame's description and those of the prompt.
+
+        Raises ValueError for texts of another world.
+        """
 
     def training_pairs(self, n: int, seed: int, image: bool) -> list[tuple[str, np.ndarray]]:
-        """n prompts for training, each with a first frame that fits it."""
+        """Return n prompts for training, each with a first frame that fits it.
+
+        With `image`, the prompts are for single frames.
+        """
 
 
 class Domain:
-    """What a model's prompts are about. This base class is the open domain.
+    """What a model's prompts are about. This base class is the open domain, and each test world is a subclass.
 
-    `reader` and `renderer` are None outside a test world. `encoder` names the world's own network in the benchmark, and
-    `flow` the version of DIS that suits its clips. `validation_seeds` replaces the usual four seeds of validation.
-    The benchmark does not count the `inapplicable_artefacts`, which this world's sound samples have by design.
+    reader                  reads the factors of samples; None outside a test world
+    renderer                renders true samples; None if the domain cannot render any
+    encoder                 the name of the benchmark's network that embeds this world's frames, if there is one
+    flow                    the version of DIS, OpenCV's estimator of optical flow, that suits the domain's clips
+    validation_seeds        how many seeds validation uses during training; None means the usual four
+    inapplicable_artefacts  artefacts that the benchmark does not count, because correct samples have them by design
     """
 
     name = "open"
@@ -82,24 +98,34 @@ class Domain:
         return self.reader is not None
 
     def module(self) -> FlowModel | None:
-        """The world's teacher, if that is a module and not a pipeline."""
+        """Return the world's teacher if it is a torch module, and None if it is a diffusers pipeline."""
         return None
 
     def check_prompts(self, texts: Sequence[str], where: str) -> None:
-        """Raises UserError, starting with `where`, if a model of this domain cannot understand one of the texts."""
+        """Check that a model of this domain can understand all the texts. The open domain accepts any text.
+
+        A test world raises UserError, with a message that starts with `where`.
+        """
 
     def training_prompts(
         self, n: int, seed: int, image: bool, clips: bool, fits: captions.Fits | None = None
     ) -> list[str]:
-        """Up to n prompts for training. `clips`: the model makes clips. `image`: the prompts are for single frames.
-        `fits` says whether the model reads all of a prompt."""
+        """Return up to n prompts for training. The same seed gives the same prompts.
+
+        `clips` says whether the model makes clips, and `image` whether these prompts are for its training steps on
+        single frames. `fits` is a function that says whether the model's text encoder reads all of a prompt.
+        """
         return captions.compose(n, seed, clips, fits)
 
 
 def check_words(
     texts: Sequence[str], where: str, parse: Callable[[str], object], example: str, vocabulary: Sequence[str]
 ) -> None:
-    """Raises UserError, with a test world's `vocabulary`, if its `parse` raises ValueError for one of the texts."""
+    """Check that a test world's `parse` accepts every text, which means that it raises no ValueError.
+
+    Raises UserError for the first bad text. The message starts with `where`, and shows the world's `example` prompt and
+    its `vocabulary`.
+    """
     for i, text in enumerate(texts, start=1):
         try:
             parse(text)

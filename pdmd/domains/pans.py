@@ -1,4 +1,8 @@
-"""The Domain of the test world in pdmd/pans/: a camera that pans over a landscape."""
+"""Connects the test world in pdmd/pans/, a camera that pans over a landscape, to the trainer and the benchmark.
+
+The classes implement the interfaces in open.py, which explains their methods. A scene is described by factors, such as
+its land and its season. The reader reads these factors, and the camera's motion, from the pixels of a clip.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +16,8 @@ from pdmd.pans import grammar, reader, scenery
 
 
 class PansReader:
+    """The `Reader` of `pans`. The whole picture moves with the camera, so the true flow is the camera's speed."""
+
     name = reader.NAME
     size = (scenery.SIZE, scenery.SIZE)
     choices_name = f"{reader.NAME} with direction and speed"
@@ -23,6 +29,7 @@ class PansReader:
         return reader.read(frames)
 
     def fidelity(self, stated: Mapping[str, str], reading: reader.Reading) -> float:
+        """Return the share of the stated factors that the reading shows, or NaN if the prompt states none."""
         shown = [reading.factors[name] == value for name, value in stated.items()]
         return sum(shown) / len(shown) if shown else float("nan")
 
@@ -30,7 +37,11 @@ class PansReader:
         return reading.speed
 
     def choices(self, clips: bool) -> Mapping[str, int]:
-        """The heading is where the camera starts. A clip also has the camera's direction and speed."""
+        """Return the number of values of each factor that counts towards diversity.
+
+        These are the scene's factors and the heading, which is where the camera starts. A clip also has the camera's
+        direction and speed.
+        """
         factors = {**grammar.FACTORS, **reader.MOTION_FACTORS} if clips else grammar.FACTORS
         return {name: len(values) for name, values in factors.items()}
 

@@ -1,4 +1,8 @@
-"""The Domain of the test world in pdmd/sprites/: coloured shapes that move on a plain ground."""
+"""Connects the test world in pdmd/sprites/, coloured shapes that move, to the trainer and the benchmark.
+
+The classes implement the interfaces in open.py, which explains their methods. A scene is described by factors, such as
+colour, shape and motion. The reader reads these factors from pixels, and the renderer draws a scene that has them.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +33,10 @@ class SpritesReader:
         return reader.mean_flow(reading)
 
     def choices(self, clips: bool) -> Mapping[str, int]:
-        """A clip also has its motion. Its speed is left out, because objects that stand still have none."""
+        """Return the number of values of each factor that counts towards diversity.
+
+        A clip has the factors of an image, and its motion. Speed is left out, because still objects have no speed.
+        """
         factors = (*world.IMAGE_FACTORS, "motion") if clips else world.IMAGE_FACTORS
         return {name: len(world.FACTORS[name]) for name in factors}
 
@@ -55,7 +62,7 @@ class Sprites(Domain):
     reader = SpritesReader()
     renderer = SpritesRenderer()
     encoder = "sprites"
-    flow = "dis-1"  # the later version misses objects that are this small
+    flow = "dis-1"  # the default version of DIS misses objects that are this small
 
     def check_prompts(self, texts: Sequence[str], where: str) -> None:
         check_words(texts, where, grammar.parse, grammar.EXAMPLE, grammar.VOCABULARY)

@@ -8,6 +8,10 @@ training step of Wan2.1-1.3B and 14B, and distils `sprites`. It writes a page an
 CONTRIBUTING.md says how to send them.
 """
 
+# The test consists of the PARTS below. A part is a function that yields the rows of a table. For each part, this
+# program starts itself again with `--rows-of NAME`, so that a part that crashes or hangs does not stop the others. The
+# child process prints each row as a line of JSON, and the parent collects these lines for the report.
+
 from __future__ import annotations
 
 import argparse
@@ -34,8 +38,9 @@ from pdmd.io.files import write_text
 
 MODULE = "pdmd.gpu_test"
 NVIDIA_SMI = ("nvidia-smi", "--query-gpu=name,memory.total,driver_version,power.limit", "--format=csv,noheader")
-#: Name -> title, deadline in seconds from the start of the first part, and the function that measures. Unused time goes
-#: to the next parts. The quickest and most informative parts come first. The first import of torch can take a minute.
+#: For each part's name: its title, its deadline, and its function in this package. A deadline is in seconds from the
+#: start of the first part, so unused time goes to the next parts. The quickest and most informative parts come first.
+#: The first import of torch can take a minute.
 PARTS = {
     "device": ("What the GPU reaches", 90, "parts.kernels"),
     "losses": ("The same losses as on the CPU", 150, "training.losses"),
@@ -108,13 +113,12 @@ def _run_with_time_limit(command: Sequence[str], seconds: float) -> tuple[list[s
 
 
 def passed(part: Mapping[str, Any]) -> bool:
-    """Whether a part ran to its end and all its checks passed."""
+    """Return whether a part ran to its end and all its checks passed. A check is a row that has the key `passed`."""
     return not part["error"] and all(row.get("passed", True) for row in part["rows"])
 
 
 def gpus() -> list[str]:
-    """Return a line for each GPU, with its name, memory, driver and power limit. Empty if nvidia-smi does not
-    answer."""
+    """Return each GPU's name, memory, driver and power limit as a line, or [] if nvidia-smi does not answer."""
     try:
         answer = subprocess.run(NVIDIA_SMI, capture_output=True, text=True, timeout=20, check=True)
     except (OSError, subprocess.SubprocessError):
@@ -173,7 +177,7 @@ def _part_command(name: str, device: str, tiny: bool, seconds: float) -> list[st
 
 
 def page(report: Mapping[str, Any]) -> str:
-    """The whole report as Markdown, from the content of its JSON file."""
+    """Return the whole report as Markdown, given the content of its JSON file."""
     parts = report["parts"]
     checks = []
     for part in parts:
@@ -213,7 +217,7 @@ def part_text(part: Mapping[str, Any]) -> str:
 
 
 def cell(value: object) -> str:
-    """A value for a table: numbers with three digits, checks as yes or no."""
+    """Return a value as the text of a table's cell: numbers with three digits, and checks as yes or no."""
     if isinstance(value, bool):
         return "yes" if value else "**no**"
     if isinstance(value, float):

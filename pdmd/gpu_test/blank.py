@@ -1,4 +1,9 @@
-"""Teachers with random weights. The time and memory of a step do not depend on the weights."""
+"""Builds teachers that have the architecture of a published pipeline, such as Wan, but random weights.
+
+The time and memory of a training step do not depend on the weights, so the GPU test can measure them without any
+download. The architecture comes from a `Blueprint`, which holds the configs of the pipeline's networks. Stand-ins
+replace the tokenizer and the text encoder.
+"""
 
 from __future__ import annotations
 
@@ -17,12 +22,12 @@ from pdmd.teachers.runtime.lora import in_dtype
 from pdmd.teachers.sources.model_source import find_planned
 from pdmd.teachers.sources.published import Blueprint, build_part
 
-#: Tokens of a prompt. Wan pads them to 512.
+#: The number of tokens in every prompt's embedding. Wan pads them to 512.
 TOKENS = 128
 
 
 class _Tokenizer:
-    """Makes a token of each word."""
+    """A stand-in for a tokenizer, which makes a token of each word."""
 
     model_max_length = 512
 
@@ -54,7 +59,10 @@ class _Embeddings(Embeddings):
 
 
 def blank_teacher(spec: str, blueprint: Blueprint, compute: Compute) -> PipelineTeacher:
-    """A teacher built from a blueprint and ready to run."""
+    """Return a teacher with random weights and the blueprint's architecture, ready to run as `compute` says.
+
+    `spec` is the model's name or folder, as given to `--teacher`. It supplies the teacher's settings.
+    """
     family = FAMILIES[blueprint.pipeline]  # the class that adapts this kind of pipeline
     dtype = getattr(torch, compute.dtype)
     experts = [in_dtype(build_part(blueprint.transformer), dtype) for _ in range(blueprint.experts)]

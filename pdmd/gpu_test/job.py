@@ -1,7 +1,8 @@
-"""The part that runs a whole job by pdmd's commands: train, sample, export, benchmark and gate.
+"""The part of the GPU test that runs a whole job with pdmd's commands: train, sample, export, bench and compare.
 
-Its model has the weights of `sprites`, but the scheduler and the open prompts of a published Wan. So it takes the same
-code as Wan does: adapters in bfloat16, the unmodified pipeline with UniPC, and a merged LoRA.
+The job's model has the weights of the tiny built-in teacher `sprites`, but it has the scheduler of a published Wan, and
+accepts any prompt. So the job runs the same code as Wan does: adapters in bfloat16, the unmodified pipeline with UniPC,
+and a merged LoRA. __main__.py calls `whole_job`, and puts the rows that it yields into the report.
 """
 
 from __future__ import annotations
@@ -25,16 +26,21 @@ from pdmd.teachers.sources.built_in import SHIPPED
 
 from .parts import Measurement, attempt, timed
 
+#: The content of the model's pdmd.json.
 SETTINGS = {"domain": "open", "frames": 9, "fps": 8, "height": 64, "width": 64, "guidance": 3.0, "steps": 8}
 TINY_SETTINGS = SETTINGS | {"frames": 5, "height": 32, "width": 32, "steps": 2}
 SHORT_TRAINING = "generator_steps=2", "batch=2", "accumulate=2", "pool=2", "prompt_count=4", "ema=0"
-#: Any speed-up passes this gate, but times that cannot be compared fail it.
+#: A gate is a condition that `pdmd compare` checks. Any speed-up passes this gate, but times that cannot be compared
+#: fail it.
 GATES = "min_speedup = 1e-6\n"
 BENCH = "bench --suite motion --limit 4 --with-teacher --quiet"
 
 
 def whole_job(device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
-    """Run the job in a temporary folder. Each command gets a row, with its seconds and its peak memory."""
+    """Run the job in a temporary folder, and yield a row for each command.
+
+    The rows of train, sample, export and bench have their seconds and their peak memory.
+    """
     settings = " ".join(f"--set {setting}" for setting in SHORT_TRAINING)
     commands = {
         "train, with validation": f"train --teacher wan --set teacher_lora=mine.safetensors {settings} --out run",
@@ -52,7 +58,10 @@ def whole_job(device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
 
 
 def write_model(folder: Path, lora: Path, settings: dict[str, object]) -> None:
-    """Write `sprites` as a published Wan, and a random LoRA of rank 2 for its queries."""
+    """Write `sprites` into `folder` as if it were a published Wan, and write a random LoRA into the file `lora`.
+
+    The LoRA has rank 2, and changes the query projections.
+    """
     pipeline = WanPipeline.from_pretrained(SHIPPED["sprites"])
     pipeline.register_modules(
         scheduler=UniPCMultistepScheduler(use_flow_sigmas=True, flow_shift=3.0, prediction_type="flow_prediction")
@@ -69,7 +78,7 @@ def write_model(folder: Path, lora: Path, settings: dict[str, object]) -> None:
 
 
 def exit_code(command: str) -> int:
-    """Run a command of pdmd in this process, which saves the time of importing torch again."""
+    """Run a command of pdmd, and return its exit code. It runs in this process, to save importing torch again."""
     try:
         app(args=shlex.split(command))
     except SystemExit as stop:
@@ -78,15 +87,17 @@ def exit_code(command: str) -> int:
 
 
 def succeeds(command: str, device: str) -> Measurement:
-    """A check that passes if a command ends with exit code 0."""
+    """Run and time a command. Return a row that passes if the exit code is 0."""
     codes = []
     row = timed(lambda: codes.append(exit_code(command)), device)
     return row | {"passed": codes == [0]}
 
 
 def judges_speed(out: Path) -> Measurement:
-    """A check that passes if the gate can compare the times of a benchmark's two models. The quality of their samples
-    is not checked, because the training is too short."""
+    """Compare the two models that were benchmarked into `out`. Return a row that passes if their times are comparable.
+
+    The quality of their samples is not checked, because the training is too short.
+    """
     base, student = sorted(result.parent for result in out.glob("*/result.json"))
     Path("gates.toml").write_text(GATES)
     exit_code(f"compare {base} {student} --gates gates.toml --json {out}.json")

@@ -1,4 +1,7 @@
-"""Helpers for measuring, and the parts that check kernels, the benchmark's networks and a whole student.
+"""Three parts of the GPU test, and the helpers with which all parts measure.
+
+A part is a function that __main__.py runs in a separate process. It yields the rows of a table in the report, and uses
+tiny sizes if `tiny` is set. The parts here are `kernels`, `networks` and `student`.
 
 Each part imports what it needs when it runs. So the first part answers within seconds, and a missing package stops only
 the parts that need it.
@@ -26,7 +29,8 @@ from pdmd.errors import first_line
 from pdmd.memory.machine import peak_flops
 from pdmd.teachers import check_device
 
-#: Column -> number, text, or whether a check passed.
+#: A row of the report, or some of its cells, by the name of the column. `what` is the row's label. A row that has the
+#: column `passed` is a check.
 Measurement = dict[str, Any]
 
 #: The side of the square matrices that are multiplied.
@@ -36,7 +40,7 @@ ATTENTION_SHAPE, TINY_ATTENTION_SHAPE = (40, 32760, 128), (2, 64, 16)
 #: How far the benchmark's networks may be from the CPU's values, as a share of the largest one. By default a GPU's
 #: convolutions round their input to 10 bits (TF32).
 TOLERANCE = 1e-2
-#: The default student's result on a CPU; a checkout has it.
+#: The benchmark's result for the default student, trained on a CPU. Only a checkout of the repository has this folder.
 BASELINE = Path(__file__).parents[2] / "reports" / "baselines" / "motion"
 #: The share of the remaining time that training gets; the rest is for the benchmark.
 TRAINING_SHARE = 0.6
@@ -44,8 +48,11 @@ TINY_SETTINGS = ("generator_steps=2", "batch=2", "fits=1", "pool=2", "prompt_cou
 
 
 def attempt(what: str, measure: Callable[[], Measurement]) -> Measurement:
-    """The row of a measurement, with the seconds that it took unless it states them. If it fails, the row has the
-    error, so that the next measurement can run; the traceback goes to standard error."""
+    """Call `measure`, and return its cells as a row with the label `what`.
+
+    The row gets the seconds that the call took, unless `measure` returns seconds itself. An exception gives a failed
+    row with the error, so that the next measurement can run. The traceback goes to standard error.
+    """
     start = time.perf_counter()
     try:
         row = measure()
@@ -56,14 +63,16 @@ def attempt(what: str, measure: Callable[[], Measurement]) -> Measurement:
 
 
 def within(values: np.ndarray, expected: np.ndarray, scale: Any, allowed: float) -> Measurement:
-    """A check that passes if |values - expected| / scale is at most `allowed` everywhere."""
+    """Return the cells of a check that passes if |values - expected| / scale is at most `allowed` everywhere."""
     difference = float((abs(values - expected) / scale).max())
     return {"difference": difference, "allowed": allowed, "passed": difference <= allowed}
 
 
 def timed(run: Callable[[], object], device: str) -> Measurement:
-    """The seconds of a call, including the GPU work that it queued. On a GPU the row also has the peak allocated and
-    reserved memory."""
+    """Call `run`, and return a cell with its seconds, including the GPU work that it queued.
+
+    On a GPU there are two more cells: the peak of the allocated memory, and of the reserved memory ("GB with gaps").
+    """
     on_gpu = device.startswith("cuda")
     if on_gpu:
         torch.cuda.synchronize(device)
@@ -88,8 +97,11 @@ def speed(device: str, operations: float, seconds: float) -> Measurement:
 
 
 def kernels(device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
-    """Time a matrix product, and attention forward and backward with torch's default kernel and with cuDNN's, if
-    available. Raises UserError if the device does not work."""
+    """Time a matrix product, and a forward and backward pass of attention. Each row has the fastest of five calls.
+
+    Attention is timed with torch's default kernel, and also with cuDNN's kernel if that is available. Raises UserError
+    if the device does not work.
+    """
     check_device(device)
     if device.startswith("cuda"):
         properties = torch.cuda.get_device_properties(device)
@@ -166,8 +178,11 @@ def _same_as_on_cpu(outputs_on: Callable[[str], np.ndarray], device: str) -> Mea
 
 
 def student(device: str, tiny: bool, seconds: float, **_: object) -> Iterator[Measurement]:
-    """Train the default student of `sprites` and run the motion suite on it. The last row is a student from a CPU, for
-    comparison. The student gets fewer steps if time is short."""
+    """Train the default student of the built-in teacher `sprites`, and run the benchmark's motion suite on it.
+
+    The student gets fewer steps if the part's `seconds` are too short for all of them. For comparison, the last row has
+    the stored result of a student from a CPU.
+    """
     from pdmd.benchmark.results import schema
     from pdmd.benchmark.run import run_suite
     from pdmd.benchmark.running.request import Request

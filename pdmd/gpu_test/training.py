@@ -1,6 +1,10 @@
-"""Parts that train: are the losses those of a CPU, and what does a training step of a published model cost?
+"""The parts of the GPU test that train. A part is a function that yields the rows of a table; __main__.py runs it.
 
-Published networks have random weights: what a step costs does not depend on them.
+`losses`, `compiled` and `two_processes` check correctness. They train the tiny built-in teacher `sprites` for a few
+steps in two ways, such as on the GPU and on the CPU, and compare what the two runs log.
+
+`first_minute` and `training_step` measure the time and memory that a published model needs. Its networks have random
+weights, because the cost of a step does not depend on them. With `tiny`, `sprites` stands in for the published model.
 """
 
 from __future__ import annotations
@@ -54,9 +58,10 @@ SHORT_RUN = (
 )  # fmt: skip
 ADAPTERS = ("student=lora", "fake=lora", "student_rank=4", "fake_rank=4")
 BFLOAT16 = "dtype=bfloat16"
-#: With these the weights hardly move, so that the rounding of one step does not add to that of the next.
+#: With these learning rates the weights hardly move, so that the rounding of one step does not add to that of the next.
 TINY_LEARNING_RATES = ("lr=1e-6", "fake_lr=1e-6")
-#: Ways to run the networks of `sprites`: the settings of both runs, and the settings of only the run on the GPU.
+#: Ways to run the networks of `sprites`. Each way has two tuples of settings: the first for both the CPU's run and the
+#: GPU's run, and the second for the GPU's run only.
 RUN_MODES: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
     "as a large model runs": (ADAPTERS, (BFLOAT16, "checkpointing=true", "offload=true", "accumulate=2")),
     "bfloat16": (TINY_LEARNING_RATES, (BFLOAT16,)),
@@ -71,12 +76,13 @@ SPRITES = SHIPPED["sprites"]
 README_COMMAND = ("batch=1", "accumulate=1", "prompt_count=4", "probe_every=0")
 #: A training step on one clip, whose rollouts have one step.
 ONE_CLIP = ("dtype=bfloat16", "checkpointing=true", "batch=1", "fits=1", "prompt_count=1")
-#: The paper's setting, and what is tried if it does not fit.
+#: Settings in the order in which they are tried until a step fits into memory. The first is the paper's setting. `fake`
+#: is the critic, which the report calls F.
 MEMORY_SAVINGS: tuple[tuple[str, ...], ...] = (("fake=full",), ("fake=lora",), ("fake=lora", "offload=true"))
 
 
 def trace(method: str, teacher: str, settings: Sequence[str], device: str) -> np.ndarray:
-    """The METRICS of each step of a short run, (steps, metrics)."""
+    """Train a short run, and return the METRICS of each step, (steps, metrics)."""
     config = replace(make_config(method, teacher, None, [*SHORT_RUN, *settings]), device=device)
     task = prepare(config)
     with tempfile.TemporaryDirectory() as folder:
@@ -96,13 +102,17 @@ def logged(metrics: Path) -> np.ndarray:
 
 @cache
 def on_cpu(method: str, settings: tuple[str, ...]) -> np.ndarray:
+    """Return the trace of a reference run on the CPU. Several checks share the same reference."""
     return trace(method, "sprites", settings, "cpu")
 
 
 def against_cpu(
     what: str, method: str, device: str, shared: tuple[str, ...] = (), device_only: tuple[str, ...] = ()
 ) -> Measurement:
-    """Compare a run of `sprites` on the device with a float32 run on the CPU, which lacks `device_only`."""
+    """Return a row that checks a run of `sprites` on the device against a float32 run on the CPU.
+
+    Both runs get the `shared` settings. Only the run on the device also gets the settings in `device_only`.
+    """
 
     def compare_losses() -> Measurement:
         torch.backends.cudnn.allow_tf32 = False  # a CPU's convolutions do not round their input to 10 bits
@@ -127,12 +137,12 @@ def losses(device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
 
 
 def compiled(device: str, **_: object) -> Iterator[Measurement]:
-    """Blocks compiled by torch.compile, which takes most of the time."""
+    """Compare the losses of blocks that torch.compile has compiled with the CPU's. Compiling takes most of the time."""
     yield against_cpu("dmd", "dmd", device, ("generator_steps=1", "image_every=0"), ("compile=true",))
 
 
 def two_processes(device: str, **_: object) -> Iterator[Measurement]:
-    """`pdmd train` on two ranks, which shard the weights and the batch, against one process on the same device."""
+    """Compare `pdmd train` on two ranks, which shard the weights and the batch, with one process on the same device."""
     if device == "cuda" and torch.cuda.device_count() < 2:
         yield {"what": "left out: there is one GPU"}
         return
@@ -152,7 +162,10 @@ def two_processes(device: str, **_: object) -> Iterator[Measurement]:
 
 
 class RandomEncoder(Embeddings):
-    """Embeddings by a text encoder of random weights, with the tokenizer of `sprites`."""
+    """A cache of prompt embeddings whose text encoder has the size of the model `spec`, but random weights.
+
+    It goes with the tokenizer of `sprites`.
+    """
 
     def __init__(self, folder: Path, spec: str) -> None:
         super().__init__(folder, PipelineFolder.read(SPRITES), ("text_encoder",))
@@ -164,7 +177,7 @@ class RandomEncoder(Embeddings):
 
 
 def random_teacher(spec: str, config: Config) -> Any:
-    """A published teacher with random weights, which are sampled on the device and in the dtype that it runs in."""
+    """Return a published teacher with random weights, which are created on the config's device and in its dtype."""
     before = torch.get_default_dtype()
     torch.set_default_dtype(getattr(torch, config.dtype))
     try:
@@ -175,8 +188,10 @@ def random_teacher(spec: str, config: Config) -> Any:
 
 
 def first_minute(device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
-    """The first minute of `pdmd train --teacher Wan-AI/Wan2.1-T2V-1.3B-Diffusers`: seconds and peak memory of encoding,
-    of a step, and of decoding a clip."""
+    """Measure the first minute of `pdmd train --teacher Wan-AI/Wan2.1-T2V-1.3B-Diffusers`.
+
+    The rows have the seconds and the peak memory of encoding prompts, of a training step, and of decoding a clip.
+    """
     config = replace(make_config(teacher="wan2.1-1.3b", overrides=README_COMMAND), device=device)
     spec = str(SPRITES) if tiny else config.teacher
     teacher = random_teacher(spec, config)
@@ -194,8 +209,11 @@ def first_minute(device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
 
 
 def training_step(part: str, device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
-    """Seconds and peak memory of a critic update and of a student update, on one clip. The last row has their combined
-    speed and the estimated memory. Uses the first of MEMORY_SAVINGS that fits, or else the last."""
+    """Measure the seconds and peak memory of a critic update and of a student update, on one clip.
+
+    The part's name, `part`, is also the name of the model. The last row has the speed of both updates together, and the
+    memory that pdmd estimates for them. The updates use the first of MEMORY_SAVINGS that fits, or else the last.
+    """
     spec = str(SPRITES) if tiny else part
     size = find_size(spec)
     for savings in MEMORY_SAVINGS:

@@ -1,4 +1,12 @@
-"""The fixed decoder of `pans`. A frame shows a whole panorama, turned to where the camera points."""
+"""The decoder of the test world `pans`, from latents to pixels. It takes the place of a VAE, and has no learnt weights.
+
+A clip shows a camera that turns in front of a circular panorama. Its latent has a row for each frame, with a bright
+spot where the camera points, and a last row with a one-hot code for each factor of the scene (see world.py). The
+decoder looks up the scene's panorama, and shifts it to the spot's position in each frame.
+
+Imperfect latents give imperfect pixels. A wide or faint spot blurs the frame, a second spot adds a ghost, and an
+unclear code mixes several scenes.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The prompts of `pans`. A prompt names a scene. It may also say where the camera starts, but never how it moves."""
+"""Writes and parses the prompts of the test world `pans`, in which a camera pans over a landscape.
+
+A scene is described by four factors: land, sky, season and time. A prompt names the scene, as in "a pan over dunes on a
+clear summer evening". It may also give the heading at which the camera starts, but it never says how the camera moves.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,7 @@ EXAMPLE = "a pan over dunes on a clear summer evening"
 
 
 def prompt(factors: Mapping[str, str]) -> str:
-    """The prompt of a scene, with its heading if there is one."""
+    """Return the prompt that states all four factors of a scene, and the heading if `factors` has one."""
     text = "a pan over {land} on a {sky} {season} {time}".format_map(factors)
     return f"{text}, starting {factors['heading']}" if "heading" in factors else text
 

@@ -1,4 +1,9 @@
-"""Reads a clip of `pans`: which scene it shows, and where the camera points in each frame."""
+"""Reads from the pixels of a clip of the test world `pans` which scene it shows, and how the camera moves.
+
+Each frame of this world is one of a fixed set of circular panoramas, shifted sideways to where the camera points. The
+reader finds the nearest panorama, and then its shift in each frame. It reports the result as factors, such as {"land":
+"dunes", "direction": "left"}, which the benchmark compares with the prompt and between seeds.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +16,7 @@ from pdmd.pans.grammar import FACTORS, SCENES
 from pdmd.pans.scenery import SIZE, panoramas
 
 NAME = "pdmd.pans.reader"
-#: A position is found to this fraction of a pixel.
+#: Positions are found in steps of 1 / SUBPIXELS of a pixel.
 SUBPIXELS = 8
 #: A clip shows no scene if the mean colours of its rows are further than this from every scene's (RMS, from 0 to 1).
 MAX_SCENE_ERROR = 0.05
@@ -23,7 +28,7 @@ STILL_BELOW, FAST_FROM = 1.0, 4.0
 
 @dataclass(frozen=True)
 class Reading:
-    """The `factors` that a clip shows, and the camera's `speed` in pixels a frame. None cannot be read."""
+    """The `factors` that a clip shows, and the camera's `speed` in pixels a frame. Unreadable values are None."""
 
     factors: dict[str, str | None]
     speed: float | None
@@ -31,7 +36,10 @@ class Reading:
 
 @cache
 def _row_colours() -> np.ndarray:
-    """The mean colour of each row of each scene. It stays the same when the camera turns, or a frame is blurred."""
+    """Return the mean colour of each row of pixels in each scene, (scenes, 3, SIZE).
+
+    These colours identify a scene, because they stay the same when the camera turns or a frame is blurred.
+    """
     return panoramas().mean(-1)
 
 
@@ -74,7 +82,7 @@ def _camera_positions(clip: np.ndarray, scene: int) -> np.ndarray:
 
 
 def _motion_factors(velocity: float) -> dict[str, str]:
-    """The direction and speed of a camera that turns to the right by `velocity` pixels a frame."""
+    """Return the direction and speed of a camera that turns to the right by `velocity` pixels a frame."""
     if abs(velocity) < STILL_BELOW:
         return {"direction": "still", "speed": "slow"}
     return {"direction": "right" if velocity > 0 else "left", "speed": "fast" if abs(velocity) >= FAST_FROM else "slow"}

@@ -1,4 +1,9 @@
-"""The landscapes of `pans`: a panorama for each scene."""
+"""Paints the landscapes of the test world `pans`, in which a camera pans over a circular panorama.
+
+Each scene, a combination of land, sky, season and time of day, has one fixed panorama: a sky with a sun or moon and
+clouds, and three ridges in front of it. The decoder makes frames by shifting these panoramas, and the reader recognises
+them in clips. All colours are RGB from 0 to 1.
+"""
 
 from __future__ import annotations
 
@@ -11,20 +16,22 @@ from numpy.typing import ArrayLike
 from pdmd.pans.grammar import SCENES
 
 SIZE = 64  # pixels a side
-#: The colours of the sky at its top and at the horizon, the tint of the light, and the colour of the sun or moon.
+#: For each time of day, four colours: the top of the sky, the horizon, the tint of the light, and the sun or moon.
 LIGHT = {
     "morning": ((0.42, 0.60, 0.86), (1.00, 0.84, 0.72), (1.00, 0.93, 0.90), (1.00, 0.97, 0.80)),
     "afternoon": ((0.18, 0.47, 0.88), (0.70, 0.88, 0.98), (1.00, 1.00, 1.00), (1.00, 1.00, 0.88)),
     "evening": ((0.27, 0.20, 0.50), (1.00, 0.56, 0.28), (0.85, 0.62, 0.60), (1.00, 0.86, 0.45)),
     "night": ((0.03, 0.05, 0.18), (0.20, 0.28, 0.52), (0.36, 0.42, 0.62), (0.95, 0.95, 0.86)),
 }
+#: The colour that each season gives the ground.
 SEASONS = {
     "spring": (0.45, 0.75, 0.35),
     "summer": (0.14, 0.48, 0.26),
     "autumn": (0.80, 0.40, 0.12),
     "winter": (0.90, 0.94, 1.00),
 }
-#: A land's own colour, that colour's share beside the season's, and its ridges' peaks and height in pixels.
+#: For each land: its colour, that colour's share in a mix with the season's colour, the number of peaks in a ridge, and
+#: a ridge's height in pixels.
 LANDS = {
     "mountains": ((0.38, 0.38, 0.48), 0.55, 3, 20),
     "hills": ((0.50, 0.70, 0.30), 0.15, 2, 9),
@@ -38,12 +45,13 @@ RIDGES = (33, 43, 54)
 
 @cache
 def _low_pass(rows: float, columns: float) -> np.ndarray:
+    """Return the gains (SIZE, SIZE) of a Gaussian filter that passes about this many cycles down and across."""
     cycles = np.fft.fftfreq(SIZE, 1 / SIZE)
     return np.exp(-((cycles[:, None] / rows) ** 2) - (cycles / columns) ** 2)
 
 
 def _noise(rng: np.random.Generator, rows: float, columns: float) -> np.ndarray:
-    """Periodic noise (SIZE, SIZE) of variance 1, with up to about this many cycles down and across."""
+    """Return periodic noise (SIZE, SIZE) of variance 1, with up to about `rows` cycles down and `columns` across."""
     noise = np.fft.ifft2(np.fft.fft2(rng.standard_normal((SIZE, SIZE))) * _low_pass(rows, columns)).real
     return (noise - noise.mean()) / noise.std()
 
@@ -63,11 +71,12 @@ def _outline(land: str, peaks: int, rng: np.random.Generator) -> np.ndarray:
 
 
 def _colour(rgb: ArrayLike) -> np.ndarray:
-    """A colour that broadcasts over a picture: (3, 1, 1)."""
+    """Return a colour as an array (3, 1, 1), which broadcasts over a picture."""
     return np.reshape(rgb, (3, 1, 1))
 
 
 def _paint(picture: np.ndarray, colour: np.ndarray, opacity: np.ndarray) -> np.ndarray:
+    """Return the picture with a colour blended over it. The opacity is clipped to the range from 0 to 1."""
     return picture + opacity.clip(0, 1) * (colour - picture)
 
 
@@ -125,5 +134,5 @@ def _with_ridges(picture: np.ndarray, scene: Mapping[str, str], rng: np.random.G
 
 @cache
 def panoramas() -> np.ndarray:
-    """All scenes, (len(SCENES), 3, SIZE, SIZE)."""
+    """Return the panoramas of all scenes, float32 (len(SCENES), 3, SIZE, SIZE)."""
     return np.stack([panorama(number) for number in range(len(SCENES))]).astype(np.float32)

@@ -1,4 +1,9 @@
-"""The teacher `pans`, and the program that trains it in a minute: python -m pdmd.pans.teacher"""
+"""The built-in teacher `pans`: a small MLP, trained by flow matching on the latents of a camera that pans (world.py).
+
+`load` returns the teacher with the weights that ship with pdmd. `python -m pdmd.pans.teacher` trains these weights
+again, in a minute. The teacher has no text encoder: its condition has a 1 for each word of the prompt that states a
+factor, such as "dunes" or "night".
+"""
 
 from __future__ import annotations
 
@@ -30,7 +35,7 @@ HEADING_SHARE = 0.3  # has the heading, which says where the camera starts
 
 
 class Mlp(nn.Module):
-    """A residual MLP on the flat latent."""
+    """A residual MLP on the flattened latent. Its head predicts x0, and `forward` returns the velocity."""
 
     def __init__(self, width: int = 128, depth: int = 3) -> None:
         super().__init__()
@@ -51,16 +56,17 @@ class Mlp(nn.Module):
 
 
 def with_time(cond: Tensor, t: Tensor) -> Tensor:
-    """The condition (n, len(WORDS)) after a column with the noise level."""
+    """Return the condition with the noise level t, scaled to [-2, 2], as an extra first column: (n, 1 + len(WORDS))."""
     return torch.cat([4 * t[:, None] - 2, cond], dim=1)
 
 
 def velocity(x: Tensor, x0: Tensor, t: Tensor) -> Tensor:
+    """Return the velocity at the noisy latents x that a prediction of x0 implies."""
     return (x - x0) / t.view(-1, 1, 1).clamp(min=MIN_T)
 
 
 def condition(prompts: Sequence[str]) -> Tensor:
-    """Which of WORDS each prompt has, (n, len(WORDS)). Raises ValueError for a prompt of another world."""
+    """Return which of WORDS each prompt has, (n, len(WORDS)). Raises ValueError for a prompt of another world."""
     cond = torch.zeros(len(prompts), len(WORDS))
     for row, prompt in enumerate(prompts):
         cond[row, [WORDS.index(word) for word in grammar.parse(prompt).values()]] = 1
@@ -68,7 +74,7 @@ def condition(prompts: Sequence[str]) -> Tensor:
 
 
 def flow_model(net: nn.Module, name: str = "pans") -> FlowModel:
-    """A network of this world as a teacher."""
+    """Return a network of this world as a teacher, with the world's decoder and a prompt for every scene."""
     prompts = [grammar.prompt(scene) for scene in grammar.SCENES]
     return FlowModel(
         net, SHAPE, prompts=prompts, condition=condition, to_pixels=decode, guidance=GUIDANCE, fps=FPS, name=name
@@ -76,7 +82,7 @@ def flow_model(net: nn.Module, name: str = "pans") -> FlowModel:
 
 
 def load() -> FlowModel:
-    """The built-in teacher. Raises UserError if its weights are damaged."""
+    """Return the built-in teacher. Raises UserError if its weights are damaged."""
     check_sums(WEIGHTS.with_suffix(".sha256"))
     with torch.device("meta"):  # no random numbers are drawn
         net = Mlp()
@@ -109,8 +115,7 @@ def train(network: Callable[[], nn.Module] = Mlp, top_speed: float = TOP_SPEED, 
 
 
 def _training_condition(clips: Clips, rng: torch.Generator) -> Tensor:
-    """Return the condition (BATCH, len(WORDS)) of random prompts that describe the clips fully, partly or not at
-    all."""
+    """Return the condition (BATCH, len(WORDS)) of prompts for the clips, from which words are dropped at random."""
 
     def random_mask(probability: float, columns: int = 1) -> Tensor:
         return torch.rand(BATCH, columns, generator=rng) < probability

@@ -1,4 +1,8 @@
-"""The command `pdmd reproduce`."""
+"""The command `pdmd reproduce TABLE`, which tests the claims of the Phased DMD paper on the small built-in teachers.
+
+A table is one experiment, which trains students, measures them, and writes a Markdown page. This module checks the
+options, and calls the module that makes the table. It imports those modules late, so that `pdmd --help` stays quick.
+"""
 
 from __future__ import annotations
 
@@ -147,7 +151,7 @@ def _finished_students(runs: Path) -> set[Path]:
 
 
 def _work_done(students: int, measurements: int) -> str:
-    """Says whether the tables rest on new training, or only on saved results."""
+    """Return a message that says whether the tables rest on new training, or only on saved results."""
     if students or measurements:
         return f"students trained: {students}; new measurements: {measurements}"
     return "students trained: 0; only redrew saved results\nto train again, give new folders for --runs and --out"

@@ -1,6 +1,14 @@
-"""The page `fast-motion`: the methods on `pans`, whose camera moves fast. README's table of methods comes from it.
+"""Writes the page of `pdmd reproduce fast-motion`: how much motion does each distillation method keep?
 
-pans_protocol.py has the students, pans_trials.py trains and measures them, and pans_pictures.py draws them.
+The teacher is `pans`, a test world whose camera pans quickly, and whose true speed and blur can be read from the
+latents. Motion is a model's mean speed in percent of its teacher's. Blur matters too, because a student that has learnt
+little keeps all motion. The table of methods in the project's README comes from this page.
+
+`make` has the page's outline, and most other functions return one of its Markdown tables. They take a `JudgedStudents`,
+which lists the students (trials) of each row, a method with its settings, with one student for each training seed.
+`outcome` and `measured` return the students' saved values, and train the students that have none.
+
+pans_protocol.py defines the rows, pans_trials.py trains and measures the students, and pans_pictures.py draws them.
 """
 
 from __future__ import annotations
@@ -30,15 +38,17 @@ from .verdict import ALPHA, holm, t_test
 TEACHER, UNDISTILLED = Teacher(), Teacher(steps=4)
 #: A lead in motion counts if the leader's blur is at most this many times the other's.
 EQUAL_BLUR = 1.05
-#: The motion, in percent, with which a row beats the paper if it has no more blur than Phased DMD.
+#: A challenger beats Phased DMD if it keeps this percentage of the teacher's motion, and has no more blur.
 WINNING_MOTION = 90
-#: The animation shows the ANIMATED prompts with the teacher's fastest clips, among the suite's first CANDIDATES.
+#: The animation shows ANIMATED of the motion suite's first CANDIDATES prompts: those with the teacher's fastest clips.
 ANIMATED, CANDIDATES = 7, 30
 
 
 def make(options: ReproduceOptions, trains_ablations: bool = False) -> Path:
-    """Train and measure what is not saved, and write the page with its pictures. Returns the page's path. Unless it
-    `trains_ablations`, the page only has them if they are saved."""
+    """Train and measure whatever is not saved, and write the page with its pictures. Returns the page's path.
+
+    The ablations are only trained with `trains_ablations`. Otherwise the page has them if their results are saved.
+    """
     features.weights.check_paths(options.weights)
     raft = features.weights.find(RAFT, options.weights, options.fetch)
     options = replace(options, weights={RAFT: raft} if raft else {})
@@ -108,6 +118,10 @@ Here each prompt also says where the camera starts.
 
 
 def with_interval(values: np.ndarray, style: str) -> str:
+    """Return the mean and its 95 % interval in the format `style`, such as "90 (85 to 95)".
+
+    A single value has no interval.
+    """
     interval = stats.t_interval(values)
     text = f"{values.mean():{style}}"
     if interval:
@@ -116,6 +130,7 @@ def with_interval(values: np.ndarray, style: str) -> str:
 
 
 def _with_range(values: np.ndarray, style: str) -> str:
+    """Return the mean in the format `style`, followed by the smallest and the largest value if there are several."""
     spread = f" ({values.min():{style}} to {values.max():{style}})" if len(values) > 1 else ""
     return f"{values.mean():{style}}{spread}"
 
@@ -152,7 +167,10 @@ def _verdict(lead: float, blur_ratio: float, p: float) -> str:
 
 
 def ablations(judged: JudgedStudents, trains: bool) -> str:
-    """Phased DMD without each of the paper's two ideas: the motion and the blur, the tests, and the sweep."""
+    """Return the section on Phased DMD without each of the paper's two ideas: motion and blur, tests, and tuning.
+
+    Missing students are only trained if `trains` is set. Otherwise the section just says how to train them.
+    """
     options = judged.options
     sweeps = protocol.ABLATION_RATES
     not_trained = "These students are not trained yet. `pdmd reproduce ablations` trains them, and adds them here."
@@ -204,7 +222,7 @@ def main_table(judged: JudgedStudents) -> str:
 
 
 def _raft_cells(options: ReproduceOptions, models: Sequence[Subject]) -> list[str]:
-    """Each model's flow and dynamic degree by RAFT, as far as they are saved."""
+    """Return two cells, which list the flow and the dynamic degree by RAFT of each model that has them saved."""
     teacher = saved_line(options, TEACHER, RAFT)
     flows, degrees = [], []
     for model in models:
@@ -216,7 +234,7 @@ def _raft_cells(options: ReproduceOptions, models: Sequence[Subject]) -> list[st
 
 
 def costs(judged: JudgedStudents) -> str:
-    """How each row is trained, and its blur shortly before the end and at the end."""
+    """Return a table of how each row is trained, with its blur shortly before the end of training and at the end."""
     options = judged.options
     lines = []
     for row in (*MAIN, *CHALLENGERS):
@@ -230,6 +248,7 @@ def costs(judged: JudgedStudents) -> str:
 
 
 def _tuning_outcomes(options: ReproduceOptions, sweeps: protocol.Sweeps = RATES) -> dict[str, list[MotionAndBlur]]:
+    """Return the motion and blur of the tuning students at each learning rate, by the label of their row."""
     curves = {}
     for row, rates in sweeps.items():
         curves[row.label] = [outcome(options, protocol.tuning_trials(options, row, lr)) for lr in rates]
@@ -237,7 +256,7 @@ def _tuning_outcomes(options: ReproduceOptions, sweeps: protocol.Sweeps = RATES)
 
 
 def tuning_table(judged: JudgedStudents, sweeps: protocol.Sweeps = RATES) -> str:
-    """Motion and blur at each learning rate, with the chosen rate in bold."""
+    """Return a table of motion and blur at each learning rate, with the chosen rate in bold."""
     outcomes = _tuning_outcomes(judged.options, sweeps)
     lines = []
     for row, rates in sweeps.items():
@@ -300,13 +319,14 @@ def _commits(options: ReproduceOptions, trials: Sequence[Trial]) -> str:
 
 
 def _sources(judged: JudgedStudents) -> str:
-    """The commits behind the values, and RAFT's weights."""
+    """Return the sentence that names the commits and the weights of RAFT behind the page's values."""
     line = saved_line(judged.options, TEACHER, RAFT)
     raft = f", with the weights {line['weights'][:8]} of RAFT" if line else ". For RAFT's columns, add --fetch"
     return f"Trained at commit {_commits(judged.options, [*judged.main(), *judged.others()])}{raft}."
 
 
 def _plot(judged: JudgedStudents, out: Path) -> None:
+    """Write the page's two plots: motion against blur, and motion against the world's top speed."""
     options = judged.options
     references = {"teacher": outcome(options, [TEACHER]), "undistilled": outcome(options, [UNDISTILLED])}
     pictures.plot_blur(_tuning_outcomes(options), references, out / f"{FAST_MOTION}-blur.png")
@@ -318,8 +338,10 @@ def _plot(judged: JudgedStudents, out: Path) -> None:
 
 
 def _animate(judged: JudgedStudents, path: Path) -> None:
-    """Animate the teacher and the first students of SGTS and Phased DMD. The students play no part in which clips are
-    shown."""
+    """Animate clips of the teacher, and of the first students of SGTS and Phased DMD.
+
+    Only the teacher's speed decides which clips are shown. The students play no part in the choice.
+    """
     prompts = load_prompts(MOTION, PANS.name, limit=CANDIDATES).prompts
     texts = [prompt.text for prompt in prompts]
     seeds = [MOTION.seeds_of(prompt)[0] for prompt in prompts]

@@ -1,8 +1,12 @@
-"""Does a longer second phase change what a clip shows, or only how clean it looks? (table `freeze`)
+"""The additional section of `pdmd reproduce freeze`: does a longer second phase change what a clip shows?
 
-Two students share the first expert, and one of them has four times the updates in its second phase. The reader of
-`sprites` reads their clips of the same prompt and noise. Composition is measured by the share of equal factors and by
-the distance between the objects. Detail is measured by a clip's distance from a clean render of what was read in it.
+The paper claims that it changes only the detail, and not the composition. Two students of Phased DMD share their first
+expert, the network of the first phase, and one of them gets four times the updates in its second phase. The reader of
+the test world `sprites` has read each student's clips: their factors, such as colour and motion, and the objects'
+track. This module compares these saved readings between clips of the same prompt and noise.
+
+Composition is measured by the share of equal factors, and by the distance between the objects. Detail is measured by a
+clip's distance from a clean render of what was read in it. The base model, which is the teacher, serves as a reference.
 """
 
 from __future__ import annotations
@@ -22,7 +26,9 @@ from .students import ReproduceOptions, base_model
 from .tables import BASE
 from .verdict import Ordering, ordering_of, paired_values, with_verdicts
 
+#: The labels of the two students' rows.
 SHORT, LONG = "1 x", "4 x"
+#: The names of the three measures on the page.
 SAME, APART, DETAIL = "factors the same, share", "apart, pixels", "from a clean render, levels"
 
 
@@ -98,7 +104,7 @@ def _load_readings(
 def _pairwise(
     measure: Callable[[ClipReading, ClipReading], float | None], first: Sequence[Clips], second: Sequence[Clips]
 ) -> pd.DataFrame:
-    """A measure of two clips of the same prompt and noise: a row per training seed, a column per prompt."""
+    """Return a measure of each two clips with the same prompt and noise, (training seeds, prompts)."""
     rows = []
     for a, b in zip(first, second, strict=True):
         rows.append({key: measure(a[key], b[key]) for key in a})
@@ -110,7 +116,7 @@ def _track_distance(a: ClipReading, b: ClipReading) -> float | None:
 
 
 def _details(by_seed: Sequence[Clips]) -> pd.DataFrame:
-    """Each clip's distance from its clean render: a row per training seed, a column per prompt."""
+    """Return each clip's distance from its clean render, (training seeds, prompts)."""
     rows = []
     for clips in by_seed:
         rows.append({key: clip.detail for key, clip in clips.items()})
@@ -127,4 +133,5 @@ def _judge(metric: str, pair: tuple[str, str], larger: pd.DataFrame, smaller: pd
 
 
 def _mean(values: pd.DataFrame) -> str:
+    """Return the mean of all values as text, or a dash if there are none."""
     return f"{values.stack().mean():.4f}" if values.count().sum() else "–"

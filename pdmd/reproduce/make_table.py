@@ -1,4 +1,12 @@
-"""Makes a table: trains and measures its missing students, tests its claims, and writes its page and plots."""
+"""Makes the tables of `pdmd reproduce` that tables.py defines as data.
+
+A table consists of parts. Each part compares some rows, which are variants of distillation methods, with each other and
+with their teacher, the base model. A row has one student for each training seed. command.py makes tables in two steps:
+
+1. `prepare` chooses each method's learning rate in a small sweep. It then trains and measures the students that have
+   no saved result.
+2. `make` reads the results, tests the table's claims, and writes its page and pictures.
+"""
 
 from __future__ import annotations
 
@@ -25,12 +33,12 @@ from .students import ReproduceOptions, StudentRun, base_model, train, train_all
 from .tables import ALL_METHODS, BASE, TABLES, Part
 from .verdict import judge_part
 
-SWEEP = "sweep"  # the name of these samples and of the table
+SWEEP = "sweep"  # the name of the sweep's kind of samples, and of its page
 LEARNING_RATES = (1e-4, 2e-4, 4e-4)
 SWEEP_SEED = 0  # so that the student with the chosen learning rate can be reused in the tables
 SWEEP_METRICS = ("fidelity", FRECHET, "factor_diversity", "sprites_distance")
-PICTURE_PROMPTS = 2
-PICTURE_FRAMES = 5  # of a clip
+PICTURE_PROMPTS = 2  # how many prompts a part's picture shows
+PICTURE_FRAMES = 5  # how many frames of a clip it shows
 
 
 def learning_rates(options: ReproduceOptions, methods: Collection[str]) -> dict[str, float]:
@@ -115,7 +123,7 @@ are not the benchmark's; the folder `results` has them.
 
 
 def students_of(part: Part, options: ReproduceOptions, rates: Mapping[str, float]) -> dict[str, list[StudentRun]]:
-    """The students of each row, one per training seed. `rates` has each method's learning rate."""
+    """Return the students of each row, one per training seed. `rates` has each method's learning rate."""
     teacher = teacher_of(options, part.samples)
     seeds = range(options.seeds or part.seeds)
     students = {}
@@ -165,7 +173,7 @@ def make(name: str, options: ReproduceOptions, rates: Mapping[str, float]) -> Pa
 
 
 def part_result(part: Part, options: ReproduceOptions, rates: Mapping[str, float]) -> PartResult:
-    """Read the results of a part's students, and test its claims."""
+    """Read the results of a part's students, and test the part's claims."""
     students = students_of(part, options, rates)
     by_name = results_of(options, part.samples, list(chain.from_iterable(students.values())), part.with_readings)
     results = {BASE: [by_name[BASE]]}
@@ -182,7 +190,7 @@ def part_result(part: Part, options: ReproduceOptions, rates: Mapping[str, float
 def plot(table: str, result: PartResult, options: ReproduceOptions) -> Path:
     """Plot a part's samples, a row per model, and return the picture's path.
 
-    An existing picture is left as it is if any samples are not on this machine.
+    Nothing is drawn if any model's samples are not on this machine. An existing picture then stays as it is.
     """
     part_name = re.sub("[^a-z]+", "-", result.part.title.lower())
     path = options.out / f"{table}-{part_name}.png"
@@ -207,7 +215,10 @@ def plot(table: str, result: PartResult, options: ReproduceOptions) -> Path:
 
 
 def _strip(saved: SavedResult, prompt_id: str) -> np.ndarray:
-    """The middle frame of each seed's sample, or some frames of the clip if there is one seed: (height, width, 3)."""
+    """Return a strip of pictures side by side, (height, width, 3), of a model's samples for one prompt.
+
+    With several seeds, the strip has the middle frame of each sample. With one seed, it has some frames of that clip.
+    """
     files = [row["file"] for row in saved.items if row["id"] == prompt_id]
     clips = [read_video(path_inside(saved.path.parent, file)).frames for file in files]
     if len(clips) > 1:

@@ -1,8 +1,12 @@
-"""Results of students and of the base model, by the benchmark's suites.
+"""Measures the models of `pdmd reproduce` with the benchmark's suites, and saves their results. See `results_of` first.
 
-Training a student takes minutes to hours, but its result is only a few kilobytes. So results are cached and committed,
-one line per model in OUT/results/SAMPLES.jsonl. A cached line is used if it names the same teacher and the same
-settings. Each line ends with the sha256 of its content.
+A model is a student, or the teacher as the base model that students are compared with. The parameter `samples` names
+what the models generate, such as "images" or "motion", and with it the file of their results.
+
+Training a student takes minutes to hours, but its result is only a few kilobytes. So results are saved and committed,
+as one line of JSON per model in OUT/results/SAMPLES.jsonl. A saved line is used if it names the same teacher and the
+same settings. Each line ends with the sha256 of its content, so that an edited line is noticed. Tables that measure
+their models in other ways store their lines with the same functions.
 
 The repository has these files compressed, as SAMPLES.jsonl.gz. A compressed file is only read, and only while there is
 no SAMPLES.jsonl. The first new result writes SAMPLES.jsonl with all lines.
@@ -47,7 +51,7 @@ from .tables import BASE, FLOW_READ
 Model = StudentRun | Guided
 #: Columns of items.csv that the tables read, in addition to the metrics' columns.
 COLUMNS = ("id", "seed", "prompt", "frames", "height", "width", "fps", FLOW_READ)
-#: What each model generates: the suite's images or clips.
+#: For each kind of samples, the benchmark's suite that generates and measures them.
 SAMPLES = {
     "images": get_suite("diversity"),
     "clips": get_suite("diversity", clips=True),
@@ -55,20 +59,20 @@ SAMPLES = {
     "motion-i2v": get_suite("motion-i2v"),
     "sweep": get_suite("diversity", clips=True),
 }
-#: The name of the file of results that have the readings of their clips too. It is a file of its own, so that a result
-#: and its readings always come from the same training run.
+#: The name of the file whose results also have readings, which say what each clip shows (readings.py). It is a separate
+#: file, so that a result and its readings always come from the same training run.
 WITH_READINGS = "freeze"
-#: The files that replace a suite's prompts.
+#: The kinds of samples that have a file of prompts instead of their suite's prompts.
 PROMPTS = {"sweep": Path(str(files("pdmd.prompts").joinpath("sprites", "sweep.jsonl")))}
 
 
 def teacher_of(options: ReproduceOptions, samples: str) -> str:
-    """The teacher of the models that generate these samples."""
+    """Return the teacher of the models that generate these samples."""
     return options.i2v_teacher if SAMPLES[samples].first_frames else options.teacher
 
 
 def suite_prompts(options: ReproduceOptions, samples: str) -> PromptSet:
-    """The prompts that each model gets."""
+    """Return the prompts from which every model generates these samples."""
     return load_prompts(SAMPLES[samples], "sprites", PROMPTS.get(samples), options.limit)
 
 
@@ -111,7 +115,10 @@ def base_at_guidance(options: ReproduceOptions, samples: str, scales: Sequence[f
 
 
 def result_with_samples(options: ReproduceOptions, samples: str, model: Model) -> SavedResult:
-    """The result of a model with its samples, in `options.runs`. The model is measured if it is missing."""
+    """Return a model's full result in `options.runs`, which unlike a saved line has its samples beside it.
+
+    The model is measured first if that folder has no result of it.
+    """
     loaded = load_model(str(model.folder(options))) if isinstance(model, StudentRun) else model
     out = options.runs / "bench" / samples
     request = Request(
@@ -132,7 +139,7 @@ def result_with_samples(options: ReproduceOptions, samples: str, model: Model) -
 
 
 def _has_result(folder: Path, model: Any, prompts: PromptSet) -> bool:
-    """Whether a folder has a result of exactly this model and these prompts."""
+    """Return whether a folder has a result of exactly this model and these prompts."""
     try:
         generation = schema.load(folder / "result.json").generation
     except UserError:
@@ -159,6 +166,7 @@ def read_values(results: Sequence[SavedResult], metrics: Sequence[str]) -> dict[
 
 
 def _by_prompt(saved: SavedResult, metric: str) -> Mapping[str, float]:
+    """Return a metric's mean for each prompt id of one result."""
     by_prompt = values(saved, metric)
     problems = [*by_prompt.missing.values(), *by_prompt.problems.values()]
     if problems and metric != FLOW_READ:
@@ -167,17 +175,17 @@ def _by_prompt(saved: SavedResult, metric: str) -> Mapping[str, float]:
 
 
 def lines_file(options: ReproduceOptions, samples: str) -> Path:
-    """The file of one kind of results: "images", "clips", "motion", "motion-i2v", "sweep", "freeze" or "modes"."""
+    """Return the path of the file with one kind of results, such as "images", "motion", "freeze" or "modes"."""
     return options.out / "results" / f"{samples}.jsonl"
 
 
 def save_line(options: ReproduceOptions, samples: str, model: Model, content: Mapping[str, Any]) -> None:
-    """Write a model's line, replacing its earlier line."""
+    """Write a model's line, with the teacher and the settings that `find_line` checks. It replaces an earlier line."""
     write_line(options, samples, model.name, {**_identity(options, model), **content})
 
 
 def write_line(options: ReproduceOptions, samples: str, name: str, content: Mapping[str, Any]) -> None:
-    """Write the line with this name, replacing an earlier line."""
+    """Write `content` as the line with this name, replacing an earlier line. The file stays sorted by name."""
     row = {"model": name, **content}
     line = json.dumps(row | {"sha256": json_sha256(row)}) + "\n"
     options.runs.mkdir(parents=True, exist_ok=True)
@@ -189,9 +197,9 @@ def write_line(options: ReproduceOptions, samples: str, name: str, content: Mapp
 
 
 def find_line(options: ReproduceOptions, samples: str, model: Model) -> dict[str, Any] | None:
-    """The line of a model with this teacher and these settings; None if there is none.
+    """Return a model's saved line, or None if there is no line with the model's teacher and settings.
 
-    Raises UserError if the line was changed.
+    Raises UserError if the line was edited.
     """
     row = read_line(options, samples, model.name)
     if row is None:
@@ -207,7 +215,7 @@ def find_line(options: ReproduceOptions, samples: str, model: Model) -> dict[str
 
 
 def read_line(options: ReproduceOptions, samples: str, name: str) -> dict[str, Any] | None:
-    """The line with this name; None if there is none. Raises UserError if the line was changed."""
+    """Return the parsed line with this name, or None if there is none. Raises UserError if the line was edited."""
     file = _file_to_read(lines_file(options, samples))
     text = next((line for line in _lines(file) if _model_name(line) == name), None)
     if text is None:
@@ -237,7 +245,7 @@ def save_result(options: ReproduceOptions, samples: str, model: Model, saved: Sa
 
 
 def find_readings(options: ReproduceOptions, model: Model) -> readings.Readings:
-    """The readings of a model whose result was saved with them."""
+    """Return the readings of a model whose result was saved `with_readings`."""
     row = find_line(options, WITH_READINGS, model)
     assert row is not None
     return readings.from_json(row)
@@ -246,9 +254,9 @@ def find_readings(options: ReproduceOptions, model: Model) -> readings.Readings:
 def find_result(
     options: ReproduceOptions, samples: str, model: Model, with_readings: bool = False
 ) -> SavedResult | None:
-    """A model's result over the prompts of these options; None if it is not cached.
+    """Return a model's saved result, or None if there is none for the prompts that these options select.
 
-    Raises UserError if the cached line was changed.
+    Raises UserError if the saved line was edited.
     """
     kind = WITH_READINGS if with_readings else samples
     row = find_line(options, kind, model)
@@ -283,7 +291,7 @@ def _as_stored(content: dict[str, Any]) -> dict[str, Any]:
 
 
 def all_lines(options: ReproduceOptions) -> set[str]:
-    """The lines of all readable files of results. Each line is one measurement of a model."""
+    """Return the lines of all readable files of results. Each line is one measurement of a model."""
     lines: set[str] = set()
     for path in options.out.glob("results/*.jsonl*"):
         plain = path.with_name(path.name.removesuffix(".gz"))
@@ -294,13 +302,13 @@ def all_lines(options: ReproduceOptions) -> set[str]:
 
 
 def _file_to_read(file: Path) -> Path:
-    """The file of results itself, or its compressed copy if only that exists."""
+    """Return the file of results itself, or its compressed copy if only the copy exists."""
     compressed = file.with_name(f"{file.name}.gz")
     return compressed if compressed.is_file() and not file.is_file() else file
 
 
 def _lines(file: Path) -> list[str]:
-    """The lines of a plain or compressed file; none if it is absent. Raises UserError if it is damaged."""
+    """Return the lines of a plain or compressed file, or [] if it is absent. Raises UserError if it is damaged."""
     if not file.is_file():
         return []
     try:
@@ -318,5 +326,5 @@ def _decompress(content: bytes) -> str:
 
 
 def _model_name(line: str) -> str:
-    """The model's name in a line, read without parsing the whole line."""
+    """Return the model's name in a line, without parsing the whole line."""
     return line.partition('"model": "')[2].partition('"')[0]

@@ -1,4 +1,9 @@
-"""How well each method preserves the weights of a mixture's 16 modes, where the teacher's score is exact.
+"""The table `pdmd reproduce modes`: how well does each method preserve the weights of a mixture's 16 modes?
+
+The teacher is a Gaussian mixture, whose score is exact. A student is measured by TV, the total variation between its
+modes' shares of the samples and the modes' true weights. `make` trains a student for each of the ROWS, which are
+variants of the methods, tests the CLAIMS about them, and writes the page. NOTE explains the rows' labels, and the row
+"base" is the teacher itself.
 
 Students of the mixture train in seconds to minutes, so every comparison has five training seeds.
 """
@@ -60,8 +65,8 @@ ROWS = {
     "phased, both, 4 x": Variant("phased-both-1600", "phased", (*FINISHED, *NORMALISED, "generator_steps=1600")),
 }
 PAPERS_CLAIMS = "The paper's claims"
-#: Title -> the first row should be nearer to the modes' weights (a smaller TV) than the second. Holm adjusts each
-#: family by itself.
+#: Families of claims, by title. "a > b" claims that row a is nearer to the modes' weights (has a smaller TV) than row
+#: b. Holm's method adjusts the p-values of each family separately.
 CLAIMS = {
     PAPERS_CLAIMS: (
         "phased > sgts; phased > dmd; phased > naive; phased > disjoint; base > phased; base > sgts; base > dmd"
@@ -90,7 +95,7 @@ CLAIMS = {
         "stepwise, 4 x > phased, 4 x; stepwise, 4 x > phased, both, 4 x"
     ),
 }
-#: By row: the modes of each student, one per training seed.
+#: The measurements of each row's students, one for each training seed.
 Results = Mapping[str, Sequence[Modes]]
 PAIRS = {title: pairs_of(claims, ROWS) for title, claims in CLAIMS.items()}
 OTHER_MIXTURE_ROWS = ("sgts", "sgts, both", "phased, both", "stepwise")  # also trained on the other mixtures
@@ -133,12 +138,12 @@ def make(options: ReproduceOptions) -> Path:
 
 
 def mean_tv(row: Sequence[Modes]) -> str:
-    """The total variation of a row's modes, averaged over training seeds."""
+    """Return a row's total variation as text, averaged over training seeds."""
     return mean_text([modes.weights_tv for modes in row], 3)
 
 
 def means_section(results: Results, options: ReproduceOptions) -> Section:
-    """The total variation and the spread of every row on the default mixture, with the plot."""
+    """Return the section with the total variation and the spread of every row on the default mixture, and the plot."""
     lines = []
     for label, row in results.items():
         lines.append((label, mean_tv(row), mean_text([modes.spread for modes in row], 3)))
@@ -151,7 +156,7 @@ def means_section(results: Results, options: ReproduceOptions) -> Section:
 
 
 def other_mixtures_section(by_mixture: Mapping[str, Results], options: ReproduceOptions) -> Section:
-    """The total variation on the mixtures that no setting was chosen on."""
+    """Return the section with the total variation on the mixtures that no setting was chosen on."""
     lines = []
     for label in (BASE, *OTHER_MIXTURE_ROWS):
         lines.append((label, *(mean_tv(results[label]) for results in by_mixture.values())))
@@ -161,8 +166,10 @@ def other_mixtures_section(by_mixture: Mapping[str, Results], options: Reproduce
 
 
 def results_on(options: ReproduceOptions, mixture: str, labels: Iterable[str], seeds: int) -> Results:
-    """The modes of the base model and of some rows' students on one of MIXTURES. Trains the students that have no
-    cached result."""
+    """Return the measurements of the base model and of the rows with these `labels`, on one of MIXTURES.
+
+    Students that have no saved result are trained and measured first.
+    """
     results_file = "modes" if mixture == DEFAULT_MIXTURE else f"modes-{mixture}"
     students = {}
     for label in labels:
@@ -187,7 +194,10 @@ def results_on(options: ReproduceOptions, mixture: str, labels: Iterable[str], s
 
 
 def plot(rows: Results, to: Path) -> None:
-    """The lattice of modes, a panel per row: each mode's share over its weight, mean over training seeds."""
+    """Plot the lattice of modes, with a panel for each of the PLOTTED rows.
+
+    A mode's colour shows its share of the samples divided by its true weight, averaged over training seeds.
+    """
     figure = Figure(figsize=(1.75 * len(PLOTTED) + 0.9, 2.3), dpi=150, layout="constrained")
     axes = figure.subplots(1, len(PLOTTED))
     side = round(len(WEIGHTS) ** 0.5)

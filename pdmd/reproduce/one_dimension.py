@@ -1,8 +1,11 @@
-"""The paper's Figure 2: which target the critic needs within a subinterval (Phased DMD, arXiv 2510.27684).
+"""The table `pdmd reproduce figure2`: which target does the critic need within a subinterval of t?
 
-The data are the points {-1, 0, 1, 2}, the subinterval is (0.5, 1]. Three small networks are trained by regression: on
-x0 over the whole interval, on x_s with the exact target, and on x_s with the naive target. Each is sampled from the
-same noise down to t = s and compared with the exact flow, which is known in closed form.
+This is Figure 2 of Phased DMD (arXiv 2510.27684). In an early phase, the critic sees no clean samples x0, but only
+samples x_s at the noise level s. Here the data are the points {-1, 0, 1, 2}, and the subinterval is (0.5, 1].
+
+Three small networks are trained by regression: on x0 over the whole interval, on x_s with the paper's exact target, and
+on x_s with the naive target eps - x_s. Each network is sampled from the same noise down to t = s, and compared with the
+exact flow, which is known in closed form. `make` runs the experiment and writes its page.
 """
 
 from __future__ import annotations
@@ -45,7 +48,7 @@ NETWORKS = {
     "exact": ("exact, from x_s", r"(b) exact target from $x_s$, $t \in (0.5, 1)$", "#2a8a4a"),
     "naive": ("naive, eps - x_s", r"(c) naive target $\epsilon - x_s$, $t \in (0.5, 1)$", "#c0392b"),
 }
-#: The first network should be further from the exact flow than the second.
+#: The claims that are tested. The first network of a pair should be further from the exact flow than the second.
 ORDERINGS = (("naive", "exact"), ("naive", "full"))
 
 
@@ -83,7 +86,7 @@ def regress(name: str, seed: int) -> nn.Module:
 
 @torch.no_grad()
 def trajectories(velocity: Callable[[Tensor, Tensor], Tensor], z: Tensor) -> Tensor:
-    """Euler steps from the noise z (n,) at t = 1 to t = s: (EULER_STEPS + 1, n)."""
+    """Return the trajectories (EULER_STEPS + 1, n) of Euler steps from the noise z (n,) at t = 1 down to t = s."""
     x = z[:, None]
     path = [z]
     for t, t_next in pairwise(torch.linspace(1, S, EULER_STEPS + 1).tolist()):
@@ -93,12 +96,16 @@ def trajectories(velocity: Callable[[Tensor, Tensor], Tensor], z: Tensor) -> Ten
 
 
 def distance(x: Tensor, other: Tensor) -> float:
-    """Mean |x - other|."""
+    """Return the mean of |x - other|."""
     return float((x - other).abs().mean())
 
 
 def plot(paths: Mapping[str, Tensor], from_flow: Mapping[str, Sequence[float]], to: Path) -> None:
-    """Three panels: each network's trajectories (EULER_STEPS + 1, PLOTTED) over those of the exact flow."""
+    """Plot a panel for each network, with its trajectories over those of the exact flow.
+
+    `paths` has trajectories (EULER_STEPS + 1, PLOTTED) for each network, and the exact ones under the key "flow".
+    `from_flow` has each network's distance from the exact flow, for each training seed.
+    """
     times = torch.linspace(1, S, EULER_STEPS + 1)
     figure = Figure(figsize=(10.5, 3.6), dpi=200, layout="constrained")
     axes = figure.subplots(1, 3, sharex=True, sharey=True)

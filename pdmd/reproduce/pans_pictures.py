@@ -1,4 +1,8 @@
-"""The two plots and the animation of the table `fast-motion`."""
+"""Draws the two plots and the animation of the page `pdmd reproduce fast-motion`, for fast_motion.py.
+
+The page compares distillation methods on `pans`, a test world whose camera pans quickly. The plots take `MotionAndBlur`
+values, which have an entry for each training seed: the student's speed in percent of its teacher's, and its blur.
+"""
 
 from __future__ import annotations
 
@@ -31,6 +35,7 @@ CELL, GAP, LABEL_WIDTH = 96, 4, 110
 
 
 def _motion_figure(x_label: str) -> tuple[Figure, Axes]:
+    """Return an empty plot with motion on the y axis, and a dashed line at the teacher's 100 %."""
     figure = Figure(figsize=(7.5, 4.2), dpi=130, layout="constrained")
     axes = figure.subplots()
     axes.axhline(100, color=GREY, lw=0.8, ls="--")
@@ -48,7 +53,10 @@ def _save(figure: Figure, axes: Axes, path: Path) -> None:
 def plot_blur(
     curves: Mapping[str, Sequence[MotionAndBlur]], references: Mapping[str, MotionAndBlur], path: Path
 ) -> None:
-    """Motion against blur. A method's curve runs through its learning rates, with a larger dot for a higher rate."""
+    """Plot motion against blur, with a curve for each method and a star for each of the `references`.
+
+    A method's curve runs through its learning rates, with a larger dot for a higher rate.
+    """
     figure, axes = _motion_figure("blur (larger dots: higher learning rates)")
     for label, outcomes in curves.items():
         blur = [outcome.blur.mean() for outcome in outcomes]
@@ -63,7 +71,7 @@ def plot_blur(
 
 
 def plot_speed(top_speeds: Sequence[float], curves: Mapping[str, Sequence[MotionAndBlur]], path: Path) -> None:
-    """Motion against the world's top speed, with a dot for each seed."""
+    """Plot motion against the world's top speed, with a curve for each method and a dot for each training seed."""
     figure, axes = _motion_figure("the world's top speed, in cells a frame")
     for label, outcomes in curves.items():
         axes.plot(top_speeds, [outcome.motion.mean() for outcome in outcomes], color=COLOURS[label], label=label)

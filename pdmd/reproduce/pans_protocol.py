@@ -1,4 +1,12 @@
-"""Which students the table `fast-motion` compares. The protocols in reports/paper say the same in words."""
+"""Says which students the page `pdmd reproduce fast-motion` compares, and chooses their learning rates.
+
+The page asks how much motion each distillation method keeps on `pans`, a test world whose camera pans quickly. Its
+protocols in reports/paper fixed the experiment in advance, and this module says the same in code.
+
+A row is a method with its settings, a world is `pans` or a variant of it, and a `Trial` is one student. Each row is
+first tuned: `choose_rates` tries three learning rates on two training seeds. `JudgedStudents` then lists the students
+that the page reports, which have the chosen rates and fresh seeds. pans_trials.py trains and measures all students.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +55,7 @@ RAFT_SEEDS = 2  # how many seeds of the main rows are also measured with RAFT
 SPEEDS = (World(top_speed=0.25), World(top_speed=1.0), PANS, World(top_speed=3.0))
 TRANSFORMER = World(network="transformer")
 HEADINGS, HEADINGS_WITHOUT_CFG = World(headings=True), World(headings=True, guidance=1.0)
-#: The rows that are trained on prompts with a heading.
+#: The rows that are trained on prompts with a heading, each with its world.
 WITH_HEADINGS = (
     *((row, HEADINGS) for row in (SGTS, PHASED, NO_STOP, WARM_START, FEW_STEP, TRAJECTORY)),
     (PHASED, HEADINGS_WITHOUT_CFG),
@@ -59,22 +67,28 @@ Sweeps = Mapping[PansMethod, Sequence[float]]
 
 @dataclass(frozen=True)
 class MotionAndBlur:
-    """The `motion` of some models of one world, in percent of their teacher's, and their `blur`."""
+    """The `motion` and the `blur` of several models of one world, each with one value per model.
+
+    Motion is the camera's mean speed, in percent of the teacher's. Blur is the distance from perfect frames.
+    """
 
     motion: np.ndarray
     blur: np.ndarray
 
 
 def outcome(options: ReproduceOptions, models: Sequence[Subject]) -> MotionAndBlur:
+    """Return the motion and blur of models of one world. Unmeasured models are trained and measured first."""
     teacher, *values = measured(options, [Teacher(models[0].world), *models])
     return MotionAndBlur(100 * column(values, "speed") / teacher["speed"], column(values, "blur"))
 
 
 def tuning_trials(options: ReproduceOptions, row: PansMethod, lr: float) -> list[Trial]:
+    """Return the students with which a row is tried at one learning rate, one for each tuning seed."""
     return [Trial(row, lr, seed) for seed in TUNING_SEEDS[: options.seeds]]
 
 
 def all_tuning_trials(options: ReproduceOptions, sweeps: Sweeps) -> list[Trial]:
+    """Return the tuning students of every row and learning rate in `sweeps`."""
     trials = []
     for row, rates in sweeps.items():
         for lr in rates:
@@ -83,11 +97,12 @@ def all_tuning_trials(options: ReproduceOptions, sweeps: Sweeps) -> list[Trial]:
 
 
 def are_saved(options: ReproduceOptions, trials: Sequence[Trial]) -> bool:
+    """Return whether the motion and blur of all these students are saved, so that none has to be trained."""
     return all(saved_line(options, trial, LATENTS) for trial in trials)
 
 
 def choose_rates(options: ReproduceOptions, sweeps: Sweeps = RATES) -> dict[PansMethod, float]:
-    """Each row's learning rate: the one with the least blur on the tuning seeds. Motion plays no part in the choice."""
+    """Return each row's learning rate with the least blur on the tuning seeds. Motion plays no part in the choice."""
     measured(options, all_tuning_trials(options, sweeps))  # all at once, so that several processes can share them
     chosen = {}
     for row, rates in sweeps.items():
@@ -98,27 +113,27 @@ def choose_rates(options: ReproduceOptions, sweeps: Sweeps = RATES) -> dict[Pans
 
 @dataclass(frozen=True)
 class JudgedStudents:
-    """The students that are judged, at the chosen learning `rates`."""
+    """Lists the students that the page reports. `rates` has each row's chosen learning rate."""
 
     options: ReproduceOptions
     rates: dict[PansMethod, float]
     first_seed: int = FIRST_SEED
 
     def trials(self, row: PansMethod, seeds: int = OTHER_SEEDS, world: World = PANS) -> list[Trial]:
-        """Return a row's students in a world, one for each of `seeds` training seeds. `--seeds` can lower the
-        number."""
+        """Return a row's students in a world, one for each training seed. `--seeds` can lower the number `seeds`."""
         lr = self.rates.get(row, self.rates[PHASED])
         count = min(seeds, self.options.seeds or seeds)
         return [Trial(row, lr, self.first_seed + number, world) for number in range(count)]
 
     def main(self, rows: tuple[PansMethod, ...] = MAIN, seeds: int = MAIN_SEEDS) -> list[Trial]:
+        """Return the students of all these rows on `pans` itself."""
         trials = []
         for row in rows:
             trials += self.trials(row, seeds)
         return trials
 
     def others(self) -> list[Trial]:
-        """The students of all further questions."""
+        """Return the students of the further questions: prompts with headings, challengers, and other worlds."""
         pairs = [*WITH_HEADINGS, *product(CHALLENGERS, [PANS]), *product((SGTS, PHASED), (*SPEEDS, TRANSFORMER))]
         trials = []
         for row, world in pairs:

@@ -1,4 +1,10 @@
-"""How much the clips of one prompt of `pans` differ, by the measures of reports/paper/protocol-diversity.md."""
+"""Measures the diversity of a model of the test world `pans`: how much do the clips of one prompt differ?
+
+reports/paper/protocol-diversity.md defines the measures, and pans_trials.py calls this module for each model. A clip of
+`pans` shows a camera that pans round a landscape. Its latents give the camera's true path, a position on a ring of
+cells for each frame, so the true diversity is known. The paper's measures, LPIPS and DINOv2's similarity, look at the
+middle frames of the decoded clips instead.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +55,7 @@ def prompts_of(world: World, limit: int | None) -> list[str]:
 
 
 def draw_latents(model: Sampler, prompts: Sequence[str], seed: int, count: int) -> dict[str, Tensor]:
-    """The first `count` latents of each prompt, with the noises of a training `seed`."""
+    """Sample `count` latents for each prompt. The model's training `seed` decides which noise seeds they get."""
     latents = {}
     for number, prompt in enumerate(prompts):
         first = NOISES * seed + LATENT_CLIPS * number
@@ -58,7 +64,7 @@ def draw_latents(model: Sampler, prompts: Sequence[str], seed: int, count: int) 
 
 
 def as_clips(latents: Tensor) -> np.ndarray:
-    """The decoded clips, uint8 (n, FRAMES, H, W, 3)."""
+    """Return the decoded clips, uint8 (n, FRAMES, H, W, 3)."""
     return (255 * decode(latents)).round().byte().permute(0, 2, 3, 4, 1).numpy()
 
 
@@ -72,7 +78,11 @@ def without_blur(latents: Tensor) -> Tensor:
 
 
 def effective_modes(path: Tensor) -> float:
-    """The exponential of the entropy of paths (n, FRAMES) over the quarter of their start and their velocity."""
+    """Return the effective number of modes among paths (n, FRAMES), which is the exponential of their entropy.
+
+    A path's mode is the quarter of the ring in which it starts, together with its rounded velocity. For example, paths
+    that fall evenly into four modes give 4.
+    """
     quarter = (path[:, 0] * HEADINGS / CELLS).floor()
     velocity = (velocity_of(path).clamp(-TOP_SPEED, TOP_SPEED) / VELOCITY_STEP).round()
     _, counts = torch.stack([quarter, velocity], dim=1).long().unique(dim=0, return_counts=True)
@@ -80,12 +90,16 @@ def effective_modes(path: Tensor) -> float:
 
 
 def spread(values: Tensor) -> float:
-    """The mean distance between two of the values (n,), the short way round the ring."""
+    """Return the mean distance between two of the values (n,), taken the short way round the ring."""
     return pair_mean(wrapped(values[:, None] - values).abs().numpy())
 
 
 def spread_and_lpips(latents: dict[str, Tensor], decoded: int, lpips: Any) -> Values:
-    """The means over prompts of the true measures, and of those that look at each prompt's first `decoded` clips."""
+    """Return the measures of a model's latents, which are given by prompt. Each measure is a mean over the prompts.
+
+    LPIPS and fidelity (prompt accuracy) use the pixels of each prompt's first `decoded` clips. The other measures use
+    the true paths and the blur of all clips. `lpips` is the benchmark's LPIPS network.
+    """
     reader = PansReader()
     by_prompt = []
     for prompt, x in latents.items():

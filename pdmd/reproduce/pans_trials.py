@@ -1,7 +1,12 @@
-"""The students of the pages `fast-motion` and `diversity`, and their measurements, as their protocols fix them.
+"""Trains and measures the models of the pages `fast-motion` and `diversity`, as their protocols in reports/paper say.
 
-Each measurement is a line in OUT/results/PAGE.jsonl, so a later run continues with those that are missing, and
-several processes can share the work.
+These pages compare distillation methods on `pans`, a test world whose camera pans quickly. A model, or `Subject`, is
+either a `Teacher` or a `Trial`, which is one student. A model can be measured in several ways, and the parameter `way`
+chooses one: LATENTS, DIS, RAFT, LPIPS or DINOV2.
+
+The entry point is `measured`, which returns saved values, and trains and measures whatever is missing. Each measurement
+is a line in OUT/results/PAGE.jsonl, so a later run continues with the missing measurements, and several processes can
+share the work.
 """
 
 from __future__ import annotations
@@ -43,18 +48,19 @@ from .tables import FAST_MOTION
 CLIPS = 2400
 #: The blur is also read after this share of the updates, to see whether it has settled.
 EARLIER_SHARE = 5 / 6
-#: The ways to measure a model: from its latents, and by the motion suite with each estimator of optical flow.
+#: The ways to measure a model's motion: exactly from its latents, or by the benchmark's motion suite with either
+#: estimator of optical flow.
 LATENTS, DIS, RAFT = "latents", "dis", "raft"
-#: The ways to measure its diversity, named by their networks. The first includes the true spread.
+#: The ways to measure a model's diversity, named by their networks. LPIPS also includes the true spread of the latents.
 LPIPS, DINOV2 = "lpips_trunk", "dinov2"
-PANS_DIVERSITY = "diversity"  # the name of their file of results, and of their page
+PANS_DIVERSITY = "diversity"  # the name of the page on diversity, and of its file of results
 #: The metrics that are kept of a run of the motion suite.
 SUITE_METRICS = {DIS: ("optical_flow_dis", "dynamic_degree_dis", "fidelity"), RAFT: ("optical_flow", "dynamic_degree")}
 
 
 @dataclass(frozen=True)
 class PansMethod:
-    """A method with its `settings`. `name` is for files, and `label` for tables."""
+    """A row of the tables: a distillation `method` with its `settings`. `name` is for files, and `label` for pages."""
 
     name: str
     label: str
@@ -70,7 +76,10 @@ class PansMethod:
 
 @dataclass(frozen=True)
 class Teacher:
-    """A world's teacher. With `steps`, it is the undistilled baseline, which has no CFG."""
+    """The teacher of a world, which is `pans` or a variant of it.
+
+    With `steps`, it is the undistilled baseline instead: the same network, sampled in that many steps without CFG.
+    """
 
     world: World = PANS
     steps: int | None = None
@@ -94,7 +103,7 @@ class Teacher:
 
 @dataclass(frozen=True)
 class Trial:
-    """One student."""
+    """One student: a row's method, trained with this learning rate and training seed on a world's teacher."""
 
     row: PansMethod
     lr: float
@@ -109,7 +118,7 @@ class Trial:
         return options.runs / "students" / self.name
 
     def config(self, options: ReproduceOptions) -> Config:
-        """Its settings, with as many updates as take the training compute of the default run of `phased`."""
+        """Return the student's config. Its number of updates gives it the training compute of the default `phased`."""
         budget = training_compute(_config("phased", options.overrides))
         chosen = {**self.row.settings, "lr": self.lr, "seed": self.seed, "probe_every": 0}
         config = replace(_config(self.row.method, options.overrides), **chosen)
@@ -118,7 +127,7 @@ class Trial:
         return replace(config, checkpoint_every=max(1, round(EARLIER_SHARE * config.generator_steps)))
 
     def settings(self, options: ReproduceOptions) -> dict[str, Any]:
-        """The settings that differ from pdmd's defaults for any teacher."""
+        """Return the student's settings that differ from the defaults of `Config`, apart from the teacher."""
         config, defaults = vars(self.config(options)), vars(Config())
         return {key: value for key, value in config.items() if key != "teacher" and value != defaults[key]}
 
@@ -126,7 +135,7 @@ class Trial:
         return asdict(self.world) | self.settings(options)
 
     def load(self, options: ReproduceOptions) -> Sampler:
-        """The student, which is trained first unless its run is finished."""
+        """Return the student. It is trained first unless its run is finished."""
         settings = {key: value for key, value in self.settings(options).items() if key != "method"}
         teacher = _teacher_argument(self.world, options)
         folder = self.folder(options)
@@ -144,7 +153,10 @@ def _config(method: str, overrides: tuple[str, ...]) -> Config:
 
 
 def _teacher_argument(world: World, options: ReproduceOptions) -> FlowModel | str:
-    """`pans` itself goes by its name, as it does in a user's commands."""
+    """Return a world's teacher as `distill` and `load_model` take it.
+
+    `pans` itself goes by its name, as it does in a user's commands.
+    """
     return PANS.name if world == PANS else teacher_of(world, options.runs)
 
 
@@ -159,7 +171,10 @@ def _network(name: str, weights: Path) -> Any:
 
 
 def _identity(options: ReproduceOptions, subject: Subject, way: str) -> dict[str, Any]:
-    """What a saved line must agree with. Values by other weights than the given ones are measured again."""
+    """Return what a saved line must agree with to be used.
+
+    If the options have weights for this way's network, values from other weights are measured again.
+    """
     limit = None if way == LATENTS else options.limit
     identity = {"teacher_sha256": _sha256(WEIGHTS), "settings": subject.identity(options), "limit": limit}
     if way in options.weights:
@@ -216,13 +231,17 @@ def _measure_and_save(options: ReproduceOptions, subject: Subject, way: str, wai
 
 
 def true_motion(model: Sampler, prompts: Sequence[str]) -> Values:
-    """The mean true speed and blur of CLIPS clips, which go through the prompts in turn."""
+    """Return the mean true speed and blur of CLIPS clips, which use the prompts in turn."""
     texts = [prompts[seed % len(prompts)] for seed in range(CLIPS)]
     speed, blur = speed_and_blur(model.latents(texts, range(CLIPS)))
     return {"speed": float(speed.mean()), "blur": float(blur.mean())}
 
 
 def _measure_latents(options: ReproduceOptions, subject: Subject) -> Values:
+    """Return a model's true speed and blur.
+
+    A student also gets the blur of its earlier checkpoint, if that still exists. Its checkpoints are then deleted.
+    """
     teacher = teacher_of(subject.world, options.runs)
     values = true_motion(subject.load(options), teacher.prompts)
     if isinstance(subject, Trial):
@@ -236,7 +255,7 @@ def _measure_latents(options: ReproduceOptions, subject: Subject) -> Values:
 
 
 def _measure_by_suite(options: ReproduceOptions, subject: Subject, way: str) -> Values:
-    """The means of the motion suite, as `pdmd bench` measures them."""
+    """Return the means of the motion suite's metrics, as `pdmd bench` measures them."""
     request = Request(
         MOTION,
         [subject.load(options)],
@@ -268,5 +287,5 @@ def _measure_diversity(options: ReproduceOptions, subject: Subject, way: str) ->
 
 
 def column(values: Sequence[Values], key: str) -> np.ndarray:
-    """One value of each model."""
+    """Return each model's value of the measure `key`, such as "blur"."""
     return np.array([of_model[key] for of_model in values])

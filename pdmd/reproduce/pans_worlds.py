@@ -1,4 +1,9 @@
-"""The teachers of the table `fast-motion`: `pans` itself, and variants that differ from it in one respect."""
+"""The teachers of `pdmd reproduce fast-motion`: the built-in teacher `pans`, and variants of it.
+
+`pans` is a small MLP that generates clips of a camera that pans over a landscape. A `World` describes a variant:
+another top speed of the camera, a transformer instead of the MLP, other prompts, or another CFG scale. The variants
+show when a method loses motion. `teacher_of` returns a world's teacher, and trains it if necessary.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +23,7 @@ from pdmd.pans.world import CELLS, FRAMES, TOP_SPEED
 
 
 class Transformer(nn.Module):
-    """A transformer with a token for each row of the latent."""
+    """A transformer with a token for each row of the latent. Like the MLP, it predicts x0 and returns the velocity."""
 
     def __init__(self, width: int = 64, depth: int = 2, heads: int = 4) -> None:
         super().__init__()
@@ -45,8 +50,13 @@ NETWORKS = {"mlp": teacher.Mlp, "transformer": Transformer}
 
 @dataclass(frozen=True)
 class World:
-    """A teacher and its prompts. `top_speed` is in cells a frame. With `headings`, each prompt says where the camera
-    starts. `guidance` is the teacher's CFG scale."""
+    """A teacher and its prompts. The defaults describe `pans` itself.
+
+    network    a key of NETWORKS
+    top_speed  the camera's highest speed in the teacher's training data, in cells of the latent per frame
+    headings   whether each prompt also says where the camera starts, such as "starting north"
+    guidance   the teacher's CFG scale
+    """
 
     network: str = "mlp"
     top_speed: float = TOP_SPEED
@@ -55,7 +65,7 @@ class World:
 
     @property
     def weights_name(self) -> str:
-        """Worlds that differ only in their prompts or in CFG have the same weights."""
+        """The name of the teacher's weights. Worlds that differ only in their prompts or in CFG share their weights."""
         is_built_in = (self.network, self.top_speed) == (PANS.network, PANS.top_speed)
         return "pans" if is_built_in else f"pans-{self.network}-speed{self.top_speed:g}"
 
@@ -74,7 +84,7 @@ PANS = World()
 
 @cache
 def teacher_of(world: World, runs: Path) -> FlowModel:
-    """A world's teacher. One that is not built in is trained the first time, and saved in `runs`."""
+    """Return a world's teacher. Weights that are not built in are trained the first time, and saved in `runs`."""
     net = teacher.load().net if world.weights_name == PANS.name else _trained(world, runs / "teachers")
     model = replace(teacher.flow_model(net), name=world.name, guidance=world.guidance)
     if not world.headings:
@@ -84,6 +94,7 @@ def teacher_of(world: World, runs: Path) -> FlowModel:
 
 
 def _trained(world: World, teachers: Path) -> nn.Module:
+    """Return the world's network from the folder `teachers`. It is trained and saved there first if it is missing."""
     network = NETWORKS[world.network]
     folder = teachers / world.weights_name
     file = folder / "teacher.safetensors"

@@ -1,4 +1,9 @@
-"""Writes a table's Markdown page, the CSV file with its tests, and its row in README.md."""
+"""Writes the page of a table of `pdmd reproduce` in Markdown, the CSV file with its tests, and its row in README.md.
+
+The module that makes a table builds a list of `Section`s, and passes it to `publish`. A section has text and orderings.
+An ordering (verdict.py) is a tested claim about one metric, such as "phased > sgts" in optical flow, with the size of
+the lead, a p-value and a verdict. LEGEND below explains how the pages show these.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +28,7 @@ from .students import ReproduceOptions, StudentRun
 from .tables import BASE, FLOW_READ, Part
 from .verdict import ALPHA, FAILS, HOLDS, NEAR_BASE, NEAR_EACH_OTHER, UNDECIDED, Ordering, Row, seed_means
 
+#: The names of the quantities that the tables `modes` and `figure2` compare.
 MODES, FROM_FLOW = "modes' weights", "distance from the exact flow"
 #: Quantities that are not in the benchmark's table of metrics, and whose lead is a ratio.
 OTHER_RATIOS = (FLOW_READ, MODES, FROM_FLOW)
@@ -61,9 +67,13 @@ batch size and the same numbers of student and critic updates, unless the page s
 
 @dataclass(frozen=True)
 class PartResult:
-    """A part with its verdicts, and with the students, results and values of each row.
+    """The outcome of a part, which is one comparison of a table. The mappings are by the label of a row.
 
-    `metrics` are fidelity and those of the part's metrics that all results have.
+    students   each row's students, one for each training seed
+    results    their results from the benchmark; the teacher's result is under the label BASE
+    metrics    fidelity, and those of the part's metrics that all results have
+    rows       each row's values, by metric, training seed and prompt
+    orderings  the verdicts on the part's claims
     """
 
     part: Part
@@ -97,7 +107,7 @@ class Section:
 
 
 def origin(options: ReproduceOptions) -> str:
-    """The command and the commit that made a page."""
+    """Return the sentence that names the command and the commit that made a page."""
     return f"`{options.command}`, commit {provenance.commit_text()}."
 
 
@@ -118,12 +128,12 @@ def section(result: PartResult, picture: Path) -> Section:
 
 
 def seeds_text(seeds: Sequence[int]) -> str:
-    """The sentence that names the training seeds, which are consecutive."""
+    """Return the sentence that names the training seeds, which are consecutive."""
     return f"Means of training seeds {seeds[0]} to {seeds[-1]}." if len(seeds) > 1 else f"Training seed {seeds[0]}."
 
 
 def means_table(rows: Mapping[str, Row], metrics: Sequence[str]) -> str:
-    """A Markdown table of the metrics' means over training seeds."""
+    """Return a Markdown table of the metrics' means over training seeds."""
 
     def cells(row: Row) -> list[str]:
         return [mean_text(seed_means(row[metric]), 4) for metric in metrics]
@@ -132,12 +142,12 @@ def means_table(rows: Mapping[str, Row], metrics: Sequence[str]) -> str:
 
 
 def mean_text(values: Sequence[float], digits: int) -> str:
-    """The mean with this many decimals; a dash if there are no values."""
+    """Return the mean with this many decimals, or a dash if there are no values."""
     return f"{sum(values) / len(values):.{digits}f}" if values else "–"
 
 
 def learning_rates_text(results: Sequence[PartResult], options: ReproduceOptions) -> str:
-    """The sentence that names each method's learning rate, and the sweep if it chose them."""
+    """Return the sentence that names each method's learning rate. It links to the sweep if that chose the rates."""
     students = []  # one of each row
     for result in results:
         students += [by_seed[0] for by_seed in result.students.values()]
@@ -165,14 +175,14 @@ def publish(path: Path, title: str, note: str, sections: Sequence[Section], made
 
 
 def count_verdicts(orderings: Sequence[Ordering]) -> tuple[int, int, int, int]:
-    """How many orderings hold, are reversed, are undecided, and are undecided because their fidelities differ."""
+    """Return how many orderings hold, are reversed, are undecided, and are undecided because of unequal fidelity."""
     verdicts = [ordering.verdict for ordering in orderings]
     unequal = len([ordering for ordering in orderings if ordering.is_unequal])
     return verdicts.count(HOLDS), verdicts.count(FAILS), verdicts.count(UNDECIDED), unequal
 
 
 def verdict_text(orderings: Sequence[Ordering]) -> str:
-    """The first sentence of a page, which counts its verdicts."""
+    """Return the first sentence of a page, which counts its verdicts."""
     held, reversed_, undecided, unequal = count_verdicts(orderings)
     counts = {"in favour (bold)": held, "against (struck through)": reversed_, "undecided": undecided}
     listed = ", ".join(f"{count} {verdict}" for verdict, count in counts.items() if count)
@@ -210,7 +220,7 @@ def _parse_counts(markdown: str) -> dict[str, Sequence[object]]:
 
 
 def tests_csv(sections: Sequence[Section]) -> str:
-    """Every test of a page as CSV, one ordering and metric per line."""
+    """Return every test of a page as CSV, with one line for each claim and metric."""
     output = io.StringIO()
     writer = csv.writer(output, lineterminator="\n")
     writer.writerow(CSV_COLUMNS)
@@ -224,7 +234,7 @@ def tests_csv(sections: Sequence[Section]) -> str:
 
 
 def is_ratio(metric: str) -> bool:
-    """Whether a lead in this metric is a ratio."""
+    """Return whether a lead in this metric is shown as a ratio. Such a lead is stored as a logarithm."""
     return metric in OTHER_RATIOS or spec(metric).scale == "ratio"
 
 
@@ -246,7 +256,7 @@ def lead_text(ordering: Ordering) -> str:
 
 
 def verdict_grid(orderings: Sequence[Ordering]) -> str:
-    """A Markdown table with a row per claim and a column per metric; "" if there are no orderings."""
+    """Return a Markdown table with a row per claim and a column per metric, or "" if there are no orderings."""
     if not orderings:
         return ""
     metrics = list(dict.fromkeys(ordering.metric for ordering in orderings))

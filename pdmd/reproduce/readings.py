@@ -1,6 +1,8 @@
-"""What the reader of `sprites` reads in a model's clips, in a form that is saved with the model's result.
+"""Turns a model's clips into readings that can be saved as JSON, for the table `freeze` of `pdmd reproduce`.
 
-The table `freeze` compares clips with each other. With the readings saved, it needs neither clips nor students.
+A reading is what the reader of the test world `sprites` finds in a clip: its factors, such as colour and motion, and
+the track of its objects. The table compares the clips of different students with each other. model_results.py saves the
+readings with each model's result, so the table can be redrawn without the clips and without the students.
 """
 
 from __future__ import annotations
@@ -18,12 +20,12 @@ from pdmd.media import path_inside, read_video
 from pdmd.sample import Student, load_model
 from pdmd.sprites import reader, world
 
-DECIMALS = 4  # of pixels and levels
+DECIMALS = 4  # saved positions and distances are rounded to this many decimals
 
 
 @dataclass(frozen=True)
 class ClipReading:
-    """A clip's factors and track as in `reader.Reading`, and its `clean_distance`."""
+    """What was read in one clip. `factors` and `track` are as in `reader.Reading`, and `detail` is `clean_distance`."""
 
     factors: Mapping[str, str | None]
     track: np.ndarray
@@ -36,15 +38,20 @@ Clips = dict[str, ClipReading]
 
 @dataclass(frozen=True)
 class Readings:
-    """What was read in a model's clips, and the checksum of its first expert (None for the base model)."""
+    """What was read in a model's clips, and the checksum of its first expert, the network of a student's first phase.
+
+    The checksum is None for the base model, which is the teacher.
+    """
 
     clips: Clips
     first_expert: str | None
 
 
 def clean_distance(frames: np.ndarray, reading: reader.Reading) -> float | None:
-    """Root mean square difference, in levels of 255, between a clip uint8 (F, H, W, 3) and a clean render of what was
-    read in it. None unless the clip shows one legible object."""
+    """Return the RMS difference, in levels of 255, between a clip and a clean render of what was read in it.
+
+    The clip is uint8 (F, H, W, 3). Returns None unless every frame shows one legible object.
+    """
     legible = all(reading.factors[name] for name in ("colour", "shape", "ground"))
     if not legible or reading.factors["count"] != "one" or not np.isfinite(reading.track).all():
         return None
@@ -53,7 +60,7 @@ def clean_distance(frames: np.ndarray, reading: reader.Reading) -> float | None:
 
 
 def read_clip(frames: np.ndarray) -> dict[str, Any]:
-    """The fields of a ClipReading for a clip uint8 (F, H, W, 3), as JSON. The track has None in place of NaN."""
+    """Read a clip, uint8 (F, H, W, 3), and return the fields of a ClipReading as JSON. The track has None for NaN."""
     reading = reader.read(frames)
     detail = clean_distance(frames, reading)
     track = reading.track.astype(np.float64).round(DECIMALS).astype(object)
@@ -66,7 +73,10 @@ def read_clip(frames: np.ndarray) -> dict[str, Any]:
 
 
 def to_json(saved: SavedResult, student: Path | None) -> dict[str, Any]:
-    """The fields of Readings for a result whose clips are on this machine. `student` is None for the base model."""
+    """Read the clips of a benchmark result, and return the fields of Readings as JSON.
+
+    The clips must be on this machine. `student` is the folder of the student's run, or None for the base model.
+    """
     clips = {}
     for item in saved.items:
         file = path_inside(saved.path.parent, item["file"])
@@ -75,7 +85,7 @@ def to_json(saved: SavedResult, student: Path | None) -> dict[str, Any]:
 
 
 def from_json(line: Mapping[str, Any]) -> Readings:
-    """The readings in a line that has what `to_json` returned."""
+    """Return the readings in a saved line of results, which includes what `to_json` returned."""
     clips = {}
     for key, row in line["clips"].items():
         clips[key] = ClipReading(row["factors"], np.array(row["track"], dtype=float), row["detail"])
@@ -83,7 +93,7 @@ def from_json(line: Mapping[str, Any]) -> Readings:
 
 
 def first_expert_sha256(folder: Path) -> str:
-    """The checksum of the names and values of the weights of a student's first expert."""
+    """Return the checksum of the names and values of the weights of a student's first expert."""
     student = load_model(str(folder))
     assert isinstance(student, Student)
     checksum = hashlib.sha256()

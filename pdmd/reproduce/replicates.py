@@ -1,7 +1,11 @@
-"""The measurements of the tables `three-methods` and `paper-baselines`, as the protocols in reports/paper fix them.
+"""Trains and measures the models of `pdmd reproduce three-methods` and `pdmd reproduce paper-baselines`.
 
-A replicate has a student of each method with one training seed, and its own sampling noise. Each of its rows is a line
-in OUT/results/three-methods.jsonl, so a later run continues with the rows that are missing, on any machine.
+These pages compare distillation methods at equal training compute on the built-in teacher `sprites`, as their protocols
+in reports/paper say. A row is one model of the comparison: a student, the teacher, or an undistilled baseline. A
+replicate is one repetition of the whole experiment, with its own training seed and its own sampling noise.
+
+three_methods.py calls `complete`, which returns the values of all replicates. Each row of each replicate is saved as a
+line in OUT/results/three-methods.jsonl, so a later run continues with the missing rows, on any machine.
 """
 
 from __future__ import annotations
@@ -55,8 +59,10 @@ STUDENTS = {
     "phased": ("phased", "generator_steps=320"),
     "phased-4-phases": ("phased", "generator_steps=336", "phases=4"),
 }
+#: The networks whose weights the metrics need.
 NETWORKS = ("raft", "lpips_trunk", "dinov2")
-#: A replicate's noises begin at its training seed times this number, and the teacher's second draw halfway to the next.
+#: A replicate's noise seeds begin at its training seed times this number. The teacher's second set of clips uses the
+#: seeds that begin halfway to the next replicate's.
 NOISES = 10_000
 BATCH_SIZE = 20
 
@@ -66,7 +72,7 @@ Values = dict[str, float]
 
 @dataclass(frozen=True)
 class Replicate:
-    """The replicate with this `number`, from 0."""
+    """One repetition of the experiment. `number` counts from 0."""
 
     options: ReproduceOptions
     number: int
@@ -80,6 +86,7 @@ class Replicate:
         return self.options.runs / "bench" / THREE_METHODS / f"seed{self.seed}"
 
     def students(self) -> dict[str, StudentRun]:
+        """Return this replicate's student of each row."""
         students = {}
         for row, (method, *settings) in STUDENTS.items():
             variant = Variant(f"default-{row}", method, tuple(settings), default_recipe=True)
@@ -87,6 +94,7 @@ class Replicate:
         return students
 
     def teachers(self) -> dict[str, Guided]:
+        """Return the models of the rows that are not students: the teacher and the two undistilled baselines."""
         teacher = base_model(self.options.teacher).teacher
         models = {
             TEACHER: Guided(teacher),
@@ -98,7 +106,7 @@ class Replicate:
         return models
 
     def saved(self) -> dict[str, dict[str, Any]]:
-        """The saved line of each row that has one for these prompts."""
+        """Return the saved line of each row that has been measured with the same `--limit` on the prompts."""
         lines = {}
         for row, model in (self.teachers() | self.students()).items():
             line = find_line(self.options, THREE_METHODS, model)
@@ -107,7 +115,7 @@ class Replicate:
         return lines
 
     def missing(self, rows: Sequence[str]) -> list[str]:
-        """Those of these rows that are not saved."""
+        """Return those of the rows that have no saved line."""
         saved = self.saved()
         return [row for row in rows if row not in saved]
 
@@ -118,9 +126,11 @@ def _unguided_teacher(name: str) -> Teacher:
 
 
 def training_compute(config: Config) -> float:
-    """A student's training compute as the protocols count it, in forward passes of one sample.
+    """Return a student's training compute as the protocols count it, in forward passes of one sample.
 
-    Updates on single images have their own number of critic updates, and their own pool.
+    Every `image_every`-th update trains on single images. These updates are counted separately from those on clips,
+    because they have their own number of critic updates (`fits`), and fill their own pool of cached outputs of earlier
+    phases.
     """
 
     def compute(share_of_updates: float, fits: int | None) -> float:
@@ -136,7 +146,7 @@ def training_compute(config: Config) -> float:
 
 
 def complete(options: ReproduceOptions, rows: Sequence[str]) -> list[dict[str, dict[str, Any]]]:
-    """The lines of each replicate, by row. Those of the `rows` that are not saved are trained and measured first.
+    """Return, for each replicate, its saved lines by row. The `rows` that are missing are trained and measured first.
 
     Raises UserError before the first training if the weights of a metric are missing.
     """
@@ -163,7 +173,7 @@ def finish(replicate: Replicate, rows: Sequence[str], weights: Mapping[str, Path
 
 
 def find_weights(options: ReproduceOptions) -> dict[str, Path]:
-    """The file of each of the NETWORKS. Raises UserError if one is missing."""
+    """Return the file of weights for each of the NETWORKS. Raises UserError if a file is missing."""
     features.weights.check_paths(options.weights)
     paths = {}
     for name, path in features.weights.find_each(NETWORKS, options.weights, options.fetch):
@@ -244,7 +254,10 @@ def _distance(first: Path, second: Path) -> float:
 
 
 def _by_raft(replicate: Replicate, clips: Path, weights: Mapping[str, Path]) -> Values:
-    """The paper's two metrics of motion, of the replicate's share of the clips."""
+    """Return the paper's two metrics of motion, optical flow and dynamic degree, as RAFT estimates them.
+
+    Each replicate scores only its share of the clips in the folder `clips`: every eighth clip, from its own number on.
+    """
     media = read_media(clips, MOTION.name)
     share = media.samples[replicate.number :: REPLICATES]
     out = replicate.folder / "raft"

@@ -1,4 +1,12 @@
-"""Additional sections of single tables: other guidance scales, verdicts on subsets of the prompts, and curves."""
+"""The additional sections that some tables of `pdmd reproduce` have, below their usual comparisons.
+
+make_table.py looks a table up in SECTIONS, at the end of this file. It calls the function there with a `PartResult` for
+each of the table's comparisons, which holds the values of each model (a row) by metric, training seed and prompt. The
+function returns sections for the page: other guidance scales, verdicts on subsets of the prompts, or curves.
+
+The base model is the teacher, and fidelity is prompt accuracy. Diversity and motion get a verdict only between models
+of about equal fidelity. verdict.py has the tests.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +44,7 @@ from .verdict import (
 LOWER_GUIDANCE = (1.0, 2.0)
 OPEN, STATED = "leaves the motion open", "states the motion"
 CURVE_CLAIMS = "stepwise > sgts; phased > sgts; phased > stepwise"
-#: What a panel of the curves shows, by kind of samples: the metric, and the names on the axes.
+#: What a panel of the curves shows, by kind of samples: the metric, the samples' name on the x axis, and the y label.
 PANELS = {"images": ("factor_diversity", "images", "diversity"), "motion": (FLOW_READ, "clips", "true flow")}
 
 
@@ -110,7 +118,10 @@ def compare_flow_leads(part: Part, subset: Mapping[str, Row], others: Mapping[st
 
 
 def equal_fidelity_only(results: Sequence[PartResult], options: ReproduceOptions) -> list[Section]:
-    """The verdicts on the prompts where phased and sgts are at equal fidelity. This counts as another look."""
+    """Return sections with the verdicts on only those prompts where phased and sgts are at equal fidelity.
+
+    This is one more look at the same data, so the factor on the p-values grows by one.
+    """
     sections = []
     for result in results:
         title = f"{result.part.title}, asked afterwards: the prompts of equal fidelity"
@@ -125,7 +136,7 @@ def equal_fidelity_only(results: Sequence[PartResult], options: ReproduceOptions
 
 
 def subset_section(result: PartResult, title: str, ids: Collection[str]) -> Section:
-    """A comparison's verdicts on the prompts in `ids`."""
+    """Return a section with a comparison's verdicts on the prompts in `ids`."""
     judged = judge_part(result.part, select_prompts(result.rows, ids))
     return Section(title, f"n = {len(ids)} of {len(result.prompts)} prompts.", judged)
 
@@ -170,7 +181,7 @@ def _means_section(result: PartResult, rows: Mapping[str, Sequence[Row]]) -> Sec
 
 
 def mean_over_guidance(rows: Sequence[Row], metric: str) -> pd.DataFrame:
-    """A metric's means over the guidance scales, by training seed and prompt. `rows` has one row per scale."""
+    """Return a metric's means over `rows`, one for each guidance scale, as (training seeds, prompts)."""
     means = []
     for seed in rows[0][metric].index:
         by_scale = [row[metric].loc[seed].dropna() for row in rows]
@@ -179,8 +190,10 @@ def mean_over_guidance(rows: Sequence[Row], metric: str) -> pd.DataFrame:
 
 
 def plot_curves(curves: Mapping[str, Mapping[str, Sequence[Row]]], to: Path) -> None:
-    """Plot a panel for each kind of samples, with a curve for each model. `curves[samples][label]` is a curve's
-    data."""
+    """Plot a panel for each kind of samples, with a curve for each model.
+
+    `curves[samples][label]` has a model's values at each guidance scale.
+    """
     figure = Figure(figsize=(5.2 * len(curves), 4), dpi=130, layout="constrained")
     (axes,) = figure.subplots(1, len(curves), squeeze=False)
     for axis, (samples, rows) in zip(axes, curves.items(), strict=True):

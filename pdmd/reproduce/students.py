@@ -1,6 +1,10 @@
-"""The students that the tables compare: how each is trained, and where it is saved.
+"""Trains the students that the tables of `pdmd reproduce` compare, and defines that command's options.
 
-A student is trained once, however many tables it is in.
+A `StudentRun` names one training run: a variant (a method with settings), a teacher, a learning rate and a seed. These
+decide the run's folder, so a student is trained once, however many tables it is in. `train` skips finished students,
+resumes stopped students, and lets several processes share the work.
+
+The teacher is usually `sprites`. For the table `modes` it is `mixture`, a Gaussian mixture with an exact score.
 """
 
 from __future__ import annotations
@@ -43,19 +47,21 @@ DEFAULT_RECIPE_SETTINGS = ("keep=1", "probe_every=0")  # these change no weight
 MIXTURE_SETTINGS = ("keep=1", "probe_every=180")
 #: The critic's learning rate divided by the student's, as in the built-in teacher's recipe.
 CRITIC_LR_FACTOR = 2.0
-#: The settings that may differ in a saved student or result. They change only the rounding, as another CPU does.
+#: The settings that may differ in a saved student or result. They are for speed, and change only the rounding, as
+#: another CPU does.
 SPEED_ONLY = ("compile", "tune")
 POLL_SECONDS = 20.0  # how often to check on a student that another process trains
 
 
 def unequal_weights(count: int) -> tuple[float, ...]:
-    """Mode weights that differ by a factor of up to 4, in a scrambled order."""
+    """Return weights for `count` modes. They differ by a factor of up to 4, and are in a scrambled order."""
     return tuple((count / 3 + (7 * k) % count) / count for k in range(count))
 
 
 RING = tuple((1.4 * math.cos(k * math.pi / 4), 1.4 * math.sin(k * math.pi / 4)) for k in range(8))
 POINTS = zscore(np.random.default_rng(0).standard_normal((12, 10)))
-#: The default mixture, and others that no setting was chosen on. Each has about unit variance, as the students'
+#: The default mixture, whose name is "", and other mixtures that no setting was chosen on. Each has about unit
+#: variance, as the students'
 #: networks expect.
 MIXTURES = {
     "": Mixture(),
@@ -89,7 +95,7 @@ class ReproduceOptions:
         return make_config("phased", self.teacher, recipe(self.teacher), lr_overrides).lr
 
     def default_lr(self, method: str) -> float:
-        """A method's learning rate in the recipe that users get, unless `overrides` has one."""
+        """Return the learning rate in `overrides`, or else the method's rate in the recipe that users get."""
         return self.lr or make_config(method, self.teacher).lr
 
 
@@ -138,7 +144,7 @@ class StudentRun:
         return options.runs / "students" / self.mixture / self.name
 
     def task(self, options: ReproduceOptions) -> Task:
-        """The config, teacher and batches of this training run. Loads the teacher."""
+        """Load the teacher, and return the config, teacher and batches of this training run."""
         config = self.config(options)
         if self.teacher != "mixture":
             return prepare(config)
@@ -146,7 +152,7 @@ class StudentRun:
         return Task(config, teacher, Batches(teacher, config))
 
     def command(self, options: ReproduceOptions) -> str:
-        """The `pdmd train` command that trains this student, unless its teacher is a non-default mixture."""
+        """Return the `pdmd train` command that trains this student. No command can train on a non-default mixture."""
         parts = [f"pdmd train --method {self.variant.method} --teacher {self.teacher}"]
         if self.recipe:
             parts.append(f"--recipe {self.recipe}")
@@ -163,7 +169,10 @@ def recipe(teacher: str) -> Path | None:
 
 @cache
 def base_model(teacher: str) -> Guided:
-    """The teacher as the base model. Raises UserError unless its domain is the built-in world."""
+    """Return the base model that students are compared with, which is the teacher, sampled with CFG.
+
+    Raises UserError unless the teacher's domain is `sprites`.
+    """
     model = Guided(load_teacher(teacher))
     if model.domain != "sprites":
         raise UserError(
@@ -173,18 +182,21 @@ def base_model(teacher: str) -> Guided:
 
 
 def teacher_sha256(teacher: str) -> str | None:
-    """The checksum of a teacher's weights; None for `mixture`, which has none."""
+    """Return the checksum of a teacher's weights, or None for `mixture`, which has no weights."""
     return None if teacher == "mixture" else str(base_model(teacher).identity["sha256"])
 
 
 def train(
     options: ReproduceOptions, students: Sequence[StudentRun], measure: Callable[[StudentRun], object]
 ) -> dict[str, str]:
-    """Train the students that are not finished, and call `measure` with each as soon as it is finished.
+    """Train the students that are not finished, and call `measure` with each student as soon as it is finished.
 
-    A stopped student continues from its newest checkpoint. Students that another process trains are waited for at the
-    end. Returns the students that diverged: name -> what was not finite. Raises UserError if a folder holds a student
-    with other settings or of another teacher, and Interrupted after Ctrl-C, with the state saved.
+    A stopped student continues from its newest checkpoint. A student that another process is training is skipped, and
+    waited for at the end.
+
+    Returns the name of each student that diverged, with the message that says what was not finite. Raises UserError if
+    a folder holds a student with other settings or of another teacher. Raises Interrupted after Ctrl-C, with the state
+    saved.
     """
     diverged: dict[str, str] = {}
     waiting = list(dict.fromkeys(students))
@@ -209,7 +221,7 @@ def train(
 def train_all(
     options: ReproduceOptions, students: Sequence[StudentRun], measure: Callable[[StudentRun], object]
 ) -> None:
-    """Train and measure the students that are not finished. Raises UserError if any student diverged."""
+    """Train and measure the students as `train` does, but raise UserError if any student diverged."""
     diverged = train(options, students, measure)
     if diverged:
         first_message, *_ = diverged.values()
@@ -217,7 +229,10 @@ def train_all(
 
 
 def check_folder(options: ReproduceOptions, student: StudentRun) -> None:
-    """Raises UserError if the student's folder has a run with other settings, or of another teacher of this name."""
+    """Check that a run in the student's folder really is this student's run.
+
+    Raises UserError if the run has other settings, or a teacher with the same name but other weights.
+    """
     path = student.folder(options) / "config.json"
     if not path.is_file():
         return
@@ -232,7 +247,7 @@ def check_folder(options: ReproduceOptions, student: StudentRun) -> None:
 
 
 def train_unless_locked(options: ReproduceOptions, student: StudentRun) -> bool:
-    """Train a student to the end, unless another process is training it. Returns whether it is finished."""
+    """Train a student to the end, and return True. Return False at once if another process is training it."""
     check_folder(options, student)
     folder, config = student.folder(options), student.config(options)
     if has_student(folder / STUDENT):

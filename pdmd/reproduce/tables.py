@@ -1,4 +1,9 @@
-"""The students and the tables as data. `figure2` is in one_dimension.py, `modes` in modes.py.
+"""Defines most tables of `pdmd reproduce` as data. make_table.py trains their students and writes their pages.
+
+Each of the TABLES at the end of this file tests a claim on the built-in teacher `sprites`. A `Table` is one page, and
+consists of parts. A `Part` compares several rows on one kind of samples. Each row is a `Variant`, which is a
+distillation method with settings, and the teacher is always added as the row "base". A claim such as "phased > sgts"
+says which row should lead. The tables `figure2` and `modes` are not here, but in one_dimension.py and modes.py.
 
 `pdmd --help` reads the names of the tables here, so this module has no slow imports.
 """
@@ -15,6 +20,7 @@ FAST_MOTION, ABLATIONS = "fast-motion", "ablations"  # the table of fast_motion.
 #: A column of items.csv: the mean flow of the objects that the reader of `sprites` sees, in pixels per frame. Empty
 #: for a clip in which no object is legible.
 FLOW_READ = "flow_read"
+# The benchmark's metrics that a part compares.
 DIVERSITY = ("dinov3_similarity", "lpips", "sprites_similarity", "sprites_distance", "factor_diversity")
 MOTION = ("optical_flow", "dynamic_degree", "optical_flow_dis", "dynamic_degree_dis", FLOW_READ)
 
@@ -41,11 +47,13 @@ def pairs_of(claims: str, rows: Iterable[str]) -> Pairs:
 
 @dataclass(frozen=True)
 class Variant:
-    """A method with settings that override the recipe. `name` appears in the student's folder name.
+    """A distillation method with settings that override a recipe, which is a file of training settings.
 
-    `lr` is its learning rate; with None, the best of three learning rates for its method is used. `last_phase`
-    multiplies the student updates of the second of two phases, and leaves the first phase as it is. With
-    `default_recipe` the settings override the recipe that users get, and not the tables' own.
+    name            appears in the name of the student's folder
+    settings        key=value, as for `--set`
+    lr              the learning rate; None means the best of three rates that are tried for the method
+    last_phase      multiplies the student updates in the second of two phases, and leaves the first phase as it is
+    default_recipe  whether the settings override the recipe that users get, instead of the tables' recipe
     """
 
     name: str
@@ -58,12 +66,15 @@ class Variant:
 
 @dataclass(frozen=True)
 class Part:
-    """One comparison: a variant per row, and the base model.
+    """One comparison between the variants in `rows`, by label, and the base model.
 
-    `samples` names what each model generates, such as "images" or "motion". `claims` says which row should lead which
-    on each of `metrics`, and also on fidelity if `fidelity` is set. The other metrics are compared at equal fidelity
-    only. `seeds` is the number of training seeds per student. `looks` is the number of interim analyses, by which the
-    p-values are multiplied. `with_readings` is set if the table compares what was read in each clip.
+    samples        what each model generates, such as "images" or "motion"; a key of SAMPLES in model_results.py
+    metrics        the metrics on which the claims are tested, provided that the two rows have equal fidelity
+    claims         which row should lead which, such as "phased > sgts; base > phased"
+    fidelity       whether the claims are also tested on fidelity (prompt accuracy) itself
+    seeds          the number of training seeds for each row
+    looks          how often the growing data were analysed; the p-values are multiplied by this number
+    with_readings  whether what was read in each clip is saved too, for a table that compares single clips
     """
 
     title: str
@@ -100,7 +111,7 @@ class Table:
 def images_and_clips(
     rows: Mapping[str, Variant], claims: str, fidelity: bool = True, seeds: int = 3, title: str = ""
 ) -> tuple[Part, Part]:
-    """The same rows compared twice: in the diversity of images and in the motion of clips."""
+    """Return two parts that compare the same rows: in the diversity of images, and in the motion of clips."""
     images, clips = (f"{title}: images", f"{title}: clips") if title else ("Images", "Clips")
     return (
         Part(images, "images", rows, DIVERSITY, claims, fidelity, seeds),
@@ -108,6 +119,7 @@ def images_and_clips(
     )
 
 
+# The rows of the tables, by label.
 DMD, FEW_STEP, SGTS, PHASED = (Variant(name, name) for name in ("dmd", "few-step", "sgts", "phased"))
 ALL_METHODS = {"dmd": DMD, "few-step": FEW_STEP, "sgts": SGTS, "phased": PHASED}
 MOTION_METHODS = {"dmd": DMD, "sgts": SGTS, "phased": PHASED}
@@ -132,7 +144,7 @@ TWICE_THE_UPDATES = {
     "phased, 2 x": Variant("phased-twice", "phased", ("generator_steps=960",)),
 }
 
-#: Student updates with which each student costs the same number of network calls, as counted by
+#: By row: the student updates with which each student costs the same number of network calls, as counted by
 #: pdmd/reproduce/same_price.py at commit e58d5e0. With "finished", the critic sees only finished samples.
 UPDATES = {"sgts": 320, "sgts, finished": 261, "phased": 401, "phased, finished": 367, "stepwise": 188}
 TRAJECTORY_UPDATES = 186  # 20 calls for each sample of an update, where `sgts` makes 11.6
@@ -187,6 +199,7 @@ TRAJECTORY_CLAIMS = "; ".join(
 )
 
 DIVERSITY_CLAIMS = "phased > sgts; phased > dmd; base > phased; base > sgts; base > dmd"
+# The table `power` repeats the main comparisons with more training seeds, for more statistical power.
 POWER_CLAIMS = "phased > sgts; base > phased; base > sgts"
 POWER_METHODS = {"sgts": SGTS, "phased": PHASED}
 

@@ -1,6 +1,9 @@
-"""The pages `three-methods` and `paper-baselines`: DMD, SGTS and Phased DMD at equal training compute.
+"""Writes the pages of `pdmd reproduce three-methods` and `pdmd reproduce paper-baselines`.
 
-Each page is judged as its protocol in reports/paper says. replicates.py makes the measurements.
+Both pages compare DMD, SGTS and Phased DMD at equal training compute on the built-in teacher `sprites`. A protocol in
+reports/paper fixed each page's tests in advance. A row is one model, such as "phased" or the teacher, and a replicate
+is one repetition of the experiment with another training seed. replicates.py trains and measures the models. This
+module tests the differences between rows over the replicates, and formats the tables and the plot.
 """
 
 from __future__ import annotations
@@ -34,7 +37,7 @@ from .students import ReproduceOptions
 from .tables import PAPER_BASELINES, THREE_METHODS
 from .verdict import ALPHA, holm, t_test, unequal
 
-#: The saved line of each row, for each replicate.
+#: The saved line of each row, for each replicate. For example, `replicates[0]["sgts"]["values"]["lpips"]` is a number.
 Replicates = Sequence[Mapping[str, Mapping[str, Any]]]
 LABELS = {
     TEACHER: "teacher",
@@ -77,8 +80,13 @@ PROTOCOLS = {
 
 @dataclass(frozen=True)
 class Measure:
-    """A column. `key` names its value in a saved line. A `relative` measure is shown as a share of the teacher's value
-    in the same replicate. A value is multiplied by `scale`, and has `digits` decimals and the `unit`."""
+    """A quantity that has a column in the tables.
+
+    key       the name of its value in a saved line
+    relative  whether it is shown as a share of the teacher's value in the same replicate
+    scale     the factor by which values are multiplied; 100 gives percentages
+    digits    the number of decimals that are shown
+    """
 
     key: str
     title: str
@@ -88,14 +96,17 @@ class Measure:
     unit: str = " %"
 
     def of(self, row: str, replicates: Replicates) -> np.ndarray:
-        """A row's value in each replicate."""
+        """Return a row's value in each replicate, as it is shown."""
         values = np.array([lines[row]["values"][self.key] for lines in replicates])
         if self.relative:
             values = values / [lines[TEACHER]["values"][self.key] for lines in replicates]
         return self.scale * values
 
     def text(self, values: np.ndarray, sign: str = "", unit: str | None = None) -> str:
-        """The mean of the replicates, with its interval unless they are all equal."""
+        """Return the mean of the replicates' values as text, with its 95 % interval unless the values are all equal.
+
+        `sign` is "+" to show the sign of positive numbers too. `unit` replaces the measure's unit.
+        """
         if unit is None:
             unit = self.unit
         style = f"{sign}z.{self.digits}f"  # z turns -0 into 0
@@ -106,7 +117,7 @@ class Measure:
         return f"{mean} ({interval.low:{style}} to {interval.high:{style}})"
 
     def difference_text(self, differences: np.ndarray) -> str:
-        """The mean of the replicates' differences with its sign and interval. Percentages differ by points."""
+        """Return the mean of the replicates' differences with its sign and interval. Percentages differ by points."""
         return self.text(differences, "+", " points" if self.unit else "")
 
 
@@ -115,9 +126,10 @@ MOTION = Measure("optical_flow", "motion of clips (RAFT)", relative=True)
 DIVERSITY = Measure("lpips", "diversity of images (LPIPS)", relative=True)
 CLIP_FIDELITY = Measure("fidelity", "prompt accuracy of clips", digits=1)
 IMAGE_FIDELITY = Measure("image_fidelity", "prompt accuracy of images", digits=1)
-#: The three questions.
+#: The measures in which each pair of rows is tested.
 TESTED = (DISTANCE, MOTION, DIVERSITY)
-#: Samples that miss their prompt can pass for motion and diversity, so each stands beside the same samples' fidelity.
+#: Samples that miss their prompt can pass for motion and diversity. So each of these two measures is shown beside the
+#: fidelity (prompt accuracy) of the same samples.
 FIDELITY_OF = {MOTION: CLIP_FIDELITY, DIVERSITY: IMAGE_FIDELITY}
 COLUMNS = (DISTANCE, MOTION, CLIP_FIDELITY, DIVERSITY, IMAGE_FIDELITY)
 OTHERS = (
@@ -129,7 +141,10 @@ OTHERS = (
 
 
 def make(name: str, options: ReproduceOptions) -> Path:
-    """Train and measure what one of PROTOCOLS lacks, and write its page with a picture. Returns the page's path."""
+    """Write the page of one of PROTOCOLS with its picture, and return the page's path.
+
+    Models that have no saved values are trained and measured first.
+    """
     protocol = PROTOCOLS[name]
     replicates = complete(options, protocol.rows)
     page = options.out / f"{name}.md"
@@ -188,7 +203,10 @@ def table(replicates: Replicates, rows: Sequence[str], measures: Sequence[Measur
 
 
 def verdicts(replicates: Replicates, comparisons: Sequence[tuple[str, str]]) -> str:
-    """The t test of each comparison for each question, with Holm's correction over all of them, as a Markdown table."""
+    """Return a Markdown table with a t test of each pair of rows in each TESTED measure.
+
+    Holm's correction covers all these tests together.
+    """
     if len(replicates) < REPLICATES:
         return f"**No verdict:** the protocol tests {REPLICATES} replicates, and this page has {len(replicates)}."
     tests = list(product(comparisons, TESTED))
@@ -207,14 +225,17 @@ def verdicts(replicates: Replicates, comparisons: Sequence[tuple[str, str]]) -> 
 
 
 def _fidelity_gap(fidelity: Measure, first: str, second: str, replicates: Replicates) -> str:
-    """The difference in fidelity between two rows, with † by the same rule as in the other tables."""
+    """Return the difference in fidelity between two rows as text.
+
+    As in the other tables, † marks fidelities that are too far apart for a verdict on motion or diversity.
+    """
     text = fidelity.difference_text(fidelity.of(first, replicates) - fidelity.of(second, replicates))
     shares = [fidelity.of(row, replicates).mean() / fidelity.scale for row in (first, second, TEACHER)]
     return f"{text} †" if unequal(*shares) else text
 
 
 def costs(options: ReproduceOptions, rows: Sequence[str]) -> str:
-    """The networks, updates and training compute of the students among these rows, as a Markdown table."""
+    """Return a Markdown table with the networks, updates and training compute of the students among these rows."""
     lines = []
     for row, student in Replicate(options, 0).students().items():
         if row in rows:
@@ -225,7 +246,7 @@ def costs(options: ReproduceOptions, rows: Sequence[str]) -> str:
 
 
 def _sources(replicates: Replicates, rows: Sequence[str]) -> str:
-    """The commits and the metrics' weights behind the values of these rows."""
+    """Return the sentence that names the commits and the metrics' weights behind the values of these rows."""
     commits, weights = set(), set()
     for lines, row in product(replicates, rows):
         commits.add(lines[row]["commit"])
@@ -234,7 +255,10 @@ def _sources(replicates: Replicates, rows: Sequence[str]) -> str:
 
 
 def plot(replicates: Replicates, rows: Sequence[str], path: Path) -> None:
-    """A panel for each of COLUMNS, with the teacher's mean as a dashed line."""
+    """Plot a panel for each of COLUMNS. A row has a dot for each replicate, and its mean with the interval.
+
+    A dashed line marks the teacher's mean.
+    """
     figure = Figure(figsize=(12, 0.9 + 0.3 * len(rows)), dpi=150, layout="constrained")
     for axis, measure in zip(figure.subplots(1, len(COLUMNS), sharey=True), COLUMNS, strict=True):
         for y, row in enumerate(rows):

@@ -1,8 +1,15 @@
-"""Whether one model leads another. Pure functions.
+"""The statistical tests with which `pdmd reproduce` decides whether one model leads another. Pure functions.
 
-Each ordering is tested twice. The test over prompts takes the mean over training seeds and answers for new prompts; the
-test over training seeds takes the mean over prompts and answers for new students. An ordering is shown if both tests
-show it, so its p-value is the larger of the two. With one training seed there is no second test and no verdict.
+An ordering is a claim about one metric, such as "phased > sgts" in optical flow. Its evidence is the leads: the
+differences between the two models for each training seed and prompt. `judge_part` tests all claims of one comparison.
+
+Each ordering is tested twice. The test over prompts averages over training seeds, and asks whether the lead would hold
+for new prompts. The test over training seeds averages over prompts, and asks whether it would hold for new students. An
+ordering needs both tests, so its p-value is the larger of the two. With one training seed there is no second test and
+no verdict.
+
+Samples that miss their prompt can pass for diversity and motion. So these are judged only between models of about equal
+fidelity (prompt accuracy), which must also be near that of their teacher, the base model.
 """
 
 from __future__ import annotations
@@ -25,23 +32,30 @@ UNEQUAL = "not at equal fidelity"
 ALPHA = 0.05
 #: Fidelities count as equal if they are this close to each other, and this close to the base model's.
 NEAR_EACH_OTHER, NEAR_BASE = 0.02, 0.05
-ROUNDING = 1e-9
+ROUNDING = 1e-9  # smaller differences are rounding errors
 
-#: A model's values by metric: a row per training seed, a column per prompt id, NaN where a prompt has no value.
+#: The values of one model, which is a row of a table, by metric. Each DataFrame is (training seeds, prompt ids), with
+#: NaN where a prompt has no value.
 Row = Mapping[str, pd.DataFrame]
 
 
 @dataclass(frozen=True)
 class Ordering:
-    """Whether the model `first` has more of `metric` than `second`.
+    """The test of whether the model `first` has more of `metric` than the model `second`.
 
-    `lead` is the mean difference over `n` prompts on the metric's scale, and `interval` is its 95 % t interval. `d` is
-    the lead divided by its standard deviation over prompts. `p_over_prompts` and `p_over_seeds` are the two p-values.
-    These
-    are None if there are too few prompts or training seeds.
+    n               the number of prompts that were compared
+    lead            the mean difference, on the metric's scale
+    interval        the lead's 95 % t interval; None if there are too few prompts
+    d               the effect size: the lead divided by its standard deviation over prompts; None if there is none
+    p_over_prompts  the p-value of the test over prompts; None if there are too few prompts
+    p_over_seeds    the p-value of the test over training seeds; None if there are too few seeds
+    reason          why the ordering is undecided
 
-    `p` is the larger p-value after Holm's adjustment, or None if either is missing. `reason` says why the ordering is
-    undecided.
+    `with_verdicts` completes the `reason`, and sets the remaining fields:
+
+    p               the larger p-value after Holm's adjustment; None if either p-value is missing
+    verdict         HOLDS, FAILS (the reverse holds) or UNDECIDED
+    is_unequal      whether the ordering is undecided because the fidelities differ
     """
 
     metric: str
@@ -56,7 +70,7 @@ class Ordering:
     reason: str = ""
     p: float | None = None
     verdict: str = UNDECIDED
-    is_unequal: bool = False  # whether it is undecided because the fidelities differ
+    is_unequal: bool = False
 
     @property
     def claim(self) -> str:
@@ -88,9 +102,9 @@ def ordering_of(metric: str, pair: tuple[str, str], leads: np.ndarray, reason: s
 
 
 def t_test(differences: np.ndarray) -> float | None:
-    """The two-sided p-value of a t test for a mean of zero; None for fewer than two differences.
+    """Return the two-sided p-value of a t test for a mean of zero, or None for fewer than two differences.
 
-    Equal differences give 0, or 1 if they are all 0.
+    Differences that are all equal have no variance. They give 1 if they are zero, and 0 otherwise.
     """
     if len(differences) < 2:
         return None
@@ -101,7 +115,7 @@ def t_test(differences: np.ndarray) -> float | None:
 
 
 def holm(p_values: Sequence[float]) -> list[float]:
-    """The p-values, adjusted by Holm's step-down method (Scand. J. Statist. 6:65, 1979), in the same order."""
+    """Return the p-values in the same order, adjusted by Holm's step-down method (Scand. J. Statist. 6:65, 1979)."""
     adjusted, largest = [1.0] * len(p_values), 0.0
     for rank, i in enumerate(np.argsort(p_values, kind="stable")):
         largest = max(largest, min(1.0, (len(p_values) - rank) * p_values[i]))
@@ -160,11 +174,11 @@ def _with_verdict(ordering: Ordering, adjusted: float) -> Ordering:
 
 
 def judge_seeds(values: Mapping[str, Sequence[float]], pairs: Pairs, metric: str) -> list[Ordering]:
-    """The verdicts on students that have no prompts: whether the first of a pair has more of a positive quantity than
-    the second. There is one test only.
+    """Return the verdicts on models that have no prompts: does the first of each pair have more of a positive quantity?
 
-    `values` has one value per training seed, with the same seeds for every model, or a single value.
-    Leads are logarithms.
+    `values` has each model's value for each training seed, with the same seeds for every model. A model may also have a
+    single value. Leads are differences of logarithms. There is only the test over training seeds, so its p-value stands
+    for both tests, and `n` counts seeds.
     """
     family = []
     for first, second in pairs:
@@ -177,12 +191,12 @@ def judge_seeds(values: Mapping[str, Sequence[float]], pairs: Pairs, metric: str
 
 
 def seed_means(values: pd.DataFrame) -> list[float]:
-    """The mean over prompts of each training seed that has a value."""
+    """Return the mean over prompts for each training seed that has any value."""
     return [float(np.mean(row.dropna().to_numpy())) for _, row in values.iterrows() if row.count()]
 
 
 def select_prompts(rows: Mapping[str, Row], ids: Container[str]) -> dict[str, Row]:
-    """The rows with only the prompts in `ids`."""
+    """Return the rows with only the prompts in `ids`."""
 
     def select(values: pd.DataFrame) -> pd.DataFrame:
         return values[[key for key in values if key in ids]]
@@ -194,8 +208,11 @@ def select_prompts(rows: Mapping[str, Row], ids: Container[str]) -> dict[str, Ro
 
 
 def paired_values(first: pd.DataFrame, second: pd.DataFrame) -> tuple[np.ndarray, np.ndarray]:
-    """Both models' values over the prompts that both have in all seeds: (training seeds, prompts) each. A model with
-    one seed, as the base model, is paired with each seed of the other."""
+    """Return two models' values as two arrays of the same shape, (training seeds, prompts).
+
+    Only prompts that have a value in every seed of both models are kept. A model with one seed, such as the base model,
+    is paired with each seed of the other model.
+    """
     second = second.dropna(axis=1)
     ids = [key for key in first.dropna(axis=1) if key in second]
     a, b = np.broadcast_arrays(first[ids].to_numpy(), second[ids].to_numpy())

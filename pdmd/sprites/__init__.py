@@ -1,7 +1,10 @@
-"""The built-in test world, coloured shapes that move, and its teachers.
+"""The test world `sprites`, coloured shapes that move, and its built-in teachers.
 
-world.py          scenes, their pixels and their true optical flow
-grammar.py        prompts
+A program can read what a clip of this world shows, so prompt accuracy, diversity and motion are known exactly. General
+code reaches the world through pdmd/domains/sprites.py. Open world.py first.
+
+world.py          draws random scenes, and renders them
+grammar.py        writes and parses prompts
 reader.py         reads the factors of a scene from pixels
 frame_encoder.py  a small network that embeds frames
 teacher*/         the built-in teachers, as diffusers folders

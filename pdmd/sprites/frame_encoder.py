@@ -1,7 +1,11 @@
-"""A small network that embeds a frame of the built-in world. Commit 6b742af has the program that trained it.
+"""A small network that embeds a frame of the test world `sprites`, in which coloured shapes move over a ground.
 
-One linear layer on the embedding predicts the image's factors, where its objects stand and how large they are, and
-how much noise, blur and block artefacts the frame has. So the embedding varies smoothly with all of these.
+The benchmark uses the network for this world's metrics of similarity and distance (benchmark/features/sprites.py).
+Commit 6b742af has the program that trained it.
+
+One linear layer on the embedding predicts the image's factors (count, size, colour, shape and ground), where its
+objects stand and how large they are, and how much noise, blur and block artefacts the frame has. So the embedding
+varies smoothly with all of these.
 """
 
 from __future__ import annotations
@@ -22,16 +26,19 @@ ENCODER_SUMS = "encoder.sha256"  # the checksum file beside the weights
 CHANNELS = (3, 16, 32, 64, 96)  # of the image and of each stage; each stage halves height and width
 EMBEDDING = 32
 FACTOR_SIZES = [len(world.FACTORS[name]) for name in world.IMAGE_FACTORS]
-PLACES = 5  # mean of the objects' centres (x, y), their spread (x, y), radius
-DAMAGES = 3  # noise, blur, blocks
+#: The number of predicted values for position and size: the mean (x, y) and the spread (x, y) of the objects' centres,
+#: and the radius.
+PLACES = 5
+#: The number of predicted values for damage: noise, blur and block artefacts.
+DAMAGES = 3
 
 
 class Encoder(nn.Module):
-    """Frames, float32 (n, 3, 64, 64) in [-1, 1] -> embeddings (n, EMBEDDING).
+    """Maps frames, float32 (n, 3, 64, 64) in [-1, 1], to embeddings (n, EMBEDDING).
 
-    `mean` and `scale` normalise the embeddings: over the world's renders, their mean is zero and their variance, summed
-    over dimensions, is one. `weights` holds a weight for each channel in `distances`: those of the stages, then those
-    of the embedding.
+    The buffers `mean` and `scale` normalise the embeddings: over the world's renders, the embeddings have a mean of
+    zero, and a variance of one when summed over dimensions. The buffer `weights` has a weight for each channel that
+    `distances` compares: first the channels of the stages, and then the dimensions of the embedding.
     """
 
     mean: Tensor
@@ -49,6 +56,7 @@ class Encoder(nn.Module):
         self.register_buffer("weights", torch.ones(sum(CHANNELS[1:]) + EMBEDDING))
 
     def maps(self, x: Tensor) -> list[Tensor]:
+        """Return the feature maps after each convolutional stage."""
         maps = []
         for stage in self.stages:
             x = F.silu(stage(x))
@@ -59,7 +67,7 @@ class Encoder(nn.Module):
         return self.embed(self.maps(x)[-1])
 
     def embed(self, last: Tensor) -> Tensor:
-        """Embeddings (n, EMBEDDING) from the feature maps of the last stage."""
+        """Return the embeddings (n, EMBEDDING), given the feature maps of the last stage."""
         return (self.embedding(last.flatten(1)) - self.mean) / self.scale
 
     def layers(self, x: Tensor) -> list[Tensor]:
@@ -85,14 +93,18 @@ class Encoder(nn.Module):
         return total
 
     def read(self, z: Tensor) -> tuple[list[Tensor], Tensor]:
-        """Predictions from embeddings: each factor's logits (n, values), and the rest (n, PLACES + DAMAGES)."""
+        """Return what the linear layer predicts from the embeddings z.
+
+        The first result has the logits (n, values) of each factor. The second result has the values for position and
+        size, followed by the values for damage, (n, PLACES + DAMAGES).
+        """
         out = self.heads(z * self.scale + self.mean)
         *logits, rest = out.split([*FACTOR_SIZES, PLACES + DAMAGES], dim=1)
         return logits, rest
 
 
 def load(path: Path = WEIGHTS) -> Encoder:
-    """The encoder in a file, in float32. Raises UserError if the shipped file is damaged."""
+    """Return the encoder in a file, frozen and in float32. Raises UserError if the shipped file is damaged."""
     if path == WEIGHTS:
         check_sums(WEIGHTS.with_name(ENCODER_SUMS))
     with torch.device("meta"):

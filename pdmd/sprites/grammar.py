@@ -1,4 +1,7 @@
-"""The built-in world's prompts: factors to words and back, the vocabulary, and random prompts with their scenes.
+"""Writes and parses the prompts of the test world `sprites`, and draws random prompts for training.
+
+A scene is described by factors, and a prompt states the values of some of them. `prompt` and `parse` convert between
+the two forms:
 
     {"count": "two", "size": "small", "colour": "red", "shape": "circle",
      "motion": "left", "speed": "quickly", "ground": "sand"}
@@ -18,6 +21,7 @@ import numpy as np
 
 from pdmd.sprites.world import DIRECTIONS, FACTORS, GROUNDS, IMAGE_FACTORS, Scene, check_factors, sample_scene
 
+# How a prompt words each value of the factors count, motion and ground.
 COUNTS = {"one": "a", "two": "two"}
 MOTIONS = {"still": "standing still", **{d: f"moving {d}" for d in DIRECTIONS}, "bouncing": "bouncing"}
 PLACES = {name: f"at {name}" if name == "night" else f"on {name}" for name in GROUNDS}
@@ -50,8 +54,11 @@ STATED_PROBABILITY = 0.6
 
 
 def prompt(stated: Mapping[str, str]) -> str:
-    """The prompt that states these factors; "" for none. Raises ValueError for an unknown factor or value, and for a
-    speed of something that stands still."""
+    """Return the prompt that states these factors, or "" if there are none.
+
+    For example, {"colour": "red"} gives "any red shape". Raises ValueError for an unknown factor or value, and for a
+    speed of something that stands still.
+    """
     check_factors(stated)
     if not stated:
         return ""
@@ -91,18 +98,25 @@ def parse(text: str) -> dict[str, str]:
 
 
 def held_out(text: str) -> bool:
-    """Whether no training, of teacher or student, may use this prompt. That is so for one prompt in eight, and the
-    benchmark uses only those. The empty prompt is never held out."""
+    """Return whether this prompt is reserved for the benchmark, so that no teacher or student may train on it.
+
+    A checksum of the text reserves one prompt in eight, and the benchmark uses only reserved prompts. The empty prompt
+    is never held out.
+    """
     return text != "" and zlib.crc32(text.encode()) % 8 == 0
 
 
 def training_pairs(n: int, seed: int, image: bool) -> list[tuple[str, Scene]]:
-    """n random scenes, each with a prompt that fits it and is not held out. The prompt of an image states no motion."""
+    """Return n pairs of a random prompt and a scene that fits it. No prompt is held out.
+
+    With `image`, the prompts are for single frames, and state no motion.
+    """
     names = IMAGE_FACTORS if image else tuple(FACTORS)
     return [_training_pair(np.random.default_rng([seed, i]), names) for i in range(n)]
 
 
 def _training_pair(rng: np.random.Generator, names: Sequence[str]) -> tuple[str, Scene]:
+    """Return a prompt and a random scene. The prompt states a random subset of the scene's factors in `names`."""
     scene = sample_scene(rng)
     factors = {name: scene.factors[name] for name in names}
     known = {name: value for name, value in factors.items() if value is not None}
@@ -114,5 +128,5 @@ def _training_pair(rng: np.random.Generator, names: Sequence[str]) -> tuple[str,
 
 
 def training_prompts(n: int, seed: int, image: bool) -> list[str]:
-    """n random prompts that are not held out. The prompt of an image states no motion."""
+    """Return the n prompts of `training_pairs`, without their scenes."""
     return [text for text, _ in training_pairs(n, seed, image)]

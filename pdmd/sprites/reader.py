@@ -1,11 +1,14 @@
-"""Read the factors of the built-in world from the pixels of a clip. Plain image processing, no network.
+"""Reads from pixels what a clip of the test world `sprites` shows: one or two equal shapes that move over a ground.
 
-1. The ground is the nearest of the four, and the colour is the nearest object colour of the other pixels.
-2. Between the two colours, each pixel gets a share that the object covers.
-3. Connected areas are objects. The shape is the template of the same area that overlaps the object best.
-4. The motion is the one that fits the centroids best: standing, straight or bouncing.
+The result is a value for each of the world's factors: count, size, colour, shape, motion, speed and ground. The
+benchmark compares these values with the prompt, and between seeds. `read` uses plain image processing, and no network:
 
-A factor that cannot be read is None and counts as not shown.
+1. The ground is the nearest of the four grounds. The colour is the object colour that is nearest to the other pixels.
+2. A pixel's place between these two colours says what share of the pixel an object covers.
+3. Connected covered areas are objects. The shape is the template of the same area that overlaps the objects best.
+4. The motion is the one that fits the objects' centroids best: standing, straight or bouncing.
+
+A factor that cannot be read is None, and counts as not shown.
 """
 
 from __future__ import annotations
@@ -20,12 +23,18 @@ from pdmd.sprites import world
 #: The reader's name in results. If its readings change, it needs a new name ("... (reader-2)") and new baselines.
 NAME = "pdmd.sprites.reader"
 MIN_AREA = 70.0  # pixels; the smallest object covers 221
-#: A pixel this close to the ground's colour is nearest to it, since every object colour is over twice as far away.
+#: A pixel this close to the ground's colour belongs to the ground, since every object colour is over twice as far away.
 NEAR_GROUND = 21.0
-MIN_OVERLAP = 0.6  # with the best template; below it the shape is None
-MIN_FRAMES = 0.75  # share of the frames that must show the objects
-STILL_SPREAD = 0.6  # RMS distance from the mean position in pixels; the slowest motion has 1.0
-MIN_COSINE = np.cos(np.deg2rad(30))  # between a path and its axis; below it the motion is None
+#: The shape is None if the objects overlap the best template by less than this (intersection over union).
+MIN_OVERLAP = 0.6
+#: The share of the frames that must show the objects.
+MIN_FRAMES = 0.75
+#: Objects stand still if their RMS distance from their mean position is below this many pixels. The slowest motion has
+#: 1.0.
+STILL_SPREAD = 0.6
+#: The motion is None if the cosine between the objects' path and the motion's axis is below this.
+MIN_COSINE = np.cos(np.deg2rad(30))
+# The radius that separates small from large, and the speed that separates slow from quick.
 SIZE_BORDER = (world.SIZES["small"][1] + world.SIZES["large"][0]) / 2
 SPEED_BORDER = (world.SPEEDS["slowly"][1] + world.SPEEDS["quickly"][0]) / 2
 
@@ -34,10 +43,10 @@ SPEED_BORDER = (world.SPEEDS["slowly"][1] + world.SPEEDS["quickly"][0]) / 2
 class Reading:
     """What a video or an image shows.
 
-    `factors` maps each factor to its value, or to None if it cannot be read. An image has no motion and no speed.
-    `radius` is area-equivalent, in pixels.
-    `track` is the mean centroid of the objects in each frame, (frames, 2); NaN if a frame does not show them.
-    `speed` is in pixels per frame.
+    factors  each factor's value, or None if it cannot be read; an image has no motion and no speed
+    radius   the radius of a circle with an object's area, in pixels
+    track    the mean centroid (x, y) of the objects in each frame, (frames, 2); NaN if a frame does not show them
+    speed    in pixels per frame; NaN if it cannot be read
     """
 
     factors: Mapping[str, str | None]
@@ -61,14 +70,20 @@ def fidelity(stated: Mapping[str, str], reading: Reading) -> float:
 
 
 def track_distance(first: np.ndarray, second: np.ndarray) -> float | None:
-    """Mean distance in pixels between two tracks, over the frames in which both show objects; None if none."""
+    """Return the mean distance in pixels between two tracks, over the frames in which both show objects.
+
+    Returns None if there is no such frame.
+    """
     distances = np.linalg.norm(first - second, axis=1)
     return float(np.nanmean(distances)) if np.isfinite(distances).any() else None
 
 
 def mean_flow(reading: Reading) -> float | None:
-    """Mean length of the optical flow over all pixels, in pixels per frame: the objects' speed times the share of the
-    frame that they cover. None if count or speed cannot be read."""
+    """Return the mean length of the optical flow over all pixels, in pixels per frame.
+
+    This is the objects' speed times the share of the frame that they cover. Returns None if the count or the speed
+    cannot be read.
+    """
     count = reading.factors["count"]
     if count is None or not np.isfinite(reading.speed):
         return None
@@ -139,13 +154,13 @@ def _best_shape(objects: Sequence[_Object]) -> str | None:
 
 
 def _colour_distance(pixels: np.ndarray, others: np.ndarray) -> np.ndarray:
-    """The Euclidean distances (...) between colours (..., 3). NumPy's own norm is slow on so short an axis."""
+    """Return the Euclidean distances (...) between colours (..., 3). NumPy's norm is slow on so short an axis."""
     squares = (pixels - others) ** 2
     return np.sqrt(squares[..., 0] + squares[..., 1] + squares[..., 2])
 
 
 def _nearest_ground(pixels: np.ndarray) -> str:
-    """The ground at the smallest median distance. The median ignores the objects."""
+    """Return the name of the ground with the smallest median distance from the pixels. The median ignores objects."""
     medians = {}
     for name in world.GROUNDS:
         distances = np.sort(_colour_distance(pixels, world.ground(name)), axis=None)  # np.median is slower
@@ -184,7 +199,7 @@ def _coverage(pixels: np.ndarray, ground: str, colour: str) -> np.ndarray:
 
 
 def _objects(cover: np.ndarray) -> list[_Object]:
-    """The connected areas of one frame's coverage (H, W) that are large enough to be objects."""
+    """Return the objects in one frame's coverage (H, W). They are the connected areas that are large enough."""
     from scipy import ndimage  # slow to import, and only needed for clips of this world
 
     labels, n = ndimage.label(cover > 0.5)

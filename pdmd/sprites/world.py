@@ -1,6 +1,8 @@
-"""The built-in world: coloured shapes that move over a textured ground.
+"""The test world `sprites`: one or two coloured shapes that move over a textured ground.
 
-`sample_scene` draws a random `Scene`, and `render`, a pure function of the scene, turns it into pixels.
+The built-in teacher `sprites` was trained on clips of this world. A scene is described by factors, such as colour and
+motion, which a prompt can state. `sample_scene` draws a random `Scene`, and `render`, a pure function of the scene,
+turns it into pixels.
 
 Lengths are in pixels of a 64 x 64 frame, x to the right and y downwards. Speeds are in pixels per frame.
 """
@@ -31,6 +33,7 @@ GROUNDS: dict[str, tuple[int, int, int]] = {
     "asphalt": (92, 92, 98),
     "night": (20, 22, 44),
 }
+# The range of the radius for each size, and the range of each speed.
 SIZES: dict[str, tuple[float, float]] = {"small": (8.4, 9.0), "large": (10.9, 11.4)}
 SPEEDS: dict[str, tuple[float, float]] = {"slowly": (0.8, 1.1), "quickly": (1.85, 2.05)}
 DIRECTIONS: dict[str, tuple[int, int]] = {"left": (-1, 0), "right": (1, 0), "up": (0, -1), "down": (0, 1)}
@@ -69,7 +72,7 @@ class Scene:
     """One clip of the world.
 
     `factors` maps each name in FACTORS to its value.
-    `radius` is area-equivalent: all shapes with the same radius cover the same number of pixels.
+    `radius` is that of a circle with an object's area, so all shapes with the same radius cover equally many pixels.
     `track` holds the centroids (x, y) of the objects, (FRAMES, objects, 2).
     """
 
@@ -98,7 +101,7 @@ def sample_scene(rng: np.random.Generator, stated: Mapping[str, str] | None = No
 
 
 def check_factors(stated: Mapping[str, str]) -> None:
-    """Raises ValueError for an unknown factor or value, and for a speed of something that stands still."""
+    """Check stated factors. Raises ValueError for an unknown factor or value, and for a speed of a still scene."""
     for name, value in stated.items():
         if value not in FACTORS.get(name, ()):
             raise ValueError(f"the world has no {name} = {value!r}")
@@ -147,6 +150,7 @@ def _path(rng: np.random.Generator, motion: str, speed: str | None) -> tuple[np.
 
 @cache
 def _grid() -> tuple[np.ndarray, np.ndarray]:
+    """Return the x and y of each pixel's centre, both (SIZE, SIZE)."""
     centres = np.arange(SIZE, dtype=np.float32) + 0.5
     x, y = np.meshgrid(centres, centres)
     return x, y
@@ -154,7 +158,7 @@ def _grid() -> tuple[np.ndarray, np.ndarray]:
 
 @cache
 def ground(name: str) -> np.ndarray:
-    """The textured ground, float32 (SIZE, SIZE, 3), 0 to 255."""
+    """Return the textured ground of this name, float32 (SIZE, SIZE, 3), from 0 to 255."""
     x, y = _grid()
     u, v = 2 * np.pi * x / GROUND_PERIOD, 2 * np.pi * y / GROUND_PERIOD
     wave = {
@@ -167,9 +171,10 @@ def ground(name: str) -> np.ndarray:
 
 
 def distance(shape: str, x: np.ndarray, y: np.ndarray, radius: float) -> np.ndarray:
-    """Signed distance in pixels from points (x, y) to the outline of a shape centred at the origin, negative inside.
+    """Return the signed distance in pixels from points (x, y) to the outline of a shape that is centred at the origin.
 
-    Near corners it is approximate, which is enough for antialiasing."""
+    The distance is negative inside the shape. Near corners it is approximate, which is enough for antialiasing.
+    """
     if shape == "circle":
         return np.hypot(x, y) - radius
     if shape == "square":
@@ -185,13 +190,13 @@ def distance(shape: str, x: np.ndarray, y: np.ndarray, radius: float) -> np.ndar
 
 
 def coverage(shape: str, centre: np.ndarray, radius: float) -> np.ndarray:
-    """The share of each pixel that the shape covers, float32 (SIZE, SIZE) in [0, 1]."""
+    """Return the share of each pixel that the shape covers, float32 (SIZE, SIZE) in [0, 1]."""
     x, y = _grid()
     return np.clip(0.5 - distance(shape, x - centre[0], y - centre[1], radius), 0, 1).astype(np.float32)
 
 
 def render(scene: Scene, frames: int = FRAMES) -> np.ndarray:
-    """The scene's first `frames` frames, uint8 (frames, SIZE, SIZE, 3), RGB."""
+    """Return the scene's first `frames` frames, uint8 (frames, SIZE, SIZE, 3), in RGB."""
     x, y = _grid()
     amplitude, period = OBJECT_TEXTURE
     k = 2 * np.pi / period
