@@ -13,8 +13,8 @@ from pdmd.teachers.sources.model_files import (
 
 #: The teachers that ship with pdmd as folders.
 SHIPPED = {
-    name: Path(__file__).parents[2] / "sprites" / folder
-    for name, folder in {"sprites": "teacher", "sprites-i2v": "teacher_i2v"}.items()
+    "sprites": Path(__file__).parents[2] / "sprites" / "teacher",
+    "sprites-i2v": Path(__file__).parents[2] / "sprites" / "teacher_i2v",
 }
 #: The built-in teachers that are modules. Each has the name of its test world.
 BUILT_IN_MODULES = ("pans",)

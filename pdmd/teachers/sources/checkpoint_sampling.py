@@ -38,45 +38,67 @@ class CheckpointSampling:
 
 
 def read_sampling(file: Path, opened: Any, is_xl: bool) -> CheckpointSampling:
-    """`opened` is the file, opened by safetensors. Raises UserError if its .yaml cannot be read."""
-    names, metadata = set(opened.keys()), opened.metadata() or {}
-    marked: dict[str, object] = {}
-    if "v_pred" in names or metadata.get("modelspec.prediction_type") == "v":  # as kohya's scripts and ComfyUI do
-        marked["prediction_type"] = "v_prediction"
-    if "ztsnr" in names:
-        marked["rescale_betas_zero_snr"] = True
+    """Return how a checkpoint is sampled. `opened` is the file, opened by safetensors, and `is_xl` is true for SDXL.
 
-    training, ignored = stated_training(metadata), list[str]()
-    scheduler, clip_skip = dict(marked), training.clip_skip
-    predictions, zero_snr = [training.prediction], training.zero_snr
-    for config in filter(Path.is_file, (file.with_suffix(".yaml"), file.with_suffix(".yml"))):
+    Raises UserError if the .yaml beside the file cannot be read.
+    """
+    names = set(opened.keys())
+    metadata = opened.metadata() or {}
+    marked = _marked_options(names, metadata)
+    scheduler = dict(marked)
+    ignored: list[str] = []
+
+    # Collect what the header and the .yaml state.
+    training = stated_training(metadata)
+    predictions = [training.prediction]
+    zero_snr = training.zero_snr
+    clip_skip = training.clip_skip
+    for config in file.with_suffix(".yaml"), file.with_suffix(".yml"):
+        if not config.is_file():
+            continue
         with explained(f"cannot read {config}, which configures {file.name}"):
-            model = _entry(_read_yaml(config), "model", "params")
-            if not isinstance(model, dict):
+            params = _entry(_read_yaml(config), "model", "params")
+            if not isinstance(params, dict):
                 ignored.append(f"{config} is not used, because it has no model.params")
                 continue
-            predictions.append(_prediction(model))
-            zero_snr = zero_snr or "ZeroSNR" in str(model.get("denoiser_config"))
-            clip_skip = clip_skip or _clip_skip(model)
-            scheduler |= _schedule(model)
+            predictions.append(_prediction(params))
+            zero_snr = zero_snr or "ZeroSNR" in str(params.get("denoiser_config"))
+            clip_skip = clip_skip or _clip_skip(params)
+            scheduler |= _schedule(params)
 
+    # The noise schedule that the file stores as a tensor serves only to detect zero terminal SNR.
     last_alpha = _last_alpha(opened) if "alphas_cumprod" in names else LAST_ALPHA
+    yaml_has_schedule = scheduler != marked
     if last_alpha < ZERO_SNR:
         zero_snr = True
-    elif not math.isclose(last_alpha, LAST_ALPHA, rel_tol=0.1) and scheduler == marked:
+    elif not math.isclose(last_alpha, LAST_ALPHA, rel_tol=0.1) and not yaml_has_schedule:
         ignored.append(f"{file} stores a noise schedule of its own in alphas_cumprod, and is sampled with its base's")
+
+    # The first prediction type other than noise wins, because merged models often keep a stale "epsilon".
     for prediction in predictions:
-        if prediction in ("v_prediction", "sample"):  # merged models often keep a stale "epsilon"
+        if prediction in ("v_prediction", "sample"):
             scheduler.setdefault("prediction_type", prediction)
         elif prediction not in (None, "epsilon"):
             ignored.append(f"{file} is said to predict {prediction!r}, which pdmd does not know")
+
     if zero_snr and "prediction_type" in scheduler:
         scheduler["rescale_betas_zero_snr"] = True
     elif zero_snr and not marked:
         ignored.append(f"{file} was trained with zero terminal SNR, and is sampled without, because it predicts noise")
+
     if is_xl and clip_skip > 1:
         ignored.append(f"{file} states clip skip {clip_skip + 1}, but SDXL is trained and sampled with clip skip 2")
     return CheckpointSampling(scheduler, marked, 0 if is_xl else clip_skip, ignored)
+
+
+def _marked_options(tensor_names: set[str], metadata: dict[str, str]) -> dict[str, object]:
+    """Return the scheduler options that a file's marks state. kohya's scripts and ComfyUI use the same marks."""
+    options: dict[str, object] = {}
+    if "v_pred" in tensor_names or metadata.get("modelspec.prediction_type") == "v":
+        options["prediction_type"] = "v_prediction"
+    if "ztsnr" in tensor_names:
+        options["rescale_betas_zero_snr"] = True
+    return options
 
 
 def _read_yaml(file: Path) -> Any:
@@ -93,25 +115,30 @@ def _entry(table: Any, *keys: str) -> Any:
     return table
 
 
-def _prediction(model: dict[str, Any]) -> str | None:
-    """SD 1.5's configuration names the prediction, and SDXL's the class that scales the network's output."""
-    if str(_entry(model, "denoiser_config", "params", "scaling_config", "target")).endswith(".VScaling"):
+def _prediction(params: dict[str, Any]) -> str | None:
+    """Return what the network predicts according to the `model.params` of a .yaml; None if they do not say.
+
+    SD 1.5's configuration names the prediction. SDXL's names the class that scales the network's output.
+    """
+    if str(_entry(params, "denoiser_config", "params", "scaling_config", "target")).endswith(".VScaling"):
         return "v_prediction"
-    stated = model.get("parameterization")
+    stated = params.get("parameterization")
     return None if stated is None else PREDICTIONS.get(stated, stated)
 
 
-def _clip_skip(model: dict[str, Any]) -> int:
-    encoder = _entry(model, "cond_stage_config", "params") or {}
+def _clip_skip(params: dict[str, Any]) -> int:
+    """Return how many of CLIP's last layers the `model.params` of a .yaml skip. A `layer_idx` of -2 skips one."""
+    encoder = _entry(params, "cond_stage_config", "params") or {}
     if encoder.get("layer") == "hidden" and (encoder.get("layer_idx") or 0) < 0:
         return -int(encoder["layer_idx"]) - 1
-    return int(encoder.get("layer") == "penultimate")
+    return 1 if encoder.get("layer") == "penultimate" else 0
 
 
-def _schedule(model: dict[str, Any]) -> dict[str, object]:
+def _schedule(params: dict[str, Any]) -> dict[str, object]:
+    """Return the scheduler options in which the `model.params` of a .yaml differ from Stable Diffusion's schedule."""
     options: dict[str, object] = {}
     for key, option, usual in SCHEDULE:
-        value = type(usual)(model.get(key, usual))  # YAML reads 1e-4 as text
+        value = type(usual)(params.get(key, usual))  # YAML reads 1e-4 as text
         if value != usual:
             options[option] = value
     return options

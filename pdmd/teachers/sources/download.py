@@ -22,24 +22,28 @@ SPARSE_MODELS = (
 
 
 def small_files(name: str, pin: str = "") -> tuple[hub.Snapshot, PipelineFolder]:
-    """The snapshot of a hub id, and its folder with the small files downloaded. `pin` is the commit that a run or a
-    student has recorded. If the hub no longer has that commit, the name counts, and checksums decide.
+    """Download the small files of the hub id `name`. Return its snapshot, and its folder in the hub's cache.
 
-    If the hub refuses or does not answer, the cache serves, with a warning. Raises HubError if the cache lacks a file,
-    and UserError if the model needs sparse attention.
+    `pin` is the commit that a run or a student has recorded, as owner/name@commit. If the hub no longer has that
+    commit, the model is taken as it is now, and the recorded checksums decide later whether it is the same.
+
+    If the hub refuses or does not answer, the cached files are used, with a warning. Raises HubError if the cache lacks
+    a file too, and UserError if the model needs sparse attention.
     """
     if hub.split(name)[0].lower() in map(str.lower, SPARSE_MODELS):
         raise UserError(f"cannot load {name}: {NEEDS_SPARSE_ATTENTION}")
-    wanted, listed = hub.pinned(name, pin), None
+    pinned_name = hub.pinned(name, pin)
+    snapshot = None
     try:
-        listed = hub.look_up(wanted)
-        return listed, _download(listed)
+        snapshot = hub.look_up(pinned_name)
+        return snapshot, _download(snapshot)
     except hub.HubError as error:
-        if cached := _in_cache(wanted, listed, error):
+        if cached := _in_cache(pinned_name, snapshot, error):
             return cached
-        if listed or wanted == name or error.status != hub.NOT_FOUND:
+        pinned_commit_is_gone = snapshot is None and pinned_name != name and error.status == hub.NOT_FOUND
+        if not pinned_commit_is_gone:
             raise
-    warn(f"the hub no longer has {wanted}; trying {name} as it is now")
+    warn(f"the hub no longer has {pinned_name}; trying {name} as it is now")
     return small_files(name)
 
 
@@ -84,16 +88,23 @@ def _download(snapshot: hub.Snapshot) -> PipelineFolder:
     return folder
 
 
-def _in_cache(name: str, listed: hub.Snapshot | None, error: UserError) -> tuple[hub.Snapshot, PipelineFolder] | None:
-    """The model in the cache; None unless that has each of its parts, and pdmd's own files if they were `listed`."""
+def _in_cache(name: str, on_hub: hub.Snapshot | None, error: UserError) -> tuple[hub.Snapshot, PipelineFolder] | None:
+    """Return the cached snapshot and folder of a model, after the hub has failed with `error`.
+
+    Returns None unless the cached copy is usable: it must be a student, or have files for each part of its pipeline.
+    `on_hub` is the snapshot that the hub listed before it failed, if it got that far. A student.json or pdmd.json in
+    that list must be in the cache too.
+    """
     snapshot = hub.in_cache(name, str(error))
     if snapshot is None:
         return None
     folder = PipelineFolder.read(snapshot.folder, snapshot.files)
-    own_files = {SETTINGS_FILE, STUDENT_FILE} & set(listed.files if listed else ())
+    pdmd_files = {SETTINGS_FILE, STUDENT_FILE} & set(on_hub.files if on_hub else ())
     parts_are_elsewhere = folder.is_modular or "config.json" in folder.names
     has_parts = bool(folder.index) and (parts_are_elsewhere or not folder.lacking(weights=False))
-    if not own_files <= set(folder.names) or not (has_parts or STUDENT_FILE in folder.names):
+    if not pdmd_files <= set(folder.names):
+        return None
+    if not has_parts and STUDENT_FILE not in folder.names:
         return None
     if not hub.is_offline():
         warn(f"{error}; using commit {snapshot.commit[:8]} from the cache")

@@ -92,10 +92,13 @@ def stated_training(metadata: Mapping[str, str]) -> Training:
     prediction = metadata.get("modelspec.prediction_type", "None")
     if metadata.get("ss_v_parameterization", "").lower() == "true":
         prediction = "v"
-    layers = [metadata.get(key, "") for key in ("modelspec.encoder_layer", "ss_clip_skip")]
-    layer = next((int(text) for text in layers if text.isdecimal()), 1)
+    layer_from_end = 1  # the layer of CLIP whose output is used; 1 is the last
+    for key in "modelspec.encoder_layer", "ss_clip_skip":
+        if metadata.get(key, "").isdecimal():
+            layer_from_end = int(metadata[key])
+            break
     return Training(
         prediction=None if prediction in ("None", "") else PREDICTIONS.get(prediction, prediction),
         zero_snr=metadata.get("ss_zero_terminal_snr", "").lower() == "true",
-        clip_skip=max(layer - 1, 0),
+        clip_skip=max(layer_from_end - 1, 0),
     )

@@ -27,12 +27,12 @@ def is_variance_preserving(scheduler_name: str, config: Mapping[str, Any]) -> bo
 
 
 def pipeline_class(name: str) -> Any:
-    """The pipeline of diffusers with this name; None if there is none."""
+    """Return diffusers' pipeline class with this name; None if there is no such class."""
     import diffusers  # it takes seconds
 
-    kind = getattr(diffusers, name, None)
-    is_pipeline = isinstance(kind, type) and issubclass(kind, diffusers.DiffusionPipeline)
-    return kind if is_pipeline and kind is not diffusers.DiffusionPipeline else None
+    candidate = getattr(diffusers, name, None)
+    is_pipeline = isinstance(candidate, type) and issubclass(candidate, diffusers.DiffusionPipeline)
+    return candidate if is_pipeline and candidate is not diffusers.DiffusionPipeline else None
 
 
 def call_parameters(kind: Any) -> Mapping[str, inspect.Parameter]:

@@ -66,7 +66,10 @@ def _stated_value(folder: Path, key: str) -> str:
     except OSError:
         return ""
     front_matter = re.match(r"\s*---\s*\n(.*?)\n---", text, re.DOTALL)
-    entry = front_matter and re.search(rf"^{key}:(.*(?:\n[ -].*)*)", front_matter[1], re.MULTILINE)
+    if not front_matter:
+        return ""
+    # An entry is the rest of the key's line, and the following lines that are indented or are items of a list.
+    entry = re.search(rf"^{key}:(.*(?:\n[ -].*)*)", front_matter[1], re.MULTILINE)
     if not entry:
         return ""
     try:

@@ -13,25 +13,33 @@ from pdmd.teachers.sources.headers import QUANTISATION_MARK, scales_in, tensor_f
 from pdmd.teachers.sources.quantised import read_weight
 
 
-def left_out(original: Path, converted: Sequence[Path], dtype: str, first: tuple[str, ...]) -> list[str]:
-    """The tensors of the file `original` that its conversion to `dtype` has lost.
+def left_out(original: Path, converted: Sequence[Path], dtype: str, preferred_prefixes: tuple[str, ...]) -> list[str]:
+    """Return the names of the tensors in the file `original` that are in none of the `converted` files.
 
-    A converter does not tell which names it has used, so tensors are recognised by their values. They may have been
-    reshaped, transposed, or split into queries, keys and values. Of equal tensors, those whose names begin with one of
-    `first` count as the used ones.
+    The converter renames tensors, and does not tell which it has used. So tensors are recognised by their values, in
+    `dtype`, the precision of the conversion. They may have been reshaped, transposed, or split into queries, keys and
+    values.
+
+    Each converted tensor accounts for only one original. Among equal originals, those whose names begin with one of the
+    `preferred_prefixes` are matched first.
     """
-    precision, stored = getattr(torch, dtype), tensor_files([original])
-    available: Counter[tuple[int, int]] = Counter()
+    precision = getattr(torch, dtype)
+    original_tensors = tensor_files([original])
+    unmatched: Counter[tuple[int, int]] = Counter()  # the fingerprints of the converted tensors
     for file in converted:
-        of_part = tensor_files([file])
-        available.update(_fingerprint(read_weight(name, of_part, {}).to(precision)) for name in of_part)
-    scales, lost = scales_in(stored), []
-    weights = [name for name in stored.keys() - scales.values() if not QUANTISATION_MARK.search(name)]
-    for name in sorted(weights, key=lambda name: (not name.startswith(first), name)):
-        x = read_weight(name, stored, scales).to(precision)
-        needed = Counter(map(_fingerprint, x.chunk(3) if ".in_proj_" in name else [x]))
-        if all(available[fingerprint] >= count for fingerprint, count in needed.items()):
-            available.subtract(needed)
+        converted_tensors = tensor_files([file])
+        for name in converted_tensors:
+            unmatched[_fingerprint(read_weight(name, converted_tensors, {}).to(precision))] += 1
+
+    scales = scales_in(original_tensors)
+    weights = [name for name in original_tensors.keys() - scales.values() if not QUANTISATION_MARK.search(name)]
+    lost = []
+    for name in sorted(weights, key=lambda name: (not name.startswith(preferred_prefixes), name)):
+        x = read_weight(name, original_tensors, scales).to(precision)
+        is_fused_qkv = ".in_proj_" in name
+        needed = Counter(map(_fingerprint, x.chunk(3) if is_fused_qkv else [x]))
+        if all(unmatched[fingerprint] >= count for fingerprint, count in needed.items()):
+            unmatched.subtract(needed)
         else:
             lost.append(name)
     return lost

@@ -87,11 +87,17 @@ class StudentFile:
 
     @property
     def bounds(self) -> list[float]:
-        """The noise levels below which the next expert takes over, one per boundary between experts. Each lies just
-        above the end of a phase, so that the step that starts there belongs to the next expert."""
-        steps = enumerate(pairwise(self.experts))
-        ends = [(self.grid[i], self.grid[i + 1]) for i, (expert, following) in steps if expert != following]
-        return [end + min(BOUNDARY_MARGIN, (before - end) / 2) for before, end in ends]
+        """The noise levels between the experts, in descending order. Below each, the next expert takes over.
+
+        A boundary lies just above the level at which the next expert starts, so that the step from that level belongs
+        to the next expert. For the grid [1, 0.5, 0] and the experts [0, 1], the result is [0.5001].
+        """
+        bounds = []
+        for step, (expert, next_expert) in enumerate(pairwise(self.experts)):
+            if expert != next_expert:
+                start, end = self.grid[step], self.grid[step + 1]
+                bounds.append(end + min(BOUNDARY_MARGIN, (start - end) / 2))
+        return bounds
 
     def write(self, folder: Path) -> None:
         content = {name: value for name, value in asdict(self).items() if value is not None}
@@ -134,12 +140,13 @@ def refuse_newer(folder: Path) -> None:
 
 
 def _check(student: StudentFile) -> None:
-    """Raises ValueError unless the grid descends, each step has an expert, and each expert has a step and, in a LoRA
-    student, a file."""
-    grid, steps, lora = student.grid, student.experts, student.lora
-    if not steps or len(grid) != len(steps) + 1 or not all(1 >= a > b >= 0 for a, b in pairwise(grid)):
+    """Raise ValueError if the student's noise levels, experts and LoRA files do not fit together."""
+    grid, expert_of_step, lora = student.grid, student.experts, student.lora
+    is_falling = all(1 >= t > following >= 0 for t, following in pairwise(grid))
+    if not expert_of_step or len(grid) != len(expert_of_step) + 1 or not is_falling:
         raise ValueError("needs a falling grid with one expert per step")
-    if set(steps) != set(range(len(set(steps)))):
+    experts = set(expert_of_step)
+    if experts != set(range(len(experts))):
         raise ValueError("an expert has no step")
     if lora and not len(lora.files) == len(lora.on) == student.expert_count:
         raise ValueError("needs one LoRA file per expert")
@@ -224,7 +231,8 @@ def read_overrides(folder: Path) -> dict[str, Any]:
     overrides: dict[str, Any] = {}
     try:
         for key, value in content.items():
-            if value is not None or key not in SettingsFile.__dataclass_fields__:
+            asks_for_default = value is None and key in SettingsFile.__dataclass_fields__
+            if not asks_for_default:
                 overrides |= check(SettingsFile, {key: value}, f"{path}, line {_line_of(key, text)}")
     except UserError:
         refuse_newer(folder)

@@ -161,7 +161,7 @@ class ModelSource:
         if not in_run or recorded in (hub.split(in_run)[0], os.path.realpath(in_run)):
             return recorded
         for name in recorded, in_run:
-            if model := _local_model_with(self.student.teacher, name):
+            if model := _local_model_with_weights(self.student.teacher, name):
                 return model.name
         return recorded
 
@@ -175,14 +175,14 @@ class ModelSource:
     def pipeline(self) -> ModelSource:
         """The model whose folder has the networks, with all settings that apply: this one, or else its base."""
         if self.alias_of:
-            below, changed = self.alias_of.pipeline, self.overrides
+            model, overrides = self.alias_of.pipeline, self.overrides
         elif self.student and self.student.lora:
-            below, changed = self.base.pipeline, recorded_overrides(self.student)
+            model, overrides = self.base.pipeline, recorded_overrides(self.student)
         elif self.overrides:
-            below, changed = self, self.overrides
+            model, overrides = self, self.overrides
         else:
             return self
-        return replace(below, settings={**below.settings, **changed})
+        return replace(model, settings={**model.settings, **overrides})
 
     @property
     def makes_only_images(self) -> bool:
@@ -191,8 +191,10 @@ class ModelSource:
         for model in PUBLISHED.values():
             if model.blueprint.pipeline == name:
                 return model.settings.frames == 1
-        kind = pipeline_class(name) if name and self.takes_prompts else None
-        return kind is not None and length_argument(kind) is None
+        if not name or not self.takes_prompts:
+            return False
+        diffusers_class = pipeline_class(name)
+        return diffusers_class is not None and length_argument(diffusers_class) is None
 
     @property
     def predicts_noise(self) -> bool:
@@ -275,10 +277,13 @@ class ModelSource:
 
     @property
     def needs_download(self) -> bool:
-        if self.planned:
+        """Whether some of the model's large files are still to be fetched from the hub."""
+        if self.planned:  # it has no files, so look for the published model in the hub's cache
             cached = hub.in_cache(HUB_IDS.get(self.spec, self.spec))
-            files = cached and PipelineFolder.read(cached.folder, cached.files)
-            return not files or not files.index or bool(files.lacking(weights=True))
+            if cached is None:
+                return True
+            files = PipelineFolder.read(cached.folder, cached.files)
+            return not files.index or bool(files.lacking(weights=True))
         return bool(self.snapshot) and not all((self.folder / file).is_file() for file in self.large_files)
 
     def downloaded(self) -> ModelSource:
@@ -288,8 +293,10 @@ class ModelSource:
 
     @cached_property
     def _downloaded(self) -> ModelSource:
-        if self.snapshot and self.snapshot.failure and (lacking := self._lacking()):
-            raise hub.HubError(f"the cache lacks {lacking[0]} of {self.name}, and pdmd {self.snapshot.failure}")
+        if self.snapshot and self.snapshot.failure:  # the hub cannot be used, so the cache must have everything
+            missing = self._missing_files()
+            if missing:
+                raise hub.HubError(f"the cache lacks {missing[0]} of {self.name}, and pdmd {self.snapshot.failure}")
         self.files.check_classes(self.name)
         if self.snapshot:
             self.snapshot.download(self.large_files)
@@ -299,7 +306,7 @@ class ModelSource:
             check_student(self.folder)
         return self.unpacked()
 
-    def _lacking(self) -> list[str]:
+    def _missing_files(self) -> list[str]:
         """What the model needs beside the files in its folder."""
         if self.student and SUMS in self.files.names:
             return [file for file in listed_in(self.folder / SUMS) if not (self.folder / file).is_file()]
@@ -311,16 +318,17 @@ class ModelSource:
 
 
 def find_model(name: str, pin: str = "", module: FlowModel | None = None) -> ModelSource:
-    """Resolve a built-in name, a folder, a run, a single file or a hub id. `pin` is the commit that a run or a student
-    has recorded for it. Of a model on the hub, the small files are downloaded. The student of a user's own module
-    needs that `module`.
+    """Resolve a built-in name, a folder, a run, a single file or a hub id.
 
-    Raises UserError if there is no such model, if a small file is damaged, and if the hub fails while the cache lacks
-    the model. It also refuses checkpoints and unfinished runs, which `find_trained` resolves.
+    If the model is on the hub, its small files are downloaded. `pin` is the commit that a run or a student has recorded
+    for the model. The student of a user's own module needs that `module`, since its folder has no code.
+
+    Raises UserError if there is no such model, if a small file is damaged, or if the hub fails while the cache lacks
+    the model. It also refuses training checkpoints and unfinished runs, which `find_trained` resolves.
     """
     check_name(name)
-    if based := _read_base(name):
-        base, keys = based
+    if alias := _read_alias(name):
+        base, keys = alias
         source = _alias(_find(base, pin), name, keys)
     else:
         source = _find(name, pin)
@@ -361,11 +369,12 @@ def find_teacher(name: str, recorded: Mapping[str, Any], student: object, moved:
         raise type(error)(f"cannot load the teacher of {student}: {problem}; {advice}") from error
 
 
-def _local_model_with(recorded: Mapping[str, Any], name: str) -> ModelSource | None:
+def _local_model_with_weights(recorded: Mapping[str, Any], name: str) -> ModelSource | None:
     """Return the model `name` if it is on this machine, and has the weights of a student's `recorded` teacher. For a
     folder of settings, that model is its base."""
     pin = str(recorded.get(PIN, ""))
-    if not (os.path.exists(name) or (HUB_ID.fullmatch(name) and hub.in_cache(hub.pinned(name, pin)))):
+    is_local = os.path.exists(name) or (HUB_ID.fullmatch(name) and hub.in_cache(hub.pinned(name, pin)))
+    if not is_local:
         return None
     with suppress(UserError):  # a damaged model does not have those weights
         model = find_model(name, pin)
@@ -436,31 +445,38 @@ def find_sampled(name: str) -> ModelSource:
 
 
 def find_planned(name: str, pin: str = "") -> ModelSource:
-    """Resolve a name for an estimate. A published model needs no download, and may be given by its key in PUBLISHED."""
-    base, overrides = _read_base(name) or (name, {})
-    keys = {key: key for key in PUBLISHED} | {hub_id: key for key, hub_id in HUB_IDS.items()}
-    if base not in keys or overrides.keys() & {"call", "image"}:  # these two need the pipeline's own loop
+    """Resolve a name for a dry run or another estimate, which needs only the model's architecture.
+
+    A published model is described by its entry in PUBLISHED, so nothing is downloaded. It may be named by its hub id or
+    by its key, such as "wan2.1-1.3b". Any other name is resolved by `find_model`.
+    """
+    base, overrides = _read_alias(name) or (name, {})
+    published_keys = {key: key for key in PUBLISHED} | {hub_id: key for key, hub_id in HUB_IDS.items()}
+    needs_stock_loop = "call" in overrides or "image" in overrides  # only the pipeline's own loop follows these keys
+    if base not in published_keys or needs_stock_loop:
         return find_model(name, pin)
-    blueprint = PUBLISHED[keys[base]].blueprint
+    blueprint = PUBLISHED[published_keys[base]].blueprint
     files = PipelineFolder(Path(base), (), {"_class_name": blueprint.pipeline})
     model = ModelSource(base, base, PIPELINE, files, planned=blueprint)
     _require_libraries(model)
     return model if base == name else _alias(model, name, overrides)
 
 
-def _alias(model: ModelSource, name: str, keys: Mapping[str, Any]) -> ModelSource:
+def _alias(base: ModelSource, name: str, keys: Mapping[str, Any]) -> ModelSource:
+    """Return the alias `name`, which is the model `base` with these keys of a pdmd.json."""
     overrides, sampling = split_keys(keys)
-    based = replace(model, name=name, student=None, alias_of=model, overrides=overrides)
-    return based.with_options(Origin.YOUR_FILE if Path(name).exists() else Origin.OFFICIAL, **sampling)
+    alias = replace(base, name=name, student=None, alias_of=base, overrides=overrides)
+    origin = Origin.YOUR_FILE if Path(name).exists() else Origin.OFFICIAL  # else it is the hub id of a public LoRA
+    return alias.with_options(origin, **sampling)
 
 
 def _find(name: str, pin: str) -> ModelSource:
-    """The model with this name, which is not a folder of settings."""
+    """Resolve a name that is not an alias."""
     path = Path(name)
     if name == MIXTURE:
         return ModelSource(name, name, MIXTURE, PipelineFolder(path, (), {}))
     if name in SHIPPED:
-        return _described(name, name, PipelineFolder.read(SHIPPED[name]))
+        return _source_in_folder(name, name, PipelineFolder.read(SHIPPED[name]))
     if is_built_in(name):
         return _built_in_module(name)
     if names_checkpoint(name):
@@ -469,17 +485,32 @@ def _find(name: str, pin: str) -> ModelSource:
             f"start_from={quote(name)}; for other uses, export it: pdmd export {quote(name)} DIR"
         )
     if not path.exists():
-        _require_for_hub_id(name)
-        snapshot, files = small_files(name, pin)
-        return replace(_described(name, snapshot.repository, files), snapshot=snapshot)
+        return _find_on_hub(name, pin)
     if path.is_file():
-        require("diffusers", name)
-        checkpoint = single_file.read_checkpoint(path)
-        files = PipelineFolder(path, (), {"_class_name": checkpoint.architecture.pipeline})
-        return ModelSource(name, str(path.resolve()), PIPELINE, files, settings=checkpoint.settings)
-    folder = model_folder(path)
+        return _find_single_file(name)
+    return _find_folder(name)
+
+
+def _find_on_hub(name: str, pin: str) -> ModelSource:
+    _require_for_hub_id(name)
+    snapshot, files = small_files(name, pin)
+    return replace(_source_in_folder(name, snapshot.repository, files), snapshot=snapshot)
+
+
+def _find_single_file(name: str) -> ModelSource:
+    """Resolve a Stable Diffusion checkpoint. The source's `folder` is the file itself, until it is `unpacked`."""
+    path = Path(name)
+    require("diffusers", name)
+    checkpoint = single_file.read_checkpoint(path)
+    files = PipelineFolder(path, (), {"_class_name": checkpoint.architecture.pipeline})
+    return ModelSource(name, str(path.resolve()), PIPELINE, files, settings=checkpoint.settings)
+
+
+def _find_folder(name: str) -> ModelSource:
+    """Resolve the folder of a model, or the folder of a finished run, which stands for the run's student."""
+    folder = model_folder(Path(name))
     try:
-        return _described(name, str(folder.resolve()), PipelineFolder.read(folder))
+        return _source_in_folder(name, str(folder.resolve()), PipelineFolder.read(folder))
     except UserError:
         if (folder / INDEX).is_file() and (folder / STUDENT_FILE).is_file():
             read_student(folder)
@@ -495,20 +526,21 @@ def _require_for_hub_id(name: str) -> None:
             _require_pipeline(PUBLISHED[key].blueprint.pipeline, name)
 
 
-def _described(name: str, spec: str, files: PipelineFolder) -> ModelSource:
-    """The model in a folder whose small files are on the disk."""
+def _source_in_folder(name: str, spec: str, files: PipelineFolder) -> ModelSource:
+    """Return the model in a folder whose small files are on the disk, with its student.json and pdmd.json read."""
     warn_of_missing_own_files(name, files)
     student = read_student(files.path) if STUDENT_FILE in files.names else None
     kind = _kind_of(files, student)
-    settings, sampling = split_keys(read_overrides(files.path) if kind == PIPELINE and (files.index or student) else {})
+    takes_settings = kind == PIPELINE and (files.index or student)
+    settings, sampling = split_keys(read_overrides(files.path) if takes_settings else {})
     if "base" in settings:
         raise UserError(f"{name} is a model itself, so its {SETTINGS_FILE} cannot name a base; remove that key")
     if student and student.lora:
-        student = _resized(student, settings, files.path)
+        student = _with_stated_size(student, settings, files.path)
     return ModelSource(name, spec, kind, files, student, settings, layers=(Layer(Origin.OWN_FILE, sampling),))
 
 
-def _resized(student: StudentFile, settings: Mapping[str, Any], folder: Path) -> StudentFile:
+def _with_stated_size(student: StudentFile, settings: Mapping[str, Any], folder: Path) -> StudentFile:
     """A LoRA student with the size that a pdmd.json in its folder states. Warns of any other setting."""
     unused = [key for key in settings if key not in SIZE_KEYS]
     if unused:
@@ -535,14 +567,15 @@ def _kind_of(files: PipelineFolder, student: StudentFile | None) -> str:
     return UNCONDITIONAL if is_unet else PIPELINE
 
 
-def _read_base(name: str) -> tuple[str, dict[str, Any]] | None:
+def _read_alias(name: str) -> tuple[str, dict[str, Any]] | None:
     """For a folder with a pdmd.json but no model, that file's `base` and its other keys. The base is a hub id,
     a built-in teacher, or a path from that folder. The hub id of a public LoRA stands for such a folder.
 
     Returns None for any other name. Raises UserError if the base is missing.
     """
     folder = Path(name)
-    if not folder.exists() and (public := lora_by_hub_id(name)):
+    public = None if folder.exists() else lora_by_hub_id(name)
+    if public:
         return public.base, {"lora": public.loras}
     is_model = any((folder / file).exists() for file in (INDEX, MODULAR_INDEX, STUDENT_FILE))
     if name in EMBEDDED or is_model or not (folder / SETTINGS_FILE).is_file():

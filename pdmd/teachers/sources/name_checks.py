@@ -24,27 +24,47 @@ NEEDS_NO_GPU = "teacher {} needs no GPU: it trains on a CPU in a minute"
 
 
 def check_name(name: str) -> None:
-    """Raises UserError, with suggestions, unless `name` is a built-in teacher, an existing path, or a possible hub id.
-    A hub id is owner/name, where the owner is not a local folder."""
-    path = Path(name)
-    if name in BUILT_IN or path.exists():
+    """Raise UserError, with suggestions, unless `name` is a built-in teacher, an existing path, or a possible hub id.
+
+    A hub id is owner/name. If the owner is "runs" or a local folder, the name is taken for a mistyped path instead.
+    """
+    if name in BUILT_IN or Path(name).exists():
         return
     if FUNCTION_NAME.fullmatch(name):
         raise UserError(f"{name} is Python code, which runs only if you name it yourself, with --teacher or --model")
-    parent = Path(hub.split(name)[0] if HUB_ID.fullmatch(name) else name).parent  # a revision may have slashes
-    if HUB_ID.fullmatch(name) and parent != RUNS and not parent.is_dir():
-        return
-    if path.name == name:
-        published = HUB_IDS | {hub_id.partition("/")[2].lower(): hub_id for hub_id in HUB_IDS.values()}
-        if similar := difflib.get_close_matches(name.lower(), published, n=1, cutoff=0.7):
-            raise UserError(f"no model {name!r} here; on the hub it is called {published[similar[0]]}")
-        problem = f"no model {name!r}: give {', '.join(BUILT_IN)}, a folder, or a hub id (owner/name)"
-        known = [*BUILT_IN, *_folders(RUNS)]
+    if HUB_ID.fullmatch(name):
+        repository, _ = hub.split(name)  # without the revision, which may have slashes
+        parent = Path(repository).parent
+        if parent != RUNS and not parent.is_dir():
+            return
     else:
-        problem, known = f"there is no folder {name}", _folders(parent)
-    if nearest := difflib.get_close_matches(name, known, cutoff=0):
-        raise UserError(f"{problem}; the nearest here: {', '.join(nearest)}")
-    raise UserError(f"{problem}; {parent} {'has no folders' if parent.is_dir() else 'does not exist either'}")
+        parent = Path(name).parent
+    raise UserError(_not_found_message(name, parent))
+
+
+def _not_found_message(name: str, parent: Path) -> str:
+    """Return the message that there is no model `name`, with suggestions. `parent` is the folder that should hold
+    it."""
+    is_bare_name = Path(name).name == name
+    if is_bare_name:
+        if hub_id := _similar_hub_id(name):
+            return f"no model {name!r} here; on the hub it is called {hub_id}"
+        problem = f"no model {name!r}: give {', '.join(BUILT_IN)}, a folder, or a hub id (owner/name)"
+        candidates = [*BUILT_IN, *_folders(RUNS)]
+    else:
+        problem = f"there is no folder {name}"
+        candidates = _folders(parent)
+    if nearest := difflib.get_close_matches(name, candidates, cutoff=0):
+        return f"{problem}; the nearest here: {', '.join(nearest)}"
+    return f"{problem}; {parent} {'has no folders' if parent.is_dir() else 'does not exist either'}"
+
+
+def _similar_hub_id(name: str) -> str | None:
+    """Return the hub id of the published model whose key or repository name resembles `name`; None if none does."""
+    by_repository_name = {hub_id.partition("/")[2].lower(): hub_id for hub_id in HUB_IDS.values()}
+    hub_ids = HUB_IDS | by_repository_name
+    similar = difflib.get_close_matches(name.lower(), hub_ids, n=1, cutoff=0.7)
+    return hub_ids[similar[0]] if similar else None
 
 
 def check_sampled(name: str) -> None:

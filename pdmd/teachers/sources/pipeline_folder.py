@@ -53,22 +53,33 @@ def variant_of(file: str) -> str | None:
 
 
 def chosen_weights(files: Iterable[str], preferred: str | None = None) -> list[str]:
-    """Of the files of one network, the weights that are loaded, with the list of their shards. These are safetensors
-    if there are any, and the `preferred` variant, or else the plain weights, or else the first variant."""
+    """Return the files of weights to load, among the files of one network. A list of shards is included.
+
+    Safetensors are chosen over .bin files. Within that format, the `preferred` variant is chosen if it is there, or
+    else the plain weights, or else the first variant in alphabetical order.
+    """
     weights = sorted(filter(WEIGHTS.search, files))
-    usual = [file for file in weights if LOADED_NAME.match(PurePosixPath(file).name)]
-    if any(file.endswith(WEIGHT_SUFFIXES) for file in usual):  # a list of shards may also name other files
-        weights = usual
+    with_usual_name = [file for file in weights if LOADED_NAME.match(PurePosixPath(file).name)]
+    if any(file.endswith(WEIGHT_SUFFIXES) for file in with_usual_name):  # a list of shards may also name other files
+        weights = with_usual_name
     for suffix in WEIGHT_SUFFIXES:
-        if variants := [variant_of(file) for file in weights if file.endswith(suffix)]:
-            chosen = next(name for name in (preferred, None, variants[0]) if name in variants)
-            return [file for file in weights if suffix in PurePosixPath(file).suffixes and variant_of(file) == chosen]
+        variants = [variant_of(file) for file in weights if file.endswith(suffix)]
+        if not variants:
+            continue
+        if preferred in variants:
+            chosen = preferred
+        elif None in variants:
+            chosen = None
+        else:
+            chosen = variants[0]
+        return [file for file in weights if suffix in PurePosixPath(file).suffixes and variant_of(file) == chosen]
     return []
 
 
 def variant(folder: Path) -> str | None:
-    """The variant to load from a network's folder, such as "fp16"; None for the plain weights."""
-    return next(map(variant_of, chosen_weights(file.name for file in folder.glob("*"))), None)
+    """Return the variant to load from a network's folder, such as "fp16"; None for the plain weights."""
+    weights = chosen_weights(file.name for file in folder.glob("*"))
+    return variant_of(weights[0]) if weights else None
 
 
 def unet_weights(files: Iterable[str]) -> list[str]:
@@ -131,13 +142,15 @@ class PipelineFolder:
         for part, entry in self.index.items():
             if not _is_part(entry):
                 continue
-            if entry[0] is None and entry[2:] and _is_part(entry[2].get("type_hint")):  # saved before it was loaded
-                entry = entry[2]["type_hint"]
-            if entry[0] is None:
+            library, class_name = entry[:2]
+            # A modular pipeline that was saved before this part was loaded names its class only in the third item.
+            if library is None and len(entry) == 3 and _is_part(entry[2].get("type_hint")):
+                library, class_name = entry[2]["type_hint"][:2]
+            if library is None:  # the pipeline does without this part
                 continue
-            if entry[0] not in LIBRARIES and not _is_pipeline_module(entry[0]):
+            if library not in LIBRARIES and not _is_pipeline_module(library):
                 raise UserError(f"{self.path / INDEX}: its {part} is not a class of {' or '.join(LIBRARIES)}")
-            parts[part] = entry[0], str(entry[1])
+            parts[part] = library, str(class_name)
         return parts
 
     @property
@@ -171,8 +184,8 @@ class PipelineFolder:
 
     def is_network(self, part: str) -> bool:
         """Whether a part has weights, or should have."""
-        _, kind = self.parts.get(part, ("", ""))
-        return f"{part}/config.json" in self.names and not WEIGHTLESS.search(kind)
+        _, class_name = self.parts.get(part, ("", ""))
+        return f"{part}/config.json" in self.names and not WEIGHTLESS.search(class_name)
 
     def weights_of(self, part: str) -> list[str]:
         """The weights that a part is loaded from. Encoders are loaded one by one, each in its own variant."""
@@ -202,10 +215,16 @@ class PipelineFolder:
 
     @property
     def unet_weights(self) -> list[str]:
-        """The weights of an unconditional U-Net. Early pipelines have them at the top. In a checkpoint of diffusers'
-        training script, those of the EMA count."""
+        """The files of weights of an unconditional U-Net.
+
+        They are usually in `unet`, but early pipelines have them at the top. In a checkpoint of diffusers' training
+        script, the EMA weights are preferred.
+        """
         folders = ["unet"] if self.index else ["unet_ema", "unet"]
-        return unet_weights(next(filter(None, map(self.inside, folders)), self.inside("")))
+        for folder in folders:
+            if files := self.inside(folder):
+                return unet_weights(files)
+        return unet_weights(self.inside(""))
 
     def lacking(self, weights: bool) -> list[str]:
         """The parts that have no files; with `weights`, also the networks that lack some of their weights."""
@@ -278,12 +297,17 @@ class PipelineFolder:
         return self._options_sha256(name for name in self.names if "/" in name)
 
     def _options_sha256(self, files: Iterable[str]) -> str:
-        """It is empty for a converted checkpoint, whose files differ with the version of diffusers."""
+        """Return one hash over the configuration files among `files`, without their private keys and versions.
+
+        It is empty for a converted checkpoint, whose files differ with the version of diffusers.
+        """
         options = {}
         for file in files:
             if file.endswith("config.json"):
-                content = self.config(file).items()
-                options[file] = {key: value for key, value in content if key[:1] != "_" and "version" not in key}
+                entries = self.config(file).items()
+                options[file] = {
+                    key: value for key, value in entries if not key.startswith("_") and "version" not in key
+                }
         return "" if self.is_converted else json_sha256(options, sort_keys=True)
 
 

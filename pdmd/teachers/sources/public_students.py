@@ -144,30 +144,47 @@ PUBLIC_STUDENTS = (
 
 
 def lora_by_hub_id(name: str) -> PublicStudent | None:
-    """The public student that is a LoRA in the repository with this name. A revision applies to its files."""
-    repository, at, revision = name.partition("@")
+    """Return the first public LoRA in the repository `name`; None if there is none.
+
+    If the name has a revision, as in owner/name@revision, that revision is put into the names of the LoRA's files.
+    """
+    repository, separator, revision = name.partition("@")
     for student in PUBLIC_STUDENTS:
         if student.loras and student.hub_id.lower() == repository.lower():
-            files = [file.replace(student.hub_id, student.hub_id + at + revision) for file in student.loras]
+            with_revision = student.hub_id + separator + revision
+            files = [file.replace(student.hub_id, with_revision) for file in student.loras]
             return replace(student, loras=files)
     return None
 
 
 def recognised(model: str, pipeline_class: str, loras: Sequence[str]) -> PublicStudent | None:
-    """The public student that a model is, by the name of one of its LoRAs or else by its own. The name of a LoRA may
-    also state its steps, as in Qwen-Image-Lightning-8steps."""
+    """Return the public student that the model named `model` is, with these `loras` merged in; None if it is unknown.
+
+    The names of the LoRAs are tried first, then the class of the model's pipeline, and then the model's name.
+    """
     for lora in loras:
-        last_parts = "/".join(as_on_hub(Path(lora)).parts[-2:])
-        for student in PUBLIC_STUDENTS:
-            if student.loras and re.search(student.pattern, last_parts, re.IGNORECASE):
-                steps = re.search(r"(?<![\d.])([1-9]\d?)steps", last_parts)
-                return replace(student, in_name={"steps": int(steps[1])}) if steps else student
+        if student := _recognised_lora(lora):
+            return student
     if pipeline_class == FASTWAN_PIPELINE:
         return FASTWAN
     folder = as_on_hub(Path(model.partition("@")[0])).name
     for student in PUBLIC_STUDENTS:
-        if not (student.loras or student.obstacle) and re.search(student.pattern, folder, re.IGNORECASE):
+        is_usable_model = not student.loras and not student.obstacle
+        if is_usable_model and re.search(student.pattern, folder, re.IGNORECASE):
             return student
+    return None
+
+
+def _recognised_lora(lora: str) -> PublicStudent | None:
+    """Return the public student that a LoRA is, judged by the names of its file and folder; None if it is unknown.
+
+    These names may also state the number of steps, as in Qwen-Image-Lightning-8steps.
+    """
+    folder_and_file = "/".join(as_on_hub(Path(lora)).parts[-2:])
+    for student in PUBLIC_STUDENTS:
+        if student.loras and re.search(student.pattern, folder_and_file, re.IGNORECASE):
+            steps = re.search(r"(?<![\d.])([1-9]\d?)steps", folder_and_file)
+            return replace(student, in_name={"steps": int(steps[1])}) if steps else student
     return None
 
 

@@ -66,15 +66,15 @@ class Published:
 
 #: The number of attention heads in Wan2.1-14B, which is the default of the diffusers class.
 WAN_HEADS = 40
-#: The two halves of an image autoencoder, and diffusers' names for their blocks.
-VAE_HALVES = {"down": "DownEncoder", "up": "UpDecoder"}
 
 #: The text encoders, in order: Wan; Z-Image and FLUX.2-klein-4B; FLUX.2-klein-9B; Qwen-Image. `_class_name` is the
 #: transformers class that model_index.json names.
-UMT5_XXL = {"_class_name": "UMT5EncoderModel", "vocab_size": 256384, "d_model": 4096, "d_ff": 10240} | {
+UMT5_XXL = {
+    "_class_name": "UMT5EncoderModel", "vocab_size": 256384, "d_model": 4096, "d_ff": 10240,
     "num_layers": 24, "num_heads": 64,
 }  # fmt: skip
-QWEN3_4B = {"_class_name": "Qwen3ForCausalLM", "vocab_size": 151936, "hidden_size": 2560, "intermediate_size": 9728} | {
+QWEN3_4B = {
+    "_class_name": "Qwen3ForCausalLM", "vocab_size": 151936, "hidden_size": 2560, "intermediate_size": 9728,
     "num_hidden_layers": 36, "num_attention_heads": 32, "num_key_value_heads": 8, "tie_word_embeddings": True,
 }  # fmt: skip
 QWEN3_8B = QWEN3_4B | {"hidden_size": 4096, "intermediate_size": 12288, "tie_word_embeddings": False}
@@ -108,9 +108,12 @@ def _wan_5b(pipeline: str = "WanPipeline") -> Blueprint:
 
 
 def _blocks(*channels: int) -> dict[str, Any]:
-    """The blocks of an autoencoder of images, in its configuration."""
-    kinds = {f"{half}_block_types": [f"{name}Block2D"] * len(channels) for half, name in VAE_HALVES.items()}
-    return {"block_out_channels": channels, **kinds}
+    """Return the options of an image autoencoder whose blocks have these numbers of channels."""
+    return {
+        "block_out_channels": channels,
+        "down_block_types": ["DownEncoderBlock2D"] * len(channels),
+        "up_block_types": ["UpDecoderBlock2D"] * len(channels),
+    }
 
 
 def _klein(double: int, single: int, encoder: dict[str, Any], **transformer: int) -> Blueprint:
@@ -213,8 +216,13 @@ HUB_IDS = {name: model.hub_id for name, model in PUBLISHED.items() if model.hub_
 
 
 def shift_for_size(defaults: Settings, height: int, width: int) -> float:
-    """The makers' shift for a model with these defaults, at another size."""
-    return SHIFT_720P if defaults.shift == SHIFT_480P and height * width > PIXELS_BETWEEN else defaults.shift
+    """Return the makers' time shift for a model with these defaults, when its samples have this size in pixels.
+
+    Only the models that have Wan's shift for 480P change their shift with the size.
+    """
+    if defaults.shift == SHIFT_480P and height * width > PIXELS_BETWEEN:
+        return SHIFT_720P
+    return defaults.shift
 
 
 def with_overrides(defaults: Settings, overrides: Mapping[str, Any]) -> Settings:

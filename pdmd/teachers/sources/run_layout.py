@@ -26,14 +26,21 @@ CHECKPOINT_NAME = re.compile(r"step-\d{6,}(\.pt)?")
 
 
 def names_checkpoint(name: str) -> bool:
-    """Whether a name is that of a checkpoint, of a run's folder of checkpoints, or of an unfinished run with some."""
+    """Return whether a name stands for a training checkpoint.
+
+    That is true for a checkpoint's own path, for a run's folder of checkpoints, and for an unfinished run. The last two
+    must have at least one checkpoint.
+    """
     path = Path(name).absolute()
     if is_built_in(name) or not path.exists():
         return False
     if CHECKPOINT_NAME.fullmatch(path.name):
         return path.parent.name == CHECKPOINTS and not has_model_files(path)
-    run = path.parent if path.name == CHECKPOINTS and not (path / "config.json").exists() else path
-    if not (run / "config.json").is_file() or (path / INDEX).exists() or has_student(path / STUDENT):
+    is_folder_of_checkpoints = path.name == CHECKPOINTS and not (path / "config.json").exists()
+    run = path.parent if is_folder_of_checkpoints else path
+    if not (run / "config.json").is_file():
+        return False
+    if (path / INDEX).exists() or has_student(path / STUDENT):  # a pipeline, or a finished run
         return False
     return any(CHECKPOINT_NAME.fullmatch(entry.name) for entry in (run / CHECKPOINTS).glob("step-*"))
 

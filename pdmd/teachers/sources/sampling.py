@@ -70,9 +70,14 @@ class Layer:
 
 def merged(layers: Sequence[Layer]) -> dict[str, Any]:
     """The values of all layers. A later layer replaces those of an earlier one, but adds to its LoRAs."""
-    values = {key: value for layer in layers for key, value in layer.values.items() if key != "lora"}
-    loras = [name for layer in layers for name in layer.values.get("lora", ())]
-    return values | {"lora": loras} if loras else values
+    values: dict[str, Any] = {}
+    loras: list[str] = []
+    for layer in layers:
+        values.update(layer.values)
+        loras.extend(values.pop("lora", ()))
+    if loras:
+        values["lora"] = loras
+    return values
 
 
 def check_sides(height: int | None, width: int | None) -> None:
@@ -82,24 +87,32 @@ def check_sides(height: int | None, width: int | None) -> None:
 
 
 def spacing_options(shift: float | None, timesteps: str | None) -> dict[str, Any]:
-    """The settings that the options --shift and --timesteps state. Raises UserError if one is out of range, or if both
-    are given."""
+    """Return the settings that the options --shift and --timesteps state, as the keys of a pdmd.json.
+
+    Raises UserError if an option is out of range, or if both are given.
+    """
     check_number("--shift", shift, MIN_SHIFT, MAX_SHIFT)
     if timesteps is None:
         return {} if shift is None else {"shift": shift}
     if shift is not None:
         raise UserError("--timesteps are used as they are, so --shift would have no effect; leave out either")
-    problem = f"--timesteps {timesteps}: give falling numbers from {MAX_TIMESTEP} to 0, such as 999,749,499,249"
-    try:  # an integer stays one, as in a pdmd.json
-        numbers = [int(word) if word.isdigit() else float(word) for word in timesteps.replace(",", " ").split()]
+    numbers = _parse_timesteps(timesteps)
+    return {"timesteps": numbers, "steps": len(numbers)}
+
+
+def _parse_timesteps(text: str) -> list[float]:
+    """Return the numbers in a text such as "999,749,499,249". Raises UserError unless they are falling timesteps."""
+    problem = f"--timesteps {text}: give falling numbers from {MAX_TIMESTEP} to 0, such as 999,749,499,249"
+    try:  # an integer stays an integer, as in a pdmd.json
+        numbers = [int(word) if word.isdigit() else float(word) for word in text.replace(",", " ").split()]
     except ValueError:
         raise UserError(problem) from None
     is_falling = all(t > following for t, following in pairwise(numbers))
     if not (numbers and is_falling and numbers[0] <= MAX_TIMESTEP and numbers[-1] >= 0):
         raise UserError(problem)
     if 0 < numbers[0] <= 1:
-        raise UserError(f"--timesteps {timesteps}: these look like sigmas; multiply them by {MAX_TIMESTEP}")
-    return {"timesteps": numbers, "steps": len(numbers)}
+        raise UserError(f"--timesteps {text}: these look like sigmas; multiply them by {MAX_TIMESTEP}")
+    return numbers
 
 
 def split_keys(keys: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
@@ -157,26 +170,36 @@ def local_lora_file(name: str) -> Path | None:
 
 
 def _downloaded(name: str) -> Path:
+    """Download a LoRA from the hub, and return its file."""
     match = HUB_LORA.fullmatch(name)
     assert match
     repository, file = match.groups()
     if file and ".." in PurePosixPath(file).parts:
         raise UserError(f"there is no LoRA {name}")
-    try:
-        snapshot = hub.look_up(repository)
-    except hub.HubError as error:
-        cached = hub.in_cache(repository)
-        if cached is None or not (file in cached.files if file else set(USUAL_LORA_FILES) & set(cached.files)):
-            raise
-        if not hub.is_offline():
-            warn(f"{error}; using commit {cached.commit[:8]} from the cache")
-        snapshot = cached
-    # A mirror that lists no files shows none of these, but may still have the usual one.
-    listed = [file for file in snapshot.files if file.endswith(".safetensors")] or USUAL_LORA_FILES[:1]
-    file = file or _only_lora(name, listed)
+    snapshot = _snapshot_with_lora(repository, file)
+    # A mirror that lists no files shows no safetensors, but may still have the usual file.
+    candidates = [path for path in snapshot.files if path.endswith(".safetensors")] or USUAL_LORA_FILES[:1]
+    file = file or _only_lora(name, candidates)
     snapshot.download([file])
     snapshot.keep_for_offline_use()
     return snapshot.folder / file
+
+
+def _snapshot_with_lora(repository: str, file: str | None) -> hub.Snapshot:
+    """Look up a repository on the hub. If the hub fails, fall back on a cached commit that has the LoRA.
+
+    `file` is None if the user has named only the repository. The cache must then have one of the USUAL_LORA_FILES.
+    """
+    try:
+        return hub.look_up(repository)
+    except hub.HubError as error:
+        cached = hub.in_cache(repository)
+        acceptable = [file] if file else USUAL_LORA_FILES
+        if cached is None or not any(name in cached.files for name in acceptable):
+            raise
+        if not hub.is_offline():
+            warn(f"{error}; using commit {cached.commit[:8]} from the cache")
+        return cached
 
 
 def _only_lora(name: str, files: Sequence[str]) -> str:

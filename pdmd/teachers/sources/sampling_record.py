@@ -69,15 +69,23 @@ class SamplingRecord:
 
     @property
     def effective_shift(self) -> float | None:
-        """The time shift that spaces the steps: the scheduler's option, or else `shift`. None with stated levels."""
+        """The time shift that spaces the steps: the scheduler's option if it has one, or else `shift`.
+
+        It is None if the noise levels are stated outright, since no shift applies to them.
+        """
         if self.grid or self.timesteps or self.sigmas:
             return None
         options = self.scheduler or {}
-        return next((options[name] for name in SHIFT_OPTIONS if name in options), self.shift)
+        for name in SHIFT_OPTIONS:
+            if name in options:
+                shift: float | None = options[name]
+                return shift
+        return self.shift
 
     @property
     def used(self) -> list[Setting]:
-        """The settings that take effect, each with the strongest source that states its value."""
+        """The settings that take effect. Each has the origin of the strongest source that states its value."""
+        # Leave out the fields that another field makes irrelevant.
         values = vars(self).copy()
         if self.shift != self.effective_shift:
             del values["shift"]
@@ -85,10 +93,12 @@ class SamplingRecord:
             values["scheduler"] = {name: x for name, x in self.scheduler.items() if name not in SPACING_OPTIONS}
         if not guides(self.guidance or 1):
             del values["negative_prompt"]
+
+        # A value that no source states is a default.
         used = []
         for setting in settings_in(Layer(Origin.DEFAULT, values)):
-            sources = [stated for stated in self.stated if stated == setting]
-            used.append(sources[-1] if sources else setting)
+            statements = [stated for stated in self.stated if stated == setting]
+            used.append(statements[-1] if statements else setting)
         return used
 
     @property
@@ -105,31 +115,41 @@ class SamplingRecord:
 
 
 def settings_in(layer: Layer) -> list[Setting]:
-    """The PRINTED settings of one source. Values with the same effect become the same value."""
-    values = dict(layer.values)
+    """Return the PRINTED settings that one layer states, in that order. Empty values are left out."""
+    values = _normalised(layer.values)
+    settings = []
+    for key in PRINTED:
+        if key == "scheduler":
+            items = [(name, value) for name, value in values["scheduler"].items() if not name.startswith("_")]
+        elif key == "call":
+            items = list((values.get("call") or {}).items())
+        elif key == "lora":
+            items = values.get("lora", [])
+        else:
+            items = [values[key]] if values.get(key) else []
+        settings += [Setting(key, item, layer.origin) for item in items]
+    return settings
+
+
+def _normalised(stated: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the settings in a form in which values with the same effect are equal.
+
+    For example, a guidance of 0 and a guidance of 1 both turn guidance off, and both become [1.0].
+    """
+    values = dict(stated)
     scheduler = values.get("scheduler") or {}
     if isinstance(scheduler, str):
         scheduler = {"_class_name": scheduler}
+    values["scheduler"] = scheduler
     values["sampler"] = values.get("sampler") or scheduler.get("_class_name")
     if values.get("guidance") is not None:
-        values["guidance"] = _each(values["guidance"]) if guides(values["guidance"]) else [1.0]
+        values["guidance"] = _as_list(values["guidance"]) if guides(values["guidance"]) else [1.0]
     if values.get("lora_strength") == 1:
         del values["lora_strength"]
     for key in "grid", "timesteps", "sigmas", "lora_strength":
         if values.get(key) is not None:
-            values[key] = _each(values[key])
-    several = {
-        "scheduler": [(name, value) for name, value in scheduler.items() if not name.startswith("_")],
-        "lora": values.get("lora", ()),
-        "call": (values.get("call") or {}).items(),
-    }
-    settings = []
-    for key in PRINTED:
-        if key in several:
-            settings += [Setting(key, value, layer.origin) for value in several[key]]
-        elif values.get(key):
-            settings.append(Setting(key, values[key], layer.origin))
-    return settings
+            values[key] = _as_list(values[key])
+    return values
 
 
 def in_words(record: SamplingRecord) -> str:
@@ -151,7 +171,8 @@ def in_brief(record: SamplingRecord) -> str:
     is_size_changed = any(setting.key in ("height", "width") for setting in changed)
     if record.height and record.width and not is_size_changed:
         usual.append(f"{record.height} x {record.width}")
-    return "; ".join(filter(None, [", ".join(usual), _by_origin(changed)]))
+    clauses = [", ".join(usual), _by_origin(changed)]
+    return "; ".join(clause for clause in clauses if clause)
 
 
 def _short_phrase(setting: Setting) -> str:
@@ -165,8 +186,11 @@ def _by_origin(settings: Sequence[Setting]) -> str:
     groups: dict[str, list[str]] = {}
     for setting in settings:
         groups.setdefault(setting.origin, []).append(_short_phrase(setting))
-    # The files of a LoRA for two experts have one name.
-    return "; ".join(f"{', '.join(dict.fromkeys(phrases))} ({origin})" for origin, phrases in groups.items())
+    clauses = []
+    for origin, phrases in groups.items():
+        distinct_phrases = dict.fromkeys(phrases)  # the files of a LoRA for two experts have the same short name
+        clauses.append(f"{', '.join(distinct_phrases)} ({origin})")
+    return "; ".join(clauses)
 
 
 def _phrase(setting: Setting) -> str:
@@ -177,7 +201,7 @@ def _phrase(setting: Setting) -> str:
         case "scheduler" | "call":
             return f"{value[0]}={value[1]!r}"
         case "steps":
-            return f"{value} step{'s' * (value != 1)}"
+            return f"{value} step" if value == 1 else f"{value} steps"
         case "guidance":
             return f"guidance {numbers_in_words(value)}" if guides(value) else "no guidance"
         case "grid":
@@ -186,16 +210,17 @@ def _phrase(setting: Setting) -> str:
             return f"LoRA {short_name(value)}"
         case "lora_strength":
             return f"LoRA strength {numbers_in_words(value)}"
-    return f"{setting.key.replace('_', ' ')} {repr(value) if isinstance(value, str) else numbers_in_words(value)}"
+    value_in_words = repr(value) if isinstance(value, str) else numbers_in_words(value)
+    return f"{setting.key.replace('_', ' ')} {value_in_words}"
 
 
 def guides(guidance: Guidance) -> bool:
-    return any(w not in GUIDANCE_OFF for w in _each(guidance))
+    return any(w not in GUIDANCE_OFF for w in _as_list(guidance))
 
 
 def numbers_in_words(numbers: float | Sequence[float]) -> str:
-    return " ".join(f"{round(number, 3):g}" for number in _each(numbers))
+    return " ".join(f"{round(number, 3):g}" for number in _as_list(numbers))
 
 
-def _each(numbers: float | Sequence[float]) -> list[float]:
+def _as_list(numbers: float | Sequence[float]) -> list[float]:
     return list(numbers) if isinstance(numbers, Sequence) else [numbers]

@@ -28,7 +28,8 @@ NOT_WEIGHTS = re.compile(
     r"^(v_pred|ztsnr|betas|logvar|denoiser\.sigmas|model_ema\.(decay|num_updates)|posterior_\w+|\w*alphas_cumprod\w*)$"
     r"|\.(position_ids|logit_scale)$"
 )
-UNUSED_FILE = "unused_tensors.json"  # in a converted folder
+#: The file in a converted folder that lists the checkpoint's tensors which the conversion has left out.
+UNUSED_FILE = "unused_tensors.json"
 #: The first layer of a U-Net. It has more than four input channels in a model for inpainting.
 UNET_INPUT = f"{UNET}input_blocks.0.0.weight"
 
@@ -72,16 +73,20 @@ class Checkpoint:
 
 
 def read_checkpoint(file: Path) -> Checkpoint:
-    """Raises UserError unless the file is a whole text-to-image checkpoint of one of the ARCHITECTURES."""
+    """Describe a checkpoint, without loading its weights.
+
+    Raises UserError unless the file is a whole text-to-image checkpoint of one of the ARCHITECTURES.
+    """
     if file.suffix != ".safetensors":
         raise UserError(f"{file} is not a folder or a .safetensors file; convert a .ckpt first: it can hold code")
     refuse_pointers([file])
     with explained(f"cannot read {file}"), open_tensors(file) as opened:
         names = set(opened.keys())
         dtypes = {opened.get_slice(name).get_dtype() for name in names if name.endswith(".weight")}
-        channels = opened.get_slice(UNET_INPUT).get_shape()[1] if UNET_INPUT in names else 0
-    known = [kind for kind in ARCHITECTURES if any(name.startswith(kind.prefix) for name in names)]
-    if channels != 4 or not known or "edm_mean" in names or "edm_vpred.sigma_max" in names:
+        input_channels = opened.get_slice(UNET_INPUT).get_shape()[1] if UNET_INPUT in names else 0
+    architecture = _architecture_of(names)
+    has_edm_schedule = "edm_mean" in names or "edm_vpred.sigma_max" in names
+    if input_channels != 4 or architecture is None or has_edm_schedule:
         raise MayBeLora(
             f"{file} is not a whole text-to-image checkpoint of Stable Diffusion 1.5 or SDXL; give other models as a "
             "folder in diffusers' format"
@@ -89,9 +94,24 @@ def read_checkpoint(file: Path) -> Checkpoint:
     if "U8" in dtypes:
         raise UserError(f"{file} is quantised to fewer than eight bits; give the model in 8, 16 or 32 bits")
     with open_tensors(file) as opened:
-        sampling = read_sampling(file, opened, is_xl="XL" in known[0].pipeline)
-    dtype = "float16" if dtypes == {"F16"} else "bfloat16" if dtypes == {"BF16"} else "float32"
-    return Checkpoint(known[0], dtype, bool(scales_in(names)), sampling)
+        sampling = read_sampling(file, opened, is_xl="XL" in architecture.pipeline)
+    return Checkpoint(architecture, _lossless_dtype(dtypes), bool(scales_in(names)), sampling)
+
+
+def _architecture_of(tensor_names: set[str]) -> Architecture | None:
+    for architecture in ARCHITECTURES:
+        if any(name.startswith(architecture.prefix) for name in tensor_names):
+            return architecture
+    return None
+
+
+def _lossless_dtype(stored_dtypes: set[str]) -> str:
+    """Return the name of a torch dtype that can hold weights in all of these dtypes of safetensors."""
+    if stored_dtypes == {"F16"}:
+        return "float16"
+    if stored_dtypes == {"BF16"}:
+        return "bfloat16"
+    return "float32"
 
 
 def converted(file: Path) -> Path:
@@ -130,23 +150,27 @@ def _checksum(file: Path, checkpoint: Checkpoint) -> str:
 
 
 def _convert(file: Path, checkpoint: Checkpoint, to: Path) -> None:
+    """Load the checkpoint with diffusers, give it its scheduler, and save the pipeline in the folder `to`."""
     import diffusers
     import torch
     from safetensors.torch import load_file, save_file
 
     from pdmd.teachers.sources.quantised import dequantised
 
-    kind, dtype = checkpoint.architecture, getattr(torch, checkpoint.dtype)
+    class_name = checkpoint.architecture.pipeline
+    dtype = getattr(torch, checkpoint.dtype)
     try:
-        _, config = small_files(kind.configured_by)
+        _, config = small_files(checkpoint.architecture.configured_by)
     except UserError as error:
         raise UserError(f"{file} needs the configuration and tokenizer of its base model, but {error}") from error
-    with explained(f"cannot convert {file} to a {kind.pipeline} in {to.parent}"), TemporaryDirectory(dir=to) as scratch:
-        plain = Path(scratch, file.name) if checkpoint.has_scales else file
-        if checkpoint.has_scales:  # diffusers would drop them, and reads a pipeline only from a file
-            save_file(dequantised(load_file(file)), plain)
+    with explained(f"cannot convert {file} to a {class_name} in {to.parent}"), TemporaryDirectory(dir=to) as scratch:
+        plain_file = file
+        if checkpoint.has_scales:  # diffusers would drop the scales, and reads a pipeline only from a file
+            plain_file = Path(scratch, file.name)
+            save_file(dequantised(load_file(file)), plain_file)
         precision = dtype_option("diffusers", dtype)
-        pipeline = getattr(diffusers, kind.pipeline).from_single_file(str(plain), config=str(config.path), **precision)
+        pipeline_class = getattr(diffusers, class_name)
+        pipeline = pipeline_class.from_single_file(str(plain_file), config=str(config.path), **precision)
         if checkpoint.sampling.scheduler:  # SD 1.5's own scheduler cannot rescale its betas
             options = checkpoint.sampling.scheduler | {"clip_sample": False}
             pipeline.scheduler = diffusers.DDIMScheduler.from_config(pipeline.scheduler.config, **options)
@@ -164,7 +188,8 @@ def _unused_tensors(file: Path, checkpoint: Checkpoint, folder: Path) -> list[st
             return list(parse_json(record.read_bytes()))
         from pdmd.teachers.sources.lost_tensors import left_out
 
-        lost = left_out(file, sorted(folder.glob("*/*.safetensors")), checkpoint.dtype, first=(UNET, *NETWORKS))
+        converted_files = sorted(folder.glob("*/*.safetensors"))
+        lost = left_out(file, converted_files, checkpoint.dtype, preferred_prefixes=(UNET, *NETWORKS))
     unused = [name for name in lost if not NOT_WEIGHTS.search(name)]
     with suppress(OSError, UserError):  # the cache may be read-only
         write_text(record, json.dumps(unused))
