@@ -73,41 +73,43 @@ class ParameterChange:
     norms: Tensor | None = None
 
     def difference(self, before: Tensor) -> Tensor:
-        """What is added to the parameter `before`, in its shape."""
+        """Return what must be added to the parameter `before`, in that parameter's shape."""
         x = self.x.reshape(before.shape)
         if not self.is_new and self.norms is None:
             return x
         after = x if self.is_new else before + x
         if self.norms is not None:
             by_row = self.norms.ndim == 1 or len(self.norms) == len(after)
-            dims = [d for d in range(after.ndim) if d != (0 if by_row else 1)]
+            dim_of_norms = 0 if by_row else 1
+            dims = [dim for dim in range(after.ndim) if dim != dim_of_norms]
             current_norms = torch.linalg.vector_norm(after, dim=dims, keepdim=True) + torch.finfo(after.dtype).eps
             after = after * (self.norms.reshape(current_norms.shape) / current_norms)
         return after - before
 
 
 def read_changes(file: Path, wanted: Callable[[str], bool]) -> Iterator[tuple[str, str, ParameterChange]]:
-    """Yields the changes in a file as (layer, "weight" or "bias", change). Only the keys that are `wanted` are read.
+    """Yield the changes in a file as (layer, "weight" or "bias", change). Only the keys that are `wanted` are read.
 
-    Layers keep the file's names, without the prefix of the program that wrote it. Raises ValueError if the file
-    contains anything unsupported, and warns of tensors that have no effect.
+    The changes are computed one layer at a time, because together they are as large as the model. Layers keep the
+    file's names, without the prefix of the program that wrote it. Raises ValueError if the file contains anything
+    unsupported, and warns of tensors that have no effect.
     """
     with safe_open(file, "pt") as opened:
-        config = _config(file, opened.metadata() or {})
+        config = _read_config(file, opened.metadata() or {})
         if not opened.keys():
             raise ValueError("it has no tensors")
         tensors = {key: opened.get_tensor(key) for key in opened.keys() if wanted(key)}  # noqa: SIM118
-    idle_alphas = []
-    for layer, stored in _by_layer(dequantised(tensors)).items():  # all dense changes are as large as the model
-        parts = {name: x.float() for name, x in stored.items()}
-        if not all(x.isfinite().all() for x in parts.values()):
+    unused_alphas = []
+    for layer, stored in _by_layer(dequantised(tensors)).items():
+        by_role = {role: x.float() for role, x in stored.items()}
+        if not all(x.isfinite().all() for x in by_role.values()):
             raise ValueError(f"its change of {layer} is not finite (NaN or infinite)")
-        for part, change in _changes(layer, parts, config).items():
+        for part, change in _layer_changes(layer, by_role, config).items():
             yield layer, part, change
-        if "alpha" in parts:
-            idle_alphas.append(f"{layer}.alpha")
-    if idle_alphas:
-        warn(f"{file}: no effect of {listed(idle_alphas)}, because an alpha scales only low-rank factors")
+        if "alpha" in by_role:  # `_layer_changes` has removed the tensors that it used
+            unused_alphas.append(f"{layer}.alpha")
+    if unused_alphas:
+        warn(f"{file}: no effect of {listed(unused_alphas)}, because an alpha scales only low-rank factors")
 
 
 def peft_config_of(file: Path) -> Path | None:
@@ -119,7 +121,7 @@ def peft_config_of(file: Path) -> Path | None:
     return beside if is_of_peft and not in_header and beside.is_file() else None
 
 
-def _config(file: Path, metadata: Mapping[str, str]) -> dict[str, Any]:
+def _read_config(file: Path, metadata: Mapping[str, str]) -> dict[str, Any]:
     """PEFT's configuration of the adapter, from the file's header or from beside the file; empty if there is none.
     Raises ValueError if the adapter does not fit the unchanged base."""
     beside = peft_config_of(file)
@@ -131,98 +133,115 @@ def _config(file: Path, metadata: Mapping[str, str]) -> dict[str, Any]:
 
 
 def _by_layer(tensors: Mapping[str, Tensor]) -> dict[str, dict[str, Tensor]]:
-    """The tensors of each layer, by their roles."""
+    """Group a file's tensors as {layer: {role: tensor}}."""
     layers: dict[str, dict[str, Tensor]] = defaultdict(dict)
-    for stored, x in tensors.items():
-        layer, role = _split(stored)
+    for key, x in tensors.items():
+        layer, role = _split_key(key)
         if role in layers[layer]:
             raise ValueError(f"it changes {layer} twice")
         if not x.numel():  # DeepSpeed saves empty tensors unless the shards were gathered
-            raise ValueError(f"{stored} is empty: a sharded model must be gathered before its LoRA is saved")
+            raise ValueError(f"{key} is empty: a sharded model must be gathered before its LoRA is saved")
         # PEFT's magnitudes always belong to rows, although a convolution's have the shape (1, rows, 1, 1).
-        layers[layer][role] = x.flatten() if "lora_magnitude_vector" in stored else x
+        layers[layer][role] = x.flatten() if "lora_magnitude_vector" in key else x
     return layers
 
 
-def _split(stored: str) -> tuple[str, str]:
-    """The layer and the role of a tensor. Raises ValueError for a key that is not understood."""
-    key = WRAPPER.sub("", stored).replace(".base_layer.", ".")
+def _split_key(stored_key: str) -> tuple[str, str]:
+    """Return the layer and the role that a tensor's key names. Raises ValueError for a key that is not understood."""
+    key = WRAPPER.sub("", stored_key).replace(".base_layer.", ".")
     for older, present in OLDER_KEYS.items():
         key = re.sub(older, present, key)
     for fragment, kind in UNSUPPORTED.items():
         if fragment in key:
             raise ValueError(f"it is {kind} ({key}), which cannot be merged")
-    match = KEY.fullmatch(key, PREFIX.match(key).end())  # type: ignore[union-attr]
+    prefix = PREFIX.match(key)
+    assert prefix  # the pattern also matches an empty prefix
+    match = KEY.fullmatch(key, prefix.end())
     if not match:
         raise ValueError(f"it has {key}, which pdmd does not know")
-    layer, role, bias = match.groups("")
+    layer, role, bias_suffix = match.groups("")
     if role == "diff_m":  # LightX2V's name for the difference of a scale-shift table
         layer, role = f"{layer}.modulation", "diff"
-    return layer, ALIASES.get(role, role) + bias
+    return layer, ALIASES.get(role, role) + bias_suffix
 
 
-def _changes(layer: str, parts: dict[str, Tensor], config: Mapping[str, Any]) -> dict[str, ParameterChange]:
-    """The changes of a layer's weight and bias. Of its `parts`, only an alpha without effect is left."""
-    changes, scale = {}, _scale(config, layer)
+def _layer_changes(layer: str, by_role: dict[str, Tensor], config: Mapping[str, Any]) -> dict[str, ParameterChange]:
+    """Return the changes of a layer's "weight" and "bias", from the layer's tensors.
+
+    The tensors that are used are removed from `by_role`. Raises ValueError if any is left other than an alpha.
+    """
+    changes = {}
+    scale = _configured_scale(config, layer)
     try:
-        if (weight_change := _product(parts, scale)) is not None:
-            changes["weight"] = weight_change
+        weight_change = _product(by_role, scale)
     except KeyError as error:
         raise ValueError(f"it has no {layer}.{error.args[0]}") from None
-    if "lora_B.bias" in parts:
-        changes["bias"] = ParameterChange(scale * parts.pop("lora_B.bias"))
-    for key, part in {"diff": "weight", "diff_b": "bias", "weight": "weight", "bias": "bias"}.items():
-        if key in parts and part not in changes:
-            changes[part] = ParameterChange(parts.pop(key), is_new=key == part)
-    if left_over := parts.keys() - {"alpha"}:
+    if weight_change is not None:
+        changes["weight"] = weight_change
+    if "lora_B.bias" in by_role:
+        changes["bias"] = ParameterChange(scale * by_role.pop("lora_B.bias"))
+    for role, part in ("diff", "weight"), ("diff_b", "bias"):  # a dense difference
+        if role in by_role and part not in changes:
+            changes[part] = ParameterChange(by_role.pop(role))
+    for part in "weight", "bias":  # a whole new parameter
+        if part in by_role and part not in changes:
+            changes[part] = ParameterChange(by_role.pop(part), is_new=True)
+    if left_over := by_role.keys() - {"alpha"}:
         raise ValueError(f"it has {layer}.{min(left_over)}, which does not go with the rest of that layer")
     return changes
 
 
-def _product(parts: dict[str, Tensor], scale: float) -> ParameterChange | None:
-    """The weight change that a layer's LoRA, LoHa or LoKr factors define, or None if it has no such factors.
+def _product(by_role: dict[str, Tensor], scale: float) -> ParameterChange | None:
+    """Return the weight change that a layer's LoRA, LoHa or LoKr factors define; None if it has no such factors.
 
-    The tensors that are used are removed from `parts`. `scale` applies if the file has no alpha. Raises KeyError if a
-    factor is missing.
+    The product is scaled by alpha / rank, or by `scale` if the layer has no alpha or no rank. The tensors that are used
+    are removed from `by_role`. Raises KeyError if a factor is missing.
     """
 
     def scaled(x: Tensor, rank: int | None) -> Tensor:
-        return x * (float(parts.pop("alpha")) / rank if rank and "alpha" in parts else scale)
+        if rank and "alpha" in by_role:
+            return x * (float(by_role.pop("alpha")) / rank)
+        return x * scale
 
-    def factored(name: str) -> tuple[Tensor, int | None]:
-        if name in parts:  # LoKr may store a small matrix without factoring it
-            return parts.pop(name), None
-        a, b = parts.pop(f"{name}_a"), parts.pop(f"{name}_b")
+    def matrix_and_rank(role: str) -> tuple[Tensor, int | None]:
+        if role in by_role:  # LoKr may store a small matrix without factoring it
+            return by_role.pop(role), None
+        a, b = by_role.pop(f"{role}_a"), by_role.pop(f"{role}_b")
         return a @ b, len(b)
 
     factors = None
-    if "lora_A" in parts or "lora_B" in parts:
-        a, b = parts.pop("lora_A"), parts.pop("lora_B")
-        factors = a, scaled(b, len(a))
-        x = factors[1].flatten(1) @ a.flatten(1)
-    elif any(name.startswith("hada_") for name in parts):
-        (first, rank), (second, _) = factored("hada_w1"), factored("hada_w2")
+    if "lora_A" in by_role or "lora_B" in by_role:  # LoRA: B A
+        a, b = by_role.pop("lora_A"), by_role.pop("lora_B")
+        b = scaled(b, len(a))
+        factors = a, b
+        x = b.flatten(1) @ a.flatten(1)
+    elif any(role.startswith("hada_") for role in by_role):  # LoHa: the elementwise product of two matrices
+        first, rank = matrix_and_rank("hada_w1")
+        second, _ = matrix_and_rank("hada_w2")
         x = scaled(first * second, rank)
-    elif any(name.startswith("lokr_") for name in parts):
-        (first, rank), (second, second_rank) = factored("lokr_w1"), factored("lokr_w2")
-        x = scaled(torch.kron(first.reshape(*first.shape, *[1] * (second.ndim - 2)), second), second_rank or rank)
+    elif any(role.startswith("lokr_") for role in by_role):  # LoKr: the Kronecker product of two matrices
+        first, first_rank = matrix_and_rank("lokr_w1")
+        second, second_rank = matrix_and_rank("lokr_w2")
+        kernel_dims = [1] * (second.ndim - 2)  # those of a convolution
+        x = scaled(torch.kron(first.reshape(*first.shape, *kernel_dims), second), second_rank or first_rank)
     else:
         return None
-    norms = parts.pop("dora_scale", None)
-    return ParameterChange(x, factors=factors if norms is None else None, norms=norms)
+    if "dora_scale" in by_role:  # DoRA rescales the result, so the factors do not describe the change
+        return ParameterChange(x, norms=by_role.pop("dora_scale"))
+    return ParameterChange(x, factors=factors)
 
 
-def _scale(config: Mapping[str, Any], layer: str) -> float:
+def _configured_scale(config: Mapping[str, Any], layer: str) -> float:
     """The factor by which PEFT scales a layer's change, according to the adapter's configuration."""
     if encoder := re.match(r"(text_encoder(?:_\d)?\.)", layer):  # diffusers stores a configuration for each network
         config = {key.removeprefix(encoder[1]): value for key, value in config.items() if key.startswith(encoder[1])}
     if not config:
         return 1.0
 
-    def stated(name: str, default: Any) -> float:
+    def for_this_layer(name: str, default: Any) -> float:
         per_layer = {WRAPPER.sub("", key): value for key, value in (config.get(f"{name}_pattern") or {}).items()}
         return float(per_layer.get(get_pattern_key(list(per_layer), layer), default))
 
-    rank = stated("rank", config["r"])
-    alpha = stated("alpha", config["lora_alpha"] if "lora_alpha" in config else config["alpha"])
+    rank = for_this_layer("rank", config["r"])
+    alpha = for_this_layer("alpha", config["lora_alpha"] if "lora_alpha" in config else config["alpha"])
     return alpha / (math.sqrt(rank) if config.get("use_rslora") else rank)

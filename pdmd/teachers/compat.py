@@ -34,19 +34,26 @@ class Pictured(str):
 
 
 def earlier_settings(spec: str, version: str) -> dict[str, Any]:
-    """The default `guidance` and `negative_prompt` that an earlier version of pdmd had for a teacher.
+    """Return the default `guidance` and `negative_prompt` that an earlier version of pdmd had for a teacher.
 
     `spec` is a built-in name, a folder or a hub id. A setting is left out if its default is the same today, or if the
-    teacher's folder overrides it. A folder that is gone has none. Raises UserError if the teacher cannot be read.
+    teacher's pdmd.json gives it another value. If the folder is gone, the result is empty. Raises UserError if the
+    teacher cannot be read.
     """
-    if spec in EMBEDDED or version not in OTHER_DEFAULTS or not (Path(spec).exists() or HUB_ID.fullmatch(spec)):
+    if spec in EMBEDDED or version not in OTHER_DEFAULTS:
+        return {}
+    if not Path(spec).exists() and not HUB_ID.fullmatch(spec):
         return {}
     source = find_model(spec)
     name = source.published
     if name is None:
         return {}
-    today = PUBLISHED[name].settings
-    earlier = replace(today, **OTHER_DEFAULTS[version].get(name, {}))
-    effective = replace(earlier, **source.settings)
-    values = {key: getattr(effective, key) for key in ("guidance", "negative_prompt")}
-    return {key: value for key, value in values.items() if getattr(earlier, key) == value != getattr(today, key)}
+    todays_defaults = PUBLISHED[name].settings
+    earlier_defaults = replace(todays_defaults, **OTHER_DEFAULTS[version].get(name, {}))
+    earlier_in_effect = replace(earlier_defaults, **source.settings)
+    changed = {}
+    for key in "guidance", "negative_prompt":
+        value = getattr(earlier_in_effect, key)
+        if value == getattr(earlier_defaults, key) and value != getattr(todays_defaults, key):
+            changed[key] = value
+    return changed

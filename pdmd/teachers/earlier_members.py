@@ -14,15 +14,26 @@ TEACHER_MEMBERS = {
 
 
 def alias_teacher_members(family: type) -> None:
-    """Give the members that a teacher's class defines both their earlier name and today's. A family can then override
-    either, and call either on `super()`."""
+    """Make each renamed member of a teacher's class available under both its earlier name and today's.
+
+    A subclass can then override either name, and call either on `super()`. For example, if a user's class defines
+    `prove`, pdmd's call of `check_parity` runs that method.
+    """
     for earlier, today in TEACHER_MEMBERS.items():
-        owner = next((base for base in family.__mro__ if vars(base).keys() & {earlier, today}), object)
-        if earlier in vars(owner) and today not in vars(owner):
-            member = vars(owner)[earlier]
+        members = vars(_nearest_class_with(family, {earlier, today}))
+        if earlier in members and today not in members:
+            member = members[earlier]
             setattr(family, today, member if callable(member) else attribute_alias(earlier))
-        elif today in vars(owner) and earlier not in vars(owner):
-            setattr(family, earlier, vars(owner)[today])
+        elif today in members and earlier not in members:
+            setattr(family, earlier, members[today])
+
+
+def _nearest_class_with(family: type, names: set[str]) -> type:
+    """Return the first class among `family` and its bases that defines any of the names; `object` if none does."""
+    for base in family.__mro__:
+        if vars(base).keys() & names:
+            return base
+    return object
 
 
 def attribute_alias(name: str) -> Any:

@@ -93,14 +93,19 @@ def aspect_ratio(references: References) -> float:
 
 
 def other_shapes(ratios: Mapping[str, float], size: tuple[int, int], outcome: str = MAY_STRETCH) -> str:
-    """A warning about images that lack the shape of the samples; empty if there are none. `ratios` has each image's
-    aspect ratio by its name, and `size` is the height and width of the samples."""
+    """Return a warning about the images whose shape differs from that of the samples; empty if there are none.
+
+    `ratios` has each image's aspect ratio, by the image's name. `size` is the height and width of the samples, and
+    `outcome` ends the warning.
+    """
     height, width = size
-    others = [name for name, ratio in ratios.items() if not 1 / SAME_SHAPE <= ratio * height / width <= SAME_SHAPE]
-    if not others:
+    misfits = [name for name, ratio in ratios.items() if not 1 / SAME_SHAPE <= ratio * height / width <= SAME_SHAPE]
+    if not misfits:
         return ""
-    several = f"{len(others):,} of {len(ratios):,} images, such as {others[0]}, have"
-    subject = several if len(ratios) > 1 else f"{others[0]} has"
+    if len(ratios) > 1:
+        subject = f"{len(misfits):,} of {len(ratios):,} images, such as {misfits[0]}, have"
+    else:
+        subject = f"{misfits[0]} has"
     return f"{subject} another shape than the samples, which are {width} wide and {height} high; {outcome}"
 
 
@@ -269,7 +274,8 @@ class Teacher(protocol.Teacher, Protocol):
 
     @property
     @abstractmethod
-    def shift(self) -> float: ...
+    def shift(self) -> float:
+        """The time shift that spaces the teacher's own sampling steps."""
 
     @abstractmethod
     def shape(self, frames: int) -> tuple[int, ...]:

@@ -47,7 +47,7 @@ class LayerNames:
         self.original = {name.replace(".", "_"): layers for name, layers in original_layers(net).items()}
 
     def targets(self, layer: str, part: str, count: int) -> Targets:
-        """Where the `count` rows of a file's layer go. `part` is "weight" or "bias".
+        """Return where the `count` rows of a file's layer go. `part` is "weight" or "bias".
 
         The layer may have its diffusers name or its name in the original model, where queries, keys and values are
         fused. Raises UnknownLayer if the network has no such layer.
@@ -57,7 +57,8 @@ class LayerNames:
             if parameter := self.names.get(name.replace(".", "_")):
                 return {parameter: rows}
         for targets in self._candidates(layer, part, rows):
-            if targets.keys() <= self.parameters.keys() and sum(map(len, targets.values())) == count:
+            all_exist = targets.keys() <= self.parameters.keys()
+            if all_exist and sum(map(len, targets.values())) == count:
                 return targets
         raise UnknownLayer(f"the transformer has no layer {layer} with {count} rows")
 
@@ -65,31 +66,39 @@ class LayerNames:
         yield self._by_original_name(layer, part)
         for spelling in _spellings(layer):
             for name in (f"{spelling}.{part}", spelling):
-                yield self._as_in_a_checkpoint(name, rows)
-        yield self._as_in_a_lora(f"diffusion_model.{layer}", ("lora_A", "lora_B"), part, rows)
-        yield self._as_in_a_lora(f"lora_unet_{layer.replace('.', '_')}", ("lora_down", "lora_up"), part, rows)
+                yield self._by_checkpoint_converter(name, rows)
+        yield self._by_lora_converter(f"diffusion_model.{layer}", ("lora_A", "lora_B"), part, rows)
+        yield self._by_lora_converter(f"lora_unet_{layer.replace('.', '_')}", ("lora_down", "lora_up"), part, rows)
 
     def _by_original_name(self, layer: str, part: str) -> Targets:
-        targets, start = {}, 0
+        """Return the targets according to the tables in original_names.py; empty if they do not have the layer."""
+        targets = {}
+        first_row = 0
         for target in self.original.get(layer.removesuffix(".scale").replace(".", "_"), ()):
-            if f"{target}.{part}" not in self.parameters:
+            name = f"{target}.{part}"
+            if name not in self.parameters:
                 return {}
-            rows = start + torch.arange(len(self.parameters[f"{target}.{part}"]))
-            if isinstance(self.net.get_submodule(target.rpartition(".")[0]), AdaLayerNormContinuous):
+            rows = first_row + torch.arange(len(self.parameters[name]))
+            parent = self.net.get_submodule(target.rpartition(".")[0])
+            if isinstance(parent, AdaLayerNormContinuous):
                 rows = rows.roll(len(rows) // 2)  # the original has the shift first, and diffusers the scale
-            targets[f"{target}.{part}"] = rows
-            start += len(rows)
+            targets[name] = rows
+            first_row += len(rows)
         return targets
 
-    def _as_in_a_checkpoint(self, name: str, rows: Tensor) -> Targets:
-        """What diffusers makes of one tensor of an original checkpoint; empty if it does not know the name."""
+    def _by_checkpoint_converter(self, name: str, rows: Tensor) -> Targets:
+        """Return the targets according to diffusers' converter of original checkpoints; empty if it fails."""
         try:
-            return dict(SINGLE_FILE_LOADABLE_CLASSES[type(self.net).__name__]["checkpoint_mapping_fn"]({name: rows}))
+            convert = SINGLE_FILE_LOADABLE_CLASSES[type(self.net).__name__]["checkpoint_mapping_fn"]
+            return dict(convert({name: rows}))
         except NOT_CONVERTED:
             return {}
 
-    def _as_in_a_lora(self, layer: str, factors: tuple[str, str], part: str, rows: Tensor) -> Targets:
-        """What diffusers makes of a LoRA of one layer whose B numbers the rows; empty if it does not know the name."""
+    def _by_lora_converter(self, layer: str, factors: tuple[str, str], part: str, rows: Tensor) -> Targets:
+        """Return the targets according to the pipeline's converter of LoRAs; empty if it does not know the name.
+
+        The converter gets a LoRA of rank 1 whose B holds the row numbers. `factors` are the names for its A and B.
+        """
         if self.convert is None:
             return {}
         down, up = (f"{layer}.{factor}.weight" for factor in factors)
@@ -98,8 +107,10 @@ class LayerNames:
                 converted = self.convert({down: torch.ones(1, 1), up: rows[:, None].float()})
         except NOT_CONVERTED:
             return {}
+        if not isinstance(converted, dict):
+            return {}
         targets = {}
-        for key, b in converted.items() if isinstance(converted, dict) else ():
+        for key, b in converted.items():
             if target := re.fullmatch(r"transformer\.(.+)\.lora_B\.weight", key):
                 targets[f"{target[1]}.{part}"] = b.flatten().long()
         has_each_row = bool(targets) and torch.equal(torch.cat(list(targets.values())).sort().values, rows)
@@ -111,42 +122,52 @@ class UnknownLayer(ValueError):  # noqa: N818 - says what is wrong
 
 
 def _spellings(layer: str) -> Iterator[str]:
-    """The layer's name. If its dots were written as underscores, every name that it could stand for."""
+    """Yield every name that a layer's name could stand for, since its dots may have been written as underscores.
+
+    "attn_to_q" gives "attn_to_q", "attn_to.q", "attn.to_q" and "attn.to.q". A name with a dot stands only for itself.
+    """
     words = layer.split("_")
     if "." in layer or len(words) > MAX_WORDS:
         yield layer
         return
-    for marks in product("_.", repeat=len(words) - 1):
-        yield "".join(word + mark for word, mark in zip(words, (*marks, ""), strict=True))
+    for separators in product("_.", repeat=len(words) - 1):
+        yield words[0] + "".join(separator + word for separator, word in zip(separators, words[1:], strict=True))
 
 
 class EncoderNames:
     """The parameters of a pipeline's text encoders, by the names that a file may give their layers."""
 
     def __init__(self, encoders: Mapping[str, nn.Module]) -> None:
+        #: The names of the encoders that are CLIP models.
         self.clips = sorted(name for name, net in encoders.items() if type(net).__name__.startswith("CLIP"))
-        #: For each encoder, its parameters by their names in its checkpoint, and those by their plainest spelling.
+        #: For each encoder: its parameters, by their names in its checkpoint.
         self.parameters: dict[str, dict[str, nn.Parameter]] = {}
+        #: For each encoder: those names, by their `_lookup_key`.
         self.names: dict[str, dict[str, str]] = {}
         for encoder, net in encoders.items():
             parameters = {}
-            for name, p in net.named_parameters(remove_duplicate=False):
-                lacks_prefix = encoder in self.clips and not name.startswith(("text_model.", "text_projection."))
-                parameters["text_model." * lacks_prefix + name] = p
+            for name, parameter in net.named_parameters(remove_duplicate=False):
+                if encoder in self.clips and not name.startswith(("text_model.", "text_projection.")):
+                    name = f"text_model.{name}"  # transformers 5 leaves out this prefix of CLIP's checkpoints
+                parameters[name] = parameter
             self.parameters[encoder] = parameters
-            self.names[encoder] = {_plainest(name): name for name in parameters}
+            self.names[encoder] = {_lookup_key(name): name for name in parameters}
 
     def target(self, layer: str, part: str) -> tuple[str, str]:
-        """The encoder that a file's layer belongs to, and the name of the layer's "weight" or "bias" in that encoder.
-        Raises UnknownLayer if there is no such parameter."""
+        """Return the encoder that a file's layer belongs to, and the name of the layer's "weight" or "bias" in it.
+
+        Raises UnknownLayer if there is no such parameter.
+        """
         prefix = TEXT_ENCODER.match(layer)
         assert prefix
-        for encoder in self._encoders(prefix[1] or prefix[2] or "1", prefix[3]):
-            if name := self.names.get(encoder, {}).get(_plainest(f"{layer[prefix.end() :]}.{part}")):
+        kohya_number, diffusers_number, comfyui_name = prefix.groups()
+        key = _lookup_key(f"{layer[prefix.end() :]}.{part}")
+        for encoder in self._encoders_for_prefix(kohya_number or diffusers_number or "1", comfyui_name):
+            if name := self.names.get(encoder, {}).get(key):
                 return encoder, name
         raise UnknownLayer(f"the text encoders have no layer {layer}")
 
-    def _encoders(self, number: str, comfyui_name: str | None) -> list[str]:
+    def _encoders_for_prefix(self, number: str, comfyui_name: str | None) -> list[str]:
         """The encoders that a prefix may stand for. kohya's scripts give T5 the number 3, also in FLUX.1."""
         if comfyui_name == "clip_g":
             return self.clips[1:]
@@ -157,5 +178,5 @@ class EncoderNames:
         return ["text_encoder" if number == "1" else f"text_encoder_{number}"]
 
 
-def _plainest(name: str) -> str:
+def _lookup_key(name: str) -> str:
     return ENCODER_WRAPPERS.sub("", name.replace(".", "_"))

@@ -18,25 +18,32 @@ from pdmd.teachers.sources.pipeline_folder import read_table
 
 
 def empty_teacher(source: ModelSource, family: type[PipelineTeacher], overrides: Mapping[str, Any]) -> PipelineTeacher:
-    """A pipeline as a teacher whose networks have no weights. It needs only the small files, and raises UserError if
-    they cannot be read."""
+    """Return a pipeline as a teacher of the class `family`, whose networks have no weights.
+
+    `overrides` are keys as in a pdmd.json. Raises UserError if the configuration files cannot be read.
+    """
     files = source.files
     files.check_classes(source.name)
     with explained(f"cannot read {source.name}"):
-        given = dict.fromkeys(family.unused_parts)
-        given |= {part: family.absent_encoder(files, part) for part in family.encoders}
-        given |= {part: empty_network(files.path / part) for part, entry in files.parts.items() if _is_network(*entry)}
-        with without_logged_warnings():  # loading the weights logs them
-            pipeline = read_pipeline(files, family.pipeline_class, given, {"default": torch.float32})
+        # diffusers takes these in place of the parts in the folder, and loads only the rest, such as the scheduler.
+        stand_ins: dict[str, Any] = dict.fromkeys(family.unused_parts)
+        for part in family.encoders:
+            stand_ins[part] = family.absent_encoder(files, part)
+        for part, (library, class_name) in files.parts.items():
+            if _is_network(library, class_name):
+                stand_ins[part] = empty_network(files.path / part)
+        with without_logged_warnings():  # the same warnings are logged when the weights are loaded
+            pipeline = read_pipeline(files, family.pipeline_class, stand_ins, {"default": torch.float32})
         settings = family.settings_for(pipeline, {**source.settings, **overrides})
         teacher = family(pipeline, Path(source.name).name, files.path, settings)
     teacher.set_source(source)
     return teacher
 
 
-def _is_network(library: str, name: str) -> bool:
-    kind = getattr(diffusers, str(name), None)
-    return library == "diffusers" and isinstance(kind, type) and issubclass(kind, diffusers.ModelMixin)
+def _is_network(library: str, class_name: str) -> bool:
+    """Return whether a part's class is one of diffusers' networks, such as a transformer or an autoencoder."""
+    part_class = getattr(diffusers, str(class_name), None)
+    return library == "diffusers" and isinstance(part_class, type) and issubclass(part_class, diffusers.ModelMixin)
 
 
 def empty_network(folder: Path) -> Any:

@@ -78,34 +78,49 @@ TRANSFORMERS = {
 
 
 def original_layers(transformer: Any) -> Layers:
-    """The layers that a transformer of this class may have; empty unless it is one of TRANSFORMERS."""
-    outer, block_lists = TRANSFORMERS.get(type(transformer).__name__, ({}, ()))
-    layers = dict(outer)
-    for original_list, block_list, block in block_lists:
-        for index in range(len(getattr(transformer, block_list))):
-            for original, targets in block.items():
-                layers[f"{original_list}.{index}.{original}"] = tuple(f"{block_list}.{index}.{x}" for x in targets)
+    """Return diffusers' layers for each original name that a transformer may have; empty unless it is in TRANSFORMERS.
+
+    For FLUX.1, "double_blocks.0.img_attn.proj" maps to ("transformer_blocks.0.attn.to_out.0",).
+    """
+    outer_layers, block_lists = TRANSFORMERS.get(type(transformer).__name__, ({}, ()))
+    layers = dict(outer_layers)
+    for original_list, diffusers_list, block_layers in block_lists:
+        for index in range(len(getattr(transformer, diffusers_list))):
+            for original, targets in block_layers.items():
+                full_targets = tuple(f"{diffusers_list}.{index}.{target}" for target in targets)
+                layers[f"{original_list}.{index}.{original}"] = full_targets
     return layers
 
 
 def original_name(unet: Any, name: str) -> str:
-    """A U-Net's parameter in Stable Diffusion's original code, which numbers the blocks of all resolutions in a row."""
+    """Return the name that a parameter of diffusers' U-Net has in Stable Diffusion's original code.
+
+    diffusers groups blocks by their level of resolution, whereas the original numbers the blocks of all levels in one
+    sequence. Each original block is a list: a residual block, then any attention, then any upsampler. In SD 1.5,
+    "down_blocks.1.attentions.0.proj_in.weight" becomes "input_blocks.4.1.proj_in.weight".
+    """
     layer, _, part = name.rpartition(".")
-    inside = re.fullmatch(r"(down_blocks|mid_block|up_blocks)\.(?:(\d+)\.)?(\w+)\.(\d+)\.(.+)", layer)
-    if not inside:
+    in_block = re.fullmatch(r"(down_blocks|mid_block|up_blocks)\.(?:(\d+)\.)?(\w+)\.(\d+)\.(.+)", layer)
+    if not in_block:
         return f"{ORIGINAL_OUTER.get(layer, layer)}.{part}"
-    side, level, kind, index, rest = inside[1], int(inside[2] or 0), inside[3], int(inside[4]), inside[5]
-    is_attention = int(kind == "attentions")
+    side = in_block[1]
+    level = int(in_block[2] or 0)  # the middle block has none
+    kind = in_block[3]  # resnets, attentions, downsamplers or upsamplers
+    index = int(in_block[4])
+    sublayer = in_block[5]
+
     if kind == "resnets":
-        rest = ORIGINAL_RESIDUAL.get(rest, rest)
+        sublayer = ORIGINAL_RESIDUAL.get(sublayer, sublayer)
+    place_in_block = 1 if kind == "attentions" else 0
     if side == "mid_block":
-        return f"middle_block.{2 * index + is_attention}.{rest}.{part}"
-    per_level = len(unet.up_blocks[0].resnets)
-    if kind == "downsamplers":
-        return f"input_blocks.{(level + 1) * per_level}.0.op.{part}"
-    if kind == "upsamplers":
-        place = 1 + hasattr(unet.up_blocks[level], "attentions")
-        return f"output_blocks.{(level + 1) * per_level - 1}.{place}.{rest}.{part}"
-    if side == "down_blocks":
-        return f"input_blocks.{1 + level * per_level + index}.{is_attention}.{rest}.{part}"
-    return f"output_blocks.{level * per_level + index}.{is_attention}.{rest}.{part}"
+        return f"middle_block.{2 * index + place_in_block}.{sublayer}.{part}"
+    blocks_per_level = len(unet.up_blocks[0].resnets)
+    if kind == "downsamplers":  # a block of its own, which ends the level
+        return f"input_blocks.{(level + 1) * blocks_per_level}.0.op.{part}"
+    if kind == "upsamplers":  # the end of the level's last block
+        place_in_block = 2 if hasattr(unet.up_blocks[level], "attentions") else 1
+        return f"output_blocks.{(level + 1) * blocks_per_level - 1}.{place_in_block}.{sublayer}.{part}"
+    block = level * blocks_per_level + index
+    if side == "down_blocks":  # input block 0 is conv_in
+        return f"input_blocks.{1 + block}.{place_in_block}.{sublayer}.{part}"
+    return f"output_blocks.{block}.{place_in_block}.{sublayer}.{part}"

@@ -22,7 +22,8 @@ def pipeline_limits(pipeline: Any, call: Mapping[str, Any]) -> list[TokenLimit]:
     CLIP reads as many tokens as its tokenizer states. The other encoders read the call's `max_sequence_length`.
     """
     parameter = call_parameters(type(pipeline)).get("max_sequence_length")
-    sequence_length = call.get("max_sequence_length") or (parameter and parameter.default)
+    default_length = parameter.default if parameter else None
+    sequence_length = call.get("max_sequence_length") or default_length
     limits = []
     for name, part in pipeline.components.items():
         tokenizer = getattr(part, "tokenizer", part)  # a processor holds its tokenizer
@@ -47,15 +48,16 @@ def prompt_warnings(prompts: Sequence[Placed], limits: Sequence[TokenLimit], neg
 
 
 def _cut_warnings(prompts: Sequence[Placed], limits: Sequence[TokenLimit]) -> list[str]:
-    """One warning for each limit that cuts a prompt. Encoders that cut the same prompts at one length share it."""
-    encoders: dict[tuple[int, tuple[str, ...]], list[str]] = {}
+    """Return a warning for each encoder that cuts prompts. Encoders that cut the same prompts at one length share
+    one."""
+    encoders_by_cut: dict[tuple[int, tuple[str, ...]], list[str]] = {}  # by the limit and the places of cut prompts
     for limit in limits:
         places = tuple(where for where, text in prompts if limit.cuts(text))
         if places:
-            encoders.setdefault((limit.tokens, places), []).append(limit.encoder)
+            encoders_by_cut.setdefault((limit.tokens, places), []).append(limit.encoder)
     warnings = []
-    for (tokens, places), names in encoders.items():
-        reader = "the text encoder" if len(limits) == 1 else " and ".join(names)
+    for (tokens, places), encoders in encoders_by_cut.items():
+        reader = "the text encoder" if len(limits) == 1 else " and ".join(encoders)
         warnings.append(f"{_listed(places)}: longer than the {count(tokens, 'token')} of {reader}, so the end is cut")
     return warnings
 

@@ -24,12 +24,14 @@ def noise(teacher: Teacher, seeds: Sequence[int], frames: int) -> Tensor:
 
 
 def counted(steps: Iterable[T], progress: Update | None) -> Iterator[T]:
-    """Yield the steps, and call `progress` before each step and at the end."""
+    """Yield the steps, and call `progress(done, total)` before each step and at the end."""
     all_steps = list(steps)
-    for i in range(len(all_steps) + 1):
+    for done, step in enumerate(all_steps):
         if progress:
-            progress(i, len(all_steps))
-        yield from all_steps[i : i + 1]
+            progress(done, len(all_steps))
+        yield step
+    if progress:
+        progress(len(all_steps), len(all_steps))
 
 
 @torch.no_grad()

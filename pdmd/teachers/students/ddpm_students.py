@@ -37,15 +37,20 @@ def expert_names(count: int) -> list[str]:
 
 @torch.no_grad()
 def retime(unet: Any, old: Tensor, new: Tensor) -> None:
-    """Make the U-Net do at the timesteps `new` (N,) what it did at `old` (N,), by the smallest change to one layer."""
+    """Change the U-Net in place, so that it does at the timesteps `new` (N,) what it did at `old` (N,).
+
+    A timestep enters the U-Net as sinusoidal features, which go through a linear layer W. This adds the smallest D to W
+    for which (W + D) features(new) = W features(old).
+    """
     layer = unet.time_embedding.linear_1
-    old_waves, new_waves = unet.time_proj(old).double(), unet.time_proj(new).double()
-    missing = layer.weight.double() @ (old_waves - new_waves).T
-    layer.weight += (missing @ torch.linalg.pinv(new_waves.T)).to(layer.weight.dtype)
+    old_features, new_features = unet.time_proj(old).double(), unet.time_proj(new).double()
+    residual = layer.weight.double() @ (old_features - new_features).T
+    layer.weight += (residual @ torch.linalg.pinv(new_features.T)).to(layer.weight.dtype)
 
 
 def save(teacher: Ddpm, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], to: Path) -> None:
-    """Write a student's folder. `grid` has its noise levels in training, `steps` the number of each step's expert."""
+    """Write a student's folder. `grid` has its noise levels in training, and `steps` the index of each step's
+    expert."""
     scheduler = teacher.schedule.scheduler_for(grid)
     scheduler.save_pretrained(to / "scheduler")
     scheduler.set_timesteps(len(steps))
@@ -56,13 +61,9 @@ def save(teacher: Ddpm, experts: Sequence[nn.Module], grid: Sequence[float], ste
         retime(unet, trained_at, scheduler.timesteps.float())
         unet.save_pretrained(to / name)
         remove_private_path(to / name / "config.json")
-    index = {
-        "_class_name": "DDIMPipeline",
-        "_diffusers_version": diffusers.__version__,
-        "scheduler": ["diffusers", "DDIMScheduler"],
-        "unet": ["diffusers", "UNet2DModel"],
-    }
-    (to / "model_index.json").write_text(json.dumps(index, indent=2) + "\n")
+    _write_index(to)
+
+    # student.json gets the noise levels at which the saved scheduler samples.
     levels = Schedule.read(scheduler.config, None).levels[scheduler.timesteps.numpy()]
     identity = without_path(teacher.identity()) | {"name": public_name(teacher.source.spec)} | pin_record(teacher.pin)
     student = StudentFile([*levels.tolist(), 0.0], list(steps), identity)
@@ -71,10 +72,21 @@ def save(teacher: Ddpm, experts: Sequence[nn.Module], grid: Sequence[float], ste
     (to / CARD).write_text(card, encoding="utf-8")
 
 
+def _write_index(to: Path) -> None:
+    index = {
+        "_class_name": "DDIMPipeline",
+        "_diffusers_version": diffusers.__version__,
+        "scheduler": ["diffusers", "DDIMScheduler"],
+        "unet": ["diffusers", "UNet2DModel"],
+    }
+    (to / "model_index.json").write_text(json.dumps(index, indent=2) + "\n")
+
+
 def load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
     """The `Ddpm` that runs a student, the student's experts, and its identity."""
     assert source.student
-    folder, compute = source.folder, replace(compute, checkpointing=False)
+    folder = source.folder
+    compute = replace(compute, checkpointing=False)
     check_compute(source.name, compute)
     experts = [read_unet(folder / name) for name in expert_names(source.student.expert_count)]
     runner = Ddpm(experts[0], read_schedule(folder, None), source, compute)
@@ -85,7 +97,8 @@ def start_student(teacher: Ddpm, source: ModelSource, net: nn.Module, level: flo
     """Give a new expert the weights of another teacher, or those that a student's expert had in training, with the
     teacher's timesteps. Raises ValueError if the teacher would misread what they predict."""
     if source.student:
-        schedule, levels = read_schedule(source.folder, None), torch.tensor(source.student.grid[:-1])
+        schedule = read_schedule(source.folder, None)
+        levels = torch.tensor(source.student.grid[:-1])
         _check_prediction(schedule, teacher)
         name = expert_names(source.student.expert_count)[expert_at(level, source.student.bounds)]
         unet = read_unet(source.folder / name)

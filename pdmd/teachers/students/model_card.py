@@ -55,7 +55,7 @@ PIPELINE = """## Load it
 
 The scheduler gives exactly the noise levels above at {steps} steps, and at no other number.
 """
-BESIDE = """## Load it
+MANY_EXPERTS = """## Load it
 
 The stock pipeline has no place for all experts: diffusers loads the first alone and makes wrong samples with it. This
 routes each step to its expert, by `student.json`. {words}
@@ -154,15 +154,17 @@ def remove_private_path(config: Path) -> None:
         config.write_text(json.dumps(public, indent=2) + "\n")
 
 
-def saved(teacher: PipelineTeacher, call: str) -> list[str]:
-    """Lines of code that save the result of `call`, a call of the stock pipeline, as an image or a clip."""
+def saving_code(teacher: PipelineTeacher, call: str) -> list[str]:
+    """Return lines of code that run `call`, a call of the stock pipeline, and save the image or the clip."""
     if teacher.frames == 1:
-        return [*_for_clip_skip(teacher), f'{call}.images[0].save("image.png")']
-    written = f'export_to_video({call}.frames[0], "clip.mp4", fps={teacher.fps})'
-    return ["from diffusers.utils import export_to_video", written]
+        return [*_clip_skip_workaround(teacher), f'{call}.images[0].save("image.png")']
+    return [
+        "from diffusers.utils import export_to_video",
+        f'export_to_video({call}.frames[0], "clip.mp4", fps={teacher.fps})',
+    ]
 
 
-def _for_clip_skip(teacher: PipelineTeacher) -> list[str]:
+def _clip_skip_workaround(teacher: PipelineTeacher) -> list[str]:
     """The line without which Stable Diffusion's pipeline fails on a `clip_skip`, if the call has one."""
     is_needed = teacher.stock_arguments.get("clip_skip") is not None and "text_encoder_2" not in teacher.encoders
     if not (is_needed and lacks_text_model(teacher.pipeline.text_encoder)):
@@ -170,7 +172,7 @@ def _for_clip_skip(teacher: PipelineTeacher) -> list[str]:
     return ['vars(pipe.text_encoder)["text_model"] = pipe.text_encoder  # for clip_skip, with transformers 5']
 
 
-def install(teacher: PipelineTeacher, *packages: str) -> str:
+def pip_command(teacher: PipelineTeacher, *packages: str) -> str:
     """The pip command for what the model card's code needs besides torch and diffusers. Without imageio and
     imageio-ffmpeg, diffusers samples a clip and then cannot write it."""
     video_packages = ["ftfy", "imageio", "imageio-ffmpeg"] if teacher.frames > 1 else []
@@ -182,7 +184,7 @@ def as_arguments(arguments: Mapping[str, Any]) -> str:
     return ", ".join(f"{key}={value!r}" for key, value in arguments.items())
 
 
-def _licence(teacher: PipelineTeacher) -> dict[str, str]:
+def _licence_fields(teacher: PipelineTeacher) -> dict[str, str]:
     """The licence that a student inherits: for the front matter, and in words."""
     licence = teacher.students_licence
     if licence.stated_in:
@@ -198,50 +200,102 @@ def _licence(teacher: PipelineTeacher) -> dict[str, str]:
 
 
 def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: str = "") -> str:
-    """A student's model card, as Markdown with front matter.
+    """Return the model card for the student of a pipeline, as Markdown with front matter.
 
-    `kind` is "pipeline" if the stock pipeline runs the student, "beside" if it has no slots for all experts, or "lora".
-    `programs` is Markdown on how other programs load the LoRA files.
+    `kind` says how the student is stored:
+
+    - "pipeline": as a folder that the stock pipeline runs;
+    - "beside": as such a folder with further experts beside the stock pipeline's, so that only pdmd runs it;
+    - "lora": as LoRA files. `programs` is then Markdown on how other programs load them.
     """
-    name, grid, bounds = stated_name(student.teacher), student.grid, student.bounds
-    on_hub, shipped = HUB_ID.fullmatch(name), SHIPPED.get(name)
-    n, image, from_image = len(bounds) + 1, teacher.frames == 1, teacher.first_frames
-    inputs = "image=IMAGE, prompt=PROMPT" if from_image else "prompt=PROMPT"
-    call = f"pipe({inputs}, {as_arguments({'num_inference_steps': len(grid) - 1, **teacher.stock_arguments})})"
-    its_image = "the image to edit" if image else "its first frame"
-    is_shifted = np.allclose(time_grid(len(grid) - 1, shift_of(grid)), grid)
-    values = {
-        **_licence(teacher),
-        "diffsynth": DIFFSYNTH if teacher.lora_formats else "",
-        "shift_row": f"| time shift | {shift_of(grid):.4g} |\n" if is_shifted else "",
-        "spacing": f"a time shift of {shift_of(grid):.4g}" if is_shifted else "the noise levels above",
-        "fine_tune": "",
-        "base": f'base_model: "{name}"\n' if on_hub else "",  # the hub takes nothing but its own ids
-        "needs": (ON_HUB if on_hub else SHIPPED_BASE if shipped else ELSEWHERE).format(name, shipped and shipped.name),
-        "tag": f"{'image' if from_image else 'text'}-to-{'image' if image else 'video'}",
-        "images": ", images=[IMAGE]" if from_image else "",
+    fields = {
+        **_base_fields(student),
+        **_schedule_fields(student),
+        **_licence_fields(teacher),
+        **_sample_fields(teacher),
+        **_code_fields(teacher, student),
+        "fine_tune": _fine_tune_row(teacher),
         "lora": ", lora" if kind == "lora" else "",
-        "steps": len(grid) - 1,
-        "name": name,
-        "experts": "one network" if n == 1 else f"{n} experts, each for its own noise levels",
+        "diffsynth": DIFFSYNTH if teacher.lora_formats else "",
+        "programs": programs,
+    }
+    usage = {"pipeline": PIPELINE, "beside": MANY_EXPERTS, "lora": LORA}[kind]
+    return (HEAD + usage).format(**fields)
+
+
+def _base_fields(student: StudentFile) -> dict[str, str]:
+    """Return the templates' fields that name the student's base."""
+    name = stated_name(student.teacher)
+    front_matter = ""  # the hub accepts only its own ids as `base_model`
+    if HUB_ID.fullmatch(name):
+        front_matter = f'base_model: "{name}"\n'
+        needs = ON_HUB.format(name)
+    elif name in SHIPPED:
+        needs = SHIPPED_BASE.format(name, SHIPPED[name].name)
+    else:
+        needs = ELSEWHERE.format(name)
+    return {"name": name, "base": front_matter, "needs": needs}
+
+
+def _schedule_fields(student: StudentFile) -> dict[str, Any]:
+    """Return the templates' fields for the student's steps, noise levels and experts."""
+    grid, bounds = student.grid, student.bounds
+    steps = len(grid) - 1
+    shift = shift_of(grid)
+    shift_gives_grid = np.allclose(time_grid(steps, shift), grid)
+    return {
+        "steps": steps,
         "grid": ", ".join(f"{t:.6g}" for t in grid),
+        "shift_row": f"| time shift | {shift:.4g} |\n" if shift_gives_grid else "",
+        "spacing": f"a time shift of {shift:.4g}" if shift_gives_grid else "the noise levels above",
+        "experts": f"{len(bounds) + 1} experts, each for its own noise levels" if bounds else "one network",
         "bounds": ", ".join(f"{t:.6g}" for t in bounds) or "none",
+    }
+
+
+def _sample_fields(teacher: PipelineTeacher) -> dict[str, Any]:
+    """Return the templates' fields for what the student makes: the hub's tag for its task, and the samples' size."""
+    makes_images = teacher.frames == 1
+    task_input = "image" if teacher.first_frames else "text"
+    task_output = "image" if makes_images else "video"
+    return {
+        "tag": f"{task_input}-to-{task_output}",
         "height": teacher.size[0],
         "width": teacher.size[1],
-        "frames": "single images" if image else f"{teacher.frames} frames at {teacher.fps} a second",
-        "words": "FOLDER is this folder, PROMPT your text" + (f", IMAGE {its_image}." if from_image else "."),
-        "saved": "\n    ".join(saved(teacher, call)),
+        "frames": "single images" if makes_images else f"{teacher.frames} frames at {teacher.fps} a second",
+    }
+
+
+def _code_fields(teacher: PipelineTeacher, student: StudentFile) -> dict[str, str]:
+    """Return the templates' fields for the example code, and for the sentence that explains its placeholders."""
+    if teacher.first_frames:  # each prompt comes with an image
+        inputs = "image=IMAGE, prompt=PROMPT"
+        what_image_is = "the image to edit" if teacher.frames == 1 else "its first frame"
+        placeholders = f"FOLDER is this folder, PROMPT your text, IMAGE {what_image_is}."
+    else:
+        inputs = "prompt=PROMPT"
+        placeholders = "FOLDER is this folder, PROMPT your text."
+    arguments = as_arguments({"num_inference_steps": len(student.grid) - 1, **teacher.stock_arguments})
+    return {
+        "words": placeholders,
+        "images": ", images=[IMAGE]" if teacher.first_frames else "",
+        "saved": "\n    ".join(saving_code(teacher, f"pipe({inputs}, {arguments})")),
         "pipeline": teacher.pipeline_class.__name__,
         "dtype": teacher.stock_dtype,
         "diffusers": DIFFUSERS,
-        "install": install(teacher),
-        "programs": programs,
+        "install": pip_command(teacher),
     }
-    if teacher.fine_tune:
-        files, strength = ", ".join(teacher.fine_tune["files"]), teacher.fine_tune["strength"]
-        strengths = ", ".join(f"{x:g}" for x in (strength if isinstance(strength, Sequence) else [strength]))
-        values["fine_tune"] = f"| the teacher's own LoRA | {files}, strength {strengths} |\n"
-    return (HEAD + {"pipeline": PIPELINE, "beside": BESIDE, "lora": LORA}[kind]).format(**values)
+
+
+def _fine_tune_row(teacher: PipelineTeacher) -> str:
+    """Return the table's row for the LoRA files that the user merged into the teacher; empty if there are none."""
+    if not teacher.fine_tune:
+        return ""
+    files = ", ".join(teacher.fine_tune["files"])
+    strength = teacher.fine_tune["strength"]
+    strengths = strength if isinstance(strength, Sequence) else [strength]
+    strengths_in_words = ", ".join(f"{x:g}" for x in strengths)
+    return f"| the teacher's own LoRA | {files}, strength {strengths_in_words} |\n"
 
 
 def unconditional_card(student: StudentFile, shape: Sequence[int], folders: Sequence[str], licence: Licence) -> str:

@@ -8,14 +8,14 @@ from typing import Any
 
 from pdmd.flow import shift_of
 from pdmd.io.hub import HUB_ID, split
-from pdmd.teachers.families.pipeline import PipelineTeacher
+from pdmd.teachers.families.pipeline import ComfyUI, PipelineTeacher
 from pdmd.teachers.families.stock.teacher import StockTeacher
 from pdmd.teachers.runtime.lora import FineTune
 from pdmd.teachers.sources.built_in import SHIPPED
 from pdmd.teachers.sources.kinds import call_parameters
 from pdmd.teachers.sources.model_files import StudentFile
 from pdmd.teachers.sources.published import PUBLISHED
-from pdmd.teachers.students.model_card import DIFFUSERS, as_arguments, install, saved, stated_name
+from pdmd.teachers.students.model_card import DIFFUSERS, as_arguments, pip_command, saving_code, stated_name
 
 COMFYUI = """
 ### ComfyUI
@@ -24,19 +24,20 @@ Copy the files `expert_K_comfyui.safetensors` into `models/loras`, and drag `com
 prompt and press Run.
 """
 #: ComfyUI patches the parameters of a module only if that has no modules of its own: `_load_list` in its ModelPatcher.
-TABLES = """It leaves out what the teacher's own LoRA changes in tables of scales and shifts, so its samples differ from
+COMFYUI_SKIPS_TABLES = """\
+It leaves out what the teacher's own LoRA changes in tables of scales and shifts, so its samples differ from
 pdmd's.
 """
 #: ComfyUI's nodes that put a first frame into the latent, or pass it to the transformer as extra channels.
 IN_PLACE_OF_NOISE, BESIDE_NOISE = "Wan22ImageToVideoLatent", "WanImageToVideo"
-STOCK = """
+IN_DIFFUSERS = """
 ### diffusers
 
-First run `{1}`. Then, with diffusers {0} or newer:
+First run `{install}`. Then, with diffusers {version} or newer:
 
-{2}
+{code}
 """
-MERGE = """
+NOT_IN_DIFFUSERS = """
 ### diffusers
 
 It has no place for these files, because {}.
@@ -47,40 +48,66 @@ SCALED = "scaled_weights"
 #: The layers of a text encoder that diffusers loads a LoRA into.
 CLIP_LAYER = re.compile(r"text_model\.encoder\..+\.([qkv]_proj|out_proj|fc1|fc2)")
 #: ComfyUI's workflow loads a LoRA only into the denoiser, and so does LightX2V.
-ENCODERS = """ComfyUI's workflow and LightX2V leave out what the teacher's own LoRA changes in the text encoder, so
+SKIPS_ENCODERS = """\
+ComfyUI's workflow and LightX2V leave out what the teacher's own LoRA changes in the text encoder, so
 their samples differ from pdmd's.
 """
 LIGHTX2V = """
 ### LightX2V
 
-In this folder. BASE is the folder of {2}:
+In this folder. BASE is the folder of {base}:
 
-    python -m lightx2v.infer --model_cls {0} --task {1} --model_path BASE --config_json lightx2v.json \\
+    python -m lightx2v.infer --model_cls {model_class} --task {task} --model_path BASE --config_json lightx2v.json \\
         --prompt PROMPT --save_result_path clip.mp4
 """
 NO_LIGHTX2V = "LightX2V cannot run this student, because it needs exactly one expert on each transformer of the base"
+#: An output of a node in a ComfyUI workflow: the node's id, and the index of the output.
+Link = list[Any]
 
 
 def other_programs(teacher: PipelineTeacher, student: StudentFile, on: Sequence[int]) -> tuple[dict[str, Any], str]:
-    """The files for other programs (name -> JSON content), and Markdown that explains how to use them. `on` has the
-    index of each expert's base transformer."""
-    files, name = dict[str, Any](), stated_name(student.teacher)
-    text = _for_diffusers(teacher, name, student, on)
-    if name not in SHIPPED and teacher.comfyui:  # other programs do not have the built-in teachers
-        files["comfyui.json"] = workflow(teacher, name, student, on)
-        tables = any(_changes_tables(tuned) for tuned in teacher.merged)
-        encoders = any(tuned.encoders for tuned in teacher.merged)
-        text = COMFYUI + TABLES * tables + ENCODERS * encoders + text
+    """Return the files for other programs (name -> JSON content), and Markdown that explains how to use them."""
+    base_name = stated_name(student.teacher)
+    files: dict[str, Any] = {}
+    text = _diffusers_section(teacher, base_name, student, on)
+    if base_name not in SHIPPED and teacher.comfyui:  # other programs do not have the built-in teachers
+        files["comfyui.json"] = workflow(teacher, base_name, student, on)
+        text = _comfyui_section(teacher) + text
         if teacher.in_lightx2v and one_expert_each(teacher, on):
-            files["lightx2v.json"] = _lightx2v(teacher, student)
-            kind = "wan2.1_distill" if len(on) == 1 else "wan2.2_moe_distill"
-            task = "i2v --image_path IMAGE" if teacher.first_frames else "t2v"
-            text += LIGHTX2V.format(kind, task, _original_name(name))
+            files["lightx2v.json"] = _lightx2v_config(teacher, student)
+            text += _lightx2v_section(teacher, base_name, on)
         elif teacher.in_lightx2v:
             text += f"\n### LightX2V\n\n{NO_LIGHTX2V}.\n"
-    first_steps = [student.experts.index(k) + 1 for k in range(student.expert_count)]  # counted from 1
-    changes = "".join(f"Expert {k} takes over at step {step}.\n" for k, step in enumerate(first_steps, 1) if step > 1)
-    return files, changes + text
+    return files, _when_experts_take_over(student) + text
+
+
+def _when_experts_take_over(student: StudentFile) -> str:
+    """Return a line for each expert but the first, which says at what step it takes over. Both are counted from 1."""
+    lines = []
+    for k in range(student.expert_count):
+        first_step = student.experts.index(k)
+        if first_step > 0:
+            lines.append(f"Expert {k + 1} takes over at step {first_step + 1}.\n")
+    return "".join(lines)
+
+
+def _comfyui_section(teacher: PipelineTeacher) -> str:
+    """Return the model card's section on ComfyUI, which also says what ComfyUI leaves out of the teacher's own LoRA."""
+    text = COMFYUI
+    if any(_changes_tables(fine_tune) for fine_tune in teacher.merged):
+        text += COMFYUI_SKIPS_TABLES
+    if any(fine_tune.encoders for fine_tune in teacher.merged):
+        text += SKIPS_ENCODERS
+    return text
+
+
+def _lightx2v_section(teacher: PipelineTeacher, base_name: str, on: Sequence[int]) -> str:
+    """Return the model card's section with the command for LightX2V."""
+    return LIGHTX2V.format(
+        model_class="wan2.1_distill" if len(on) == 1 else "wan2.2_moe_distill",
+        task="i2v --image_path IMAGE" if teacher.first_frames else "t2v",
+        base=_original_name(base_name),
+    )
 
 
 def _changes_tables(fine_tune: FineTune) -> bool:
@@ -99,62 +126,77 @@ def one_expert_each(teacher: PipelineTeacher, on: Sequence[int]) -> bool:
 
 
 def obstacle_in_diffusers(teacher: PipelineTeacher, student: StudentFile, on: Sequence[int]) -> str:
-    """Why the stock pipeline would not be the student after loading its LoRA files; empty if it would be."""
-    kind = teacher.pipeline_class
-    if not hasattr(kind, "load_lora_weights"):
-        return f"{kind.__name__} loads no LoRA files"
+    """Return why loading the LoRA files into diffusers' pipeline would not give the student; empty if it would."""
+    pipeline_class = teacher.pipeline_class
+    if not hasattr(pipeline_class, "load_lora_weights"):
+        return f"{pipeline_class.__name__} loads no LoRA files"
     if len(teacher.experts) > 1 and not one_expert_each(teacher, on):
         return "the base's transformers do not carry one expert each"
     if teacher.source.student and teacher.source.student.lora:
         return "their base is a LoRA student itself"
     if student.teacher.get(SCALED):
         return "it drops the scales of the base's weights"
-    for tuned in teacher.merged:
-        if tuned.others:
+    for fine_tune in teacher.merged:
+        if fine_tune.others:
             return "the teacher's own LoRA changes more than low-rank factors hold"
-        for name, change in tuned.encoders.items():
-            is_loadable = name in kind._lora_loadable_modules and all(map(CLIP_LAYER.fullmatch, change.factors))
-            if change.others or not is_loadable:
-                return f"it would leave out changes of {name} by the teacher's own LoRA"
+        for encoder, change in fine_tune.encoders.items():
+            takes_loras = encoder in pipeline_class._lora_loadable_modules
+            has_only_loadable_layers = all(CLIP_LAYER.fullmatch(layer) for layer in change.factors)
+            if change.others or not takes_loras or not has_only_loadable_layers:
+                return f"it would leave out changes of {encoder} by the teacher's own LoRA"
     return ""
 
 
-def _for_diffusers(teacher: PipelineTeacher, name: str, student: StudentFile, on: Sequence[int]) -> str:
-    """Lines that sample the student with the stock pipeline."""
+def _diffusers_section(teacher: PipelineTeacher, base_name: str, student: StudentFile, on: Sequence[int]) -> str:
+    """Return the model card's section on diffusers: code that samples the student, or why there is no such code."""
     if obstacle := obstacle_in_diffusers(teacher, student, on):
-        return MERGE.format(obstacle)
-    kind, scheduler = teacher.pipeline_class.__name__, teacher.scheduler(student.grid)
-    base = repr(name) if HUB_ID.fullmatch(name) else "BASE"
+        return NOT_IN_DIFFUSERS.format(obstacle)
+    lines = _loading_code(teacher, base_name, student, on)
+    switching_lines, callback_argument = _switching_code(teacher, student)
+    image_argument = "image=IMAGE, " if teacher.first_frames else ""
+    arguments = as_arguments({"num_inference_steps": len(student.experts), **teacher.stock_arguments})
+    call = f"pipe({image_argument}prompt=PROMPT, {arguments}{callback_argument})"
+    lines += [*switching_lines, 'pipe.to("cuda")', *saving_code(teacher, call)]
+    code = "\n".join(f"    {line}" for line in lines)
+    return IN_DIFFUSERS.format(version=DIFFUSERS, install=pip_command(teacher, "peft"), code=code)
+
+
+def _loading_code(teacher: PipelineTeacher, base_name: str, student: StudentFile, on: Sequence[int]) -> list[str]:
+    """Return lines of code that load the base as `pipe`, with the student's scheduler and LoRA files."""
+    class_name = teacher.pipeline_class.__name__
+    scheduler = teacher.scheduler(student.grid)
+    base = repr(base_name) if HUB_ID.fullmatch(base_name) else "BASE"
     if student.teacher_pin:
-        base += f", revision={split(student.teacher_pin)[1]!r}"
-    load = "from_single_file" if name.endswith(".safetensors") else "from_pretrained"
+        _, commit = split(student.teacher_pin)
+        base += f", revision={commit!r}"
+    load = "from_single_file" if base_name.endswith(".safetensors") else "from_pretrained"
     lines = [
         "import torch",
-        f"from diffusers import {type(scheduler).__name__}, {kind}",
-        f"pipe = {kind}.{load}({base}, dtype={teacher.stock_dtype})",
+        f"from diffusers import {type(scheduler).__name__}, {class_name}",
+        f"pipe = {class_name}.{load}({base}, dtype={teacher.stock_dtype})",
         f"pipe.scheduler = {_scheduler_code(teacher, scheduler)}",
     ]
     if getattr(teacher.pipeline, "guider", None):
         lines.append("pipe.guider = pipe.guider.new(enabled=False)")
-    for k, transformer in enumerate(on, 1):
-        where = ", load_into_transformer_2=True" if transformer else ""
-        file = f'weight_name="expert_{k}.safetensors", adapter_name="expert_{k}"'
+    for number, transformer in enumerate(on, 1):
+        file = f'weight_name="expert_{number}.safetensors", adapter_name="expert_{number}"'
+        where = ", load_into_transformer_2=True" if transformer > 0 else ""
         lines.append(f"pipe.load_lora_weights(FOLDER, {file}{where})")
-    switching, callback = _switching_code(teacher, student)
-    image = "image=IMAGE, " if teacher.first_frames else ""
-    arguments = as_arguments({"num_inference_steps": len(student.experts), **teacher.stock_arguments})
-    lines += [*switching, 'pipe.to("cuda")', *saved(teacher, f"pipe({image}prompt=PROMPT, {arguments}{callback})")]
-    return STOCK.format(DIFFUSERS, install(teacher, "peft"), "\n".join(f"    {line}" for line in lines))
+    return lines
 
 
 def _scheduler_code(teacher: PipelineTeacher, scheduler: Any) -> str:
-    """An expression for the student's scheduler. A stock teacher's is in the student's folder."""
-    kind = type(scheduler)
+    """Return a Python expression that makes the student's scheduler.
+
+    It usually lists the options that differ from their defaults. A `StockTeacher`, which serves the pipelines that pdmd
+    has no dedicated code for, saves the scheduler in the student's folder instead.
+    """
+    scheduler_class = type(scheduler)
     if isinstance(teacher, StockTeacher):
-        return f'{kind.__name__}.from_pretrained(FOLDER, subfolder="scheduler")'
-    defaults = kind().config
-    changed = {key: x for key, x in scheduler.config.items() if key[0] != "_" and x != defaults[key]}
-    return f"{kind.__name__}({as_arguments(changed)})"
+        return f'{scheduler_class.__name__}.from_pretrained(FOLDER, subfolder="scheduler")'
+    defaults = scheduler_class().config
+    changed = {key: x for key, x in scheduler.config.items() if not key.startswith("_") and x != defaults[key]}
+    return f"{scheduler_class.__name__}({as_arguments(changed)})"
 
 
 def _switching_code(teacher: PipelineTeacher, student: StudentFile) -> tuple[list[str], str]:
@@ -179,12 +221,13 @@ def _switching_code(teacher: PipelineTeacher, student: StudentFile) -> tuple[lis
     ], ", callback_on_step_end=next_expert"
 
 
-def _lightx2v(teacher: PipelineTeacher, student: StudentFile) -> dict[str, Any]:
-    """LightX2V's configuration for a distilled LoRA. It takes the student's noise levels before the time shift."""
-    n, files = len(student.experts), [f"expert_{k + 1}_comfyui.safetensors" for k in range(student.expert_count)]
+def _lightx2v_config(teacher: PipelineTeacher, student: StudentFile) -> dict[str, Any]:
+    """Return LightX2V's configuration for the student. LightX2V takes the timesteps before the time shift."""
+    steps = len(student.experts)
+    files = [f"expert_{k + 1}_comfyui.safetensors" for k in range(student.expert_count)]
     config: dict[str, Any] = {
-        "infer_steps": n,
-        "denoising_step_list": [round(1000 * (1 - i / n)) for i in range(n)],
+        "infer_steps": steps,
+        "denoising_step_list": [round(1000 * (1 - i / steps)) for i in range(steps)],
         "sample_shift": round(shift_of(student.grid), 6),
         "enable_cfg": False,
         "sample_guide_scale": 1.0,
@@ -207,61 +250,110 @@ def _lightx2v(teacher: PipelineTeacher, student: StudentFile) -> dict[str, Any]:
 
 
 def workflow(teacher: PipelineTeacher, name: str, student: StudentFile, on: Sequence[int]) -> dict[str, Any]:
-    """A ComfyUI workflow, in the format that both its window and its server accept. Each expert has a sampler node."""
-    parts, nodes = teacher.comfyui, dict[str, Any]()
-    assert parts
+    """Return a ComfyUI workflow that samples the student on the base called `name`.
 
-    def add(kind: str, title: str, **inputs: Any) -> list[Any]:
-        """Add a node, and return its first output."""
-        nodes[str(len(nodes) + 1)] = {"class_type": kind, "_meta": {"title": title}, "inputs": inputs}
-        return [str(len(nodes)), 0]
+    It is in the format that both ComfyUI's window and its server accept. Each expert has a sampler node, which makes
+    that expert's steps and hands the noisy latent on to the next.
+    """
+    comfyui = teacher.comfyui
+    assert comfyui
+    graph = _Graph()
 
-    size = {"width": teacher.size[1], "height": teacher.size[0], "batch_size": 1}
-    if teacher.frames > 1:
-        size["length"] = teacher.frames
-    vae = add("VAELoader", "Autoencoder", vae_name=parts.vae)
-    text = add("CLIPLoader", "Text encoder", clip_name=parts.text, type=parts.text_type)
-    prompt = negative = add("CLIPTextEncode", "Prompt", clip=text, text="")
-    leaf = name.rpartition("/")[2]
-    published = {model.hub_id.rpartition("/")[2]: model.comfyui for model in PUBLISHED.values() if model.hub_id}
-    files = published.get(leaf) or [f"{leaf}_{k + 1}.safetensors" for k in range(len(teacher.experts))]
-    bases = [add("UNETLoader", "Base model", unet_name=file, weight_dtype="default") for file in files]
-    # This node comes last in its column, because it grows with its image.
-    image = {"start_image": add("LoadImage", "First frame", image="first_frame.png")} if teacher.first_frames else {}
-    in_place = parts.latent == IN_PLACE_OF_NOISE
-    if parts.latent == BESIDE_NOISE:
-        prompt = add(parts.latent, "Size", positive=prompt, negative=prompt, vae=vae, **size, **image)
-        negative, latent = [prompt[0], 1], [prompt[0], 2]
-    else:
-        latent = add(parts.latent, "Size", **({"vae": vae, **size, **image} if in_place else size))
-    last = student.expert_count - 1
-    restore_first_frame = in_place and image and last
-    if restore_first_frame:
-        first_frame = add("LatentCut", "First frame alone", samples=latent, dim="t", index=0, amount=1)
+    # Load the networks, and prepare the prompt and the latent.
+    vae = graph.add("VAELoader", "Autoencoder", vae_name=comfyui.vae)
+    encoder = graph.add("CLIPLoader", "Text encoder", clip_name=comfyui.text, type=comfyui.text_type)
+    prompt = graph.add("CLIPTextEncode", "Prompt", clip=encoder, text="")
+    base_files = _comfyui_base_files(teacher, name)
+    bases = [graph.add("UNETLoader", "Base model", unet_name=file, weight_dtype="default") for file in base_files]
+    positive, negative, latent = _add_latent(graph, teacher, comfyui, vae, prompt)
+
+    # A sampler leaves noise on a first frame that is in the latent, so the next sampler needs the clean frame back.
+    first_frame = None
+    if comfyui.latent == IN_PLACE_OF_NOISE and teacher.first_frames and student.expert_count > 1:
+        first_frame = graph.add("LatentCut", "First frame alone", samples=latent, dim="t", index=0, amount=1)
+
+    # Sample.
     for k, transformer in enumerate(on):
-        model = add(
+        model = graph.add(
             "LoraLoaderModelOnly",
             f"Expert {k + 1}",
             model=bases[transformer],
             lora_name=f"expert_{k + 1}_comfyui.safetensors",
             strength_model=1.0,
         )
-        if k and restore_first_frame:  # the previous sampler has left noise on the first frame
-            latent = add(
+        if k > 0 and first_frame:
+            latent = graph.add(
                 "ReplaceVideoLatentFrames", "First frame again", destination=latent, source=first_frame, index=0
             )
-        steps = [i for i, expert in enumerate(student.experts) if expert == k]
-        model = add(parts.shift, "Time shift", model=model, shift=shift_of(student.grid))
-        latent = add(
-            "KSamplerAdvanced", f"Steps of expert {k + 1}", model=model, positive=prompt, negative=negative,
-            latent_image=latent, add_noise="disable" if k else "enable", noise_seed=0, steps=len(student.experts),
-            cfg=1.0, sampler_name="euler", scheduler="simple", start_at_step=steps[0], end_at_step=steps[-1] + 1,
-            return_with_leftover_noise="disable" if k == last else "enable",
-        )  # fmt: skip
-    pixels = add("VAEDecode", "Decode", samples=latent, vae=vae)
+        model = graph.add(comfyui.shift, "Time shift", model=model, shift=shift_of(student.grid))
+        links = {"model": model, "positive": positive, "negative": negative, "latent_image": latent}
+        latent = graph.add("KSamplerAdvanced", f"Steps of expert {k + 1}", **links, **_sampler_options(student, k))
+
+    # Decode and save.
+    pixels = graph.add("VAEDecode", "Decode", samples=latent, vae=vae)
     if teacher.frames > 1:
-        video = add("CreateVideo", "Frames to video", images=pixels, fps=float(teacher.fps))
-        add("SaveVideo", "Save", video=video, filename_prefix="video/pdmd", format="auto", codec="auto")
+        video = graph.add("CreateVideo", "Frames to video", images=pixels, fps=float(teacher.fps))
+        graph.add("SaveVideo", "Save", video=video, filename_prefix="video/pdmd", format="auto", codec="auto")
     else:
-        add("SaveImage", "Save", images=pixels, filename_prefix="pdmd")
-    return nodes
+        graph.add("SaveImage", "Save", images=pixels, filename_prefix="pdmd")
+    return graph.nodes
+
+
+class _Graph:
+    """The nodes of a ComfyUI workflow, by their ids "1", "2" and so on."""
+
+    def __init__(self) -> None:
+        self.nodes: dict[str, Any] = {}
+
+    def add(self, class_type: str, title: str, **inputs: Any) -> Link:
+        """Add a node, and return its first output."""
+        node_id = str(len(self.nodes) + 1)
+        self.nodes[node_id] = {"class_type": class_type, "_meta": {"title": title}, "inputs": inputs}
+        return [node_id, 0]
+
+
+def _comfyui_base_files(teacher: PipelineTeacher, base_name: str) -> Sequence[str]:
+    """Return the file name of each of the base's transformers.
+
+    A published model has the names in ComfyUI's templates. For any other model, they are made from its name.
+    """
+    name = base_name.rpartition("/")[2]  # without the owner
+    published = {model.hub_id.rpartition("/")[2]: model.comfyui for model in PUBLISHED.values() if model.hub_id}
+    return published.get(name) or [f"{name}_{k + 1}.safetensors" for k in range(len(teacher.experts))]
+
+
+def _add_latent(
+    graph: _Graph, teacher: PipelineTeacher, comfyui: ComfyUI, vae: Link, prompt: Link
+) -> tuple[Link, Link, Link]:
+    """Add the nodes that make the initial latent. Returns the samplers' positive and negative prompt, and that latent.
+
+    The student samples without guidance, so the prompt serves as the negative prompt too.
+    """
+    size = {"width": teacher.size[1], "height": teacher.size[0], "batch_size": 1}
+    if teacher.frames > 1:
+        size["length"] = teacher.frames
+    image = {}
+    if teacher.first_frames:  # this node comes last in its column, because it grows with its image
+        image["start_image"] = graph.add("LoadImage", "First frame", image="first_frame.png")
+    if comfyui.latent == BESIDE_NOISE:  # this node also passes on both prompts
+        node_id, _ = graph.add(comfyui.latent, "Size", positive=prompt, negative=prompt, vae=vae, **size, **image)
+        return [node_id, 0], [node_id, 1], [node_id, 2]
+    if comfyui.latent == IN_PLACE_OF_NOISE:
+        return prompt, prompt, graph.add(comfyui.latent, "Size", vae=vae, **size, **image)
+    return prompt, prompt, graph.add(comfyui.latent, "Size", **size)
+
+
+def _sampler_options(student: StudentFile, k: int) -> dict[str, Any]:
+    """Return the options of the sampler node that makes the steps of expert k."""
+    steps = [step for step, expert in enumerate(student.experts) if expert == k]
+    return {
+        "add_noise": "enable" if k == 0 else "disable",
+        "noise_seed": 0,
+        "steps": len(student.experts),
+        "cfg": 1.0,
+        "sampler_name": "euler",
+        "scheduler": "simple",
+        "start_at_step": steps[0],
+        "end_at_step": steps[-1] + 1,
+        "return_with_leftover_noise": "disable" if k == student.expert_count - 1 else "enable",
+    }

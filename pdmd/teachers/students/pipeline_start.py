@@ -30,66 +30,84 @@ def from_files(files: Sequence[str], teacher: Teacher, experts: Sequence[nn.Modu
     if any(changes_encoders(Path(file)) for file in files):
         raise ValueError("it changes a text encoder, which a student leaves alone; give it as teacher_lora")
     for k, net in enumerate(experts):
-        _add(teacher, net, _read(teacher, net, Path(files[k % len(files)])))
+        file = files[0] if len(files) == 1 else files[k]
+        _apply_change(teacher, net, _read_change(teacher, net, Path(file)))
 
 
 def from_model(teacher: PipelineTeacher, source: ModelSource, net: nn.Module, level: float) -> None:
-    """Start an expert from the network that a student or another pipeline has for its noise level."""
+    """Initialise the expert `net` from the network that `source`, a student or a pipeline, has for this noise level."""
     student = source.student
     expert = expert_at(level, student.bounds if student else teacher.bounds)
     if student and student.lora:
-        _from_adapter(source, teacher, net, expert, expert_at(level, teacher.bounds))
+        _from_lora_student(source, teacher, net, expert, expert_at(level, teacher.bounds))
     elif isinstance(net, Adapted):
         raise ValueError("it has fully fine-tuned networks, which do not fit into adapters; add --student full")
     else:
-        part = teacher.expert_names(expert + 1)[expert]
-        if source.snapshot:
-            source.snapshot.download(source.files.weights_of(part))
-        folder = source.unpacked().folder / part
-        is_merged = bool(student and student.teacher.get(MERGED))
-        dtype = getattr(torch, teacher.compute.dtype) if is_merged else torch.float32
-        stored = load_network(type(teacher.experts[0]), folder, dtype)
-        round_stochastically(stored, folder)
-        copy_weights(stored.state_dict(), net)
+        _from_full_network(source, teacher, net, expert)
 
 
-def _from_adapter(source: ModelSource, teacher: PipelineTeacher, net: nn.Module, expert: int, base: int) -> None:
-    """Start from one of a LoRA student's files. `base` is the index of the teacher's transformer under `net`."""
+def _from_full_network(source: ModelSource, teacher: PipelineTeacher, net: nn.Module, expert: int) -> None:
+    """Copy the weights of the network with the index `expert` in a pipeline's folder into `net`."""
+    part = teacher.expert_names(expert + 1)[expert]
+    if source.snapshot:  # the model is on the hub
+        source.snapshot.download(source.files.weights_of(part))
+    folder = source.unpacked().folder / part
+    # Weights with a merged LoRA are rounded stochastically to the run's dtype, or autocast would round the LoRA away.
+    has_merged_lora = source.student and source.student.teacher.get(MERGED)
+    dtype = getattr(torch, teacher.compute.dtype) if has_merged_lora else torch.float32
+    stored = load_network(type(teacher.experts[0]), folder, dtype)
+    round_stochastically(stored, folder)
+    copy_weights(stored.state_dict(), net)
+
+
+def _from_lora_student(
+    source: ModelSource, teacher: PipelineTeacher, net: nn.Module, expert: int, transformer: int
+) -> None:
+    """Initialise `net` from the file of the LoRA student's expert with the index `expert`.
+
+    `transformer` is the index of the teacher's transformer that `net` was made from.
+    """
     student, folder = source.student, source.folder
     assert student
     assert student.lora
     pipeline_students.check_base(teacher, folder, student)
-    if student.lora.on[expert] != base:
+    if student.lora.on[expert] != transformer:
         raise ValueError("its experts sit on other transformers of the teacher; use its method and boundary")
-    change = _read(teacher, net, folder / student.lora.files[expert])
-    if fine_tune := student.teacher.get("fine_tune"):
-        if not fine_tune.items() <= (teacher.fine_tune or {}).items():  # earlier releases recorded fewer keys
-            raise ValueError(f"it was trained with teacher_lora {', '.join(fine_tune['files'])}; set the same")
-        change = _without(change, teacher.merged[base])
-    _add(teacher, net, change)
+    change = _read_change(teacher, net, folder / student.lora.files[expert])
+    # If the student's teacher had a LoRA of the user's merged in, this teacher must have the same.
+    if recorded := student.teacher.get("fine_tune"):
+        is_same = recorded.items() <= (teacher.fine_tune or {}).items()  # earlier releases recorded fewer keys
+        if not is_same:
+            raise ValueError(f"it was trained with teacher_lora {', '.join(recorded['files'])}; set the same")
+        change = _without_fine_tune(change, teacher.merged[transformer])
+    _apply_change(teacher, net, change)
 
 
-def _read(teacher: PipelineTeacher, net: nn.Module, file: Path) -> FineTune:
+def _read_change(teacher: PipelineTeacher, net: nn.Module, file: Path) -> FineTune:
     return merge_file(base_of(net), file, 1.0, dry=True, convert=converter(teacher.pipeline))
 
 
-def _without(change: FineTune, fine_tune: FineTune) -> FineTune:
-    """A student's own LoRA factors. Its file begins with the factors of the teacher's fine-tune, which the teacher has
-    merged already."""
+def _without_fine_tune(change: FineTune, fine_tune: FineTune) -> FineTune:
+    """Return the part of a student's `change` that the student has learnt itself.
+
+    Along their rank, the factors in a student's file hold first the teacher's `fine_tune`, then the student's own
+    factors, and then zeros as padding. The teacher has that fine-tune merged in already.
+    """
     factors = {}
     for path, (a, b) in change.factors.items():
-        first = len(fine_tune.factors[path][0]) if path in fine_tune.factors else 0
-        used = b[:, first:].any(0).flatten()  # the rest is padding
-        if used.any():
-            factors[path] = a[first:][used], b[:, first:][:, used]
+        teacher_rank = len(fine_tune.factors[path][0]) if path in fine_tune.factors else 0
+        student_a, student_b = a[teacher_rank:], b[:, teacher_rank:]
+        is_not_padding = student_b.any(0).flatten()
+        if is_not_padding.any():
+            factors[path] = student_a[is_not_padding], student_b[:, is_not_padding]
     return FineTune(factors, {})
 
 
-def _add(teacher: PipelineTeacher, net: nn.Module, change: FineTune) -> None:
+def _apply_change(teacher: PipelineTeacher, net: nn.Module, change: FineTune) -> None:
     """Add a change to a network's weights, or copy it into a new adapter. Weights that the run computes with in
     bfloat16 are rounded as in a merge, because autocast would round a small change away."""
     if isinstance(net, Adapted):
-        _fill(net, change)
+        _fill_adapter(net, change)
         return
     differences = {f"{path}.weight": product(a, b) for path, (a, b) in change.factors.items()}
     for name, difference in (*differences.items(), *change.others.items()):
@@ -97,15 +115,17 @@ def _add(teacher: PipelineTeacher, net: nn.Module, change: FineTune) -> None:
         weight.copy_(rounded(weight + difference.to(weight), teacher.experts[0].get_parameter(name).dtype))
 
 
-def _fill(net: Adapted, change: FineTune) -> None:
+def _fill_adapter(net: Adapted, change: FineTune) -> None:
     """Copy a change into a new adapter. Spare ranks keep their initialisation, so that they can still learn."""
-    if outside := [*change.others, *(path for path in change.factors if path not in net.paths)]:
-        raise ValueError(f"it changes {outside[0]}, which adapters leave alone; add --student full")
-    parts = net.parts()
-    needed = max((len(a) for a, _ in change.factors.values()), default=0)
+    unadapted_layers = [path for path in change.factors if path not in net.paths]
+    out_of_reach = [*change.others, *unadapted_layers]
+    if out_of_reach:
+        raise ValueError(f"it changes {out_of_reach[0]}, which adapters leave alone; add --student full")
+    adapter_layers = net.parts()
+    needed_rank = max((len(a) for a, _ in change.factors.values()), default=0)
     for path, (a, b) in change.factors.items():
-        down, up = parts[path]
-        if needed > len(down.weight):
-            raise ValueError(f"its rank is {needed}; add --set student_rank={needed}")
+        down, up = adapter_layers[path]
+        if needed_rank > len(down.weight):
+            raise ValueError(f"its rank is {needed_rank}; add --set student_rank={needed_rank}")
         down.weight.data[: len(a)] = a
         up.weight.data[:, : len(a)] = b / net.scale(path)

@@ -27,7 +27,7 @@ from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.fine_tune import merge_file
 from pdmd.teachers.interface import CONFIGURATION, Lora
 from pdmd.teachers.runtime.embeddings import load_encoder
-from pdmd.teachers.runtime.lora import Adapted, FineTune, adapt, change_encoder, padded, product
+from pdmd.teachers.runtime.lora import Adapted, Factors, FineTune, adapt, change_encoder, padded, product
 from pdmd.teachers.sources.headers import has_scales
 from pdmd.teachers.sources.model_files import CARD, SETTINGS_FILE, STUDENT_MARK, LoraFiles, StudentFile, pin_record
 from pdmd.teachers.sources.pipeline_folder import SMALL_SUFFIXES, PipelineFolder, variant_of
@@ -43,34 +43,48 @@ DIFFERENCES = {"weight": "diff", "bias": "diff_b"}
 def save(
     teacher: PipelineTeacher, experts: Sequence[Any], grid: Sequence[float], steps: Sequence[int], to: Path
 ) -> None:
-    """Write a student's folder. Adapters become LoRA files; fully fine-tuned networks become a pipeline folder."""
-    sampling = {"guidance": teacher.guidance, "network_calls": teacher.network_calls(teacher.steps)}
-    identity = teacher.identity() | {"name": public_name(teacher.spec)} | pin_record(teacher.pin) | sampling
-    if _has_scaled_weights(teacher):
-        identity[SCALED] = True
-    student = StudentFile(list(grid), list(steps), identity)
-    if not all(isinstance(net, Adapted) for net in experts):
+    """Write a student's folder. `grid` has its noise levels, and `steps` the index of each step's expert.
+
+    Adapters become LoRA files, and fully fine-tuned networks become a pipeline folder.
+    """
+    student = StudentFile(list(grid), list(steps), _teacher_record(teacher))
+    if all(isinstance(net, Adapted) for net in experts):
+        on = [teacher.experts.index(net.base) for net in experts]
+        changes = [_change_of_base(teacher, net, transformer) for net, transformer in zip(experts, on, strict=True)]
+        save_lora(teacher, changes, on, student, to)
+    else:
         save_pipeline(teacher, experts, student, to, lambda k, folder: experts[k].save_pretrained(folder))
-        return
-    on = [teacher.experts.index(net.base) for net in experts]
-    tuned = [teacher.merged[base] if teacher.merged else FineTune({}, {}) for base in on]
-    changes = []
-    for fine_tune, net in zip(tuned, experts, strict=True):
-        change = replace(fine_tune, factors=dict(fine_tune.factors))
-        change.add(FineTune(net.factors(), {}))
-        changes.append(change)
-    save_lora(teacher, changes, on, student, to)
+
+
+def _teacher_record(teacher: PipelineTeacher) -> dict[str, Any]:
+    """Return what student.json records about the teacher."""
+    sampling = {"guidance": teacher.guidance, "network_calls": teacher.network_calls(teacher.steps)}
+    record = teacher.identity() | {"name": public_name(teacher.spec)} | pin_record(teacher.pin) | sampling
+    if _has_scaled_weights(teacher):
+        record[SCALED] = True
+    return record
+
+
+def _change_of_base(teacher: PipelineTeacher, adapter: Adapted, transformer: int) -> FineTune:
+    """Return all that an expert changes in the base: any LoRA that the user merged into the teacher, then the
+    adapter."""
+    fine_tune = teacher.merged[transformer] if teacher.merged else FineTune({}, {})
+    change = replace(fine_tune, factors=dict(fine_tune.factors))  # a copy, so that the teacher's record stays as it is
+    change.add(FineTune(adapter.factors(), {}))
+    return change
 
 
 def _has_scaled_weights(teacher: PipelineTeacher) -> bool:
+    """Return whether the teacher's files have quantised weights, which are stored with scales."""
     source = teacher.source.pipeline
-    files = (
-        [Path(source.spec)] if source.files.is_converted else [source.folder / file for file in source.files.weights]
-    )
-    return has_scales(filter(Path.is_file, files))
+    if source.files.is_converted:  # look at the single file that the folder was converted from
+        files = [Path(source.spec)]
+    else:
+        files = [source.folder / file for file in source.files.weights]
+    return has_scales(file for file in files if file.is_file())
 
 
-def _public(student: StudentFile) -> StudentFile:
+def _without_private_path(student: StudentFile) -> StudentFile:
     """The student's description with its teacher's name in place of the private path."""
     teacher = without_path(student.teacher) | {"name": stated_name(student.teacher)}
     return StudentFile(student.grid, student.experts, teacher, changes=student.changes)
@@ -87,33 +101,42 @@ def save_pipeline(
     """Write a pipeline folder with a scheduler for the student's noise levels.
 
     The experts go into `transformer`, `transformer_2`, `expert_3` and so on; `save_expert(k, folder)` writes expert k.
-    The stock pipeline ignores experts that it has no slot for. A text encoder that a LoRA has changed is written in
-    `dtype`. All other parts are copied from the teacher's folder, in their original precision.
+    diffusers' pipeline ignores the experts that it has no slot for. A text encoder that a LoRA has changed is written
+    in `dtype`. All other parts are copied from the teacher's folder, in their original precision.
     """
-    student = _public(student)
-    names = teacher.expert_names(len(experts))
+    student = _without_private_path(student)
+    expert_names = teacher.expert_names(len(experts))
     replaced = {"scheduler": teacher.scheduler(student.grid), **teacher.student_parts(experts, student.bounds)}
-    source = teacher.pipeline_files
-    _write_index(source, replaced, to)
+
+    # diffusers' files.
+    _write_index(teacher.pipeline_files, replaced, to)
     for name, part in replaced.items():
-        if name not in names and hasattr(part, "save_pretrained"):
+        if name not in expert_names and hasattr(part, "save_pretrained"):
             part.save_pretrained(to / name)
-    changed_encoders = {name for name, _ in teacher.tuned_encoders}
-    for name in source.parts:
-        is_scaled = name in teacher.encoders and has_scales(source.path / file for file in source.weights_of(name))
-        if name in changed_encoders or is_scaled:  # transformers would drop the scales
-            _save_changed_encoder(teacher, name, dtype, to / name)
-        elif name not in replaced:
-            _copy_part(source, name, to / name)
-    for k, name in enumerate(names):
+    _write_teachers_parts(teacher, replaced, dtype, to)
+    for k, name in enumerate(expert_names):
         save_expert(k, to / name)
     for file in to.glob("*/*config.json"):
         remove_private_path(file)
+
+    # pdmd's files.
     settings = teacher.student_settings(student.grid).stated
     (to / SETTINGS_FILE).write_text(json.dumps(settings, indent=1) + "\n")
     student.write(to)
-    fits_stock_pipeline = all(replaced.get(name) is not None for name in names)
+    fits_stock_pipeline = all(replaced.get(name) is not None for name in expert_names)
     (to / CARD).write_text(card(teacher, student, "pipeline" if fits_stock_pipeline else "beside"), encoding="utf-8")
+
+
+def _write_teachers_parts(teacher: PipelineTeacher, replaced: Collection[str], dtype: torch.dtype, to: Path) -> None:
+    """Write the parts that a student takes over from its teacher, such as the autoencoder and the text encoders."""
+    source = teacher.pipeline_files
+    changed_encoders = {name for name, _ in teacher.tuned_encoders}
+    for name in source.parts:
+        is_scaled = name in teacher.encoders and has_scales(source.path / file for file in source.weights_of(name))
+        if name in changed_encoders or is_scaled:  # transformers would drop the scales of a copy
+            _save_changed_encoder(teacher, name, dtype, to / name)
+        elif name not in replaced:
+            _copy_part(source, name, to / name)
 
 
 def _write_index(source: PipelineFolder, replaced: Mapping[str, Any], to: Path) -> None:
@@ -128,8 +151,10 @@ def _write_index(source: PipelineFolder, replaced: Mapping[str, Any], to: Path) 
     for name, value in replaced.items():
         if hasattr(value, "save_pretrained"):
             index[name] = ["diffusers", type(value).__name__]
-        else:
-            index[name] = [None, None] if name.startswith("transformer") else value
+        elif name.startswith("transformer"):  # a slot that the student leaves empty
+            index[name] = [None, None]
+        else:  # an option, such as boundary_ratio
+            index[name] = value
     to.mkdir(parents=True, exist_ok=True)
     (to / "model_index.json").write_text(json.dumps(index, indent=2, sort_keys=True) + "\n")
 
@@ -142,10 +167,10 @@ def _copy_part(source: PipelineFolder, part: str, to: Path) -> None:
         if file.endswith(SMALL_SUFFIXES):
             shutil.copyfile(source.path / file, to / Path(file).name)
     for file in source.weights_of(part):
-        mark = f".{variant_of(file)}" if variant_of(file) else ""
-        copy = to / Path(file).name.replace(mark, "", 1)
+        variant_suffix = f".{variant_of(file)}" if variant_of(file) else ""
+        copy = to / Path(file).name.replace(variant_suffix, "", 1)
         if file.endswith(".json"):  # it names the shards
-            copy.write_text((source.path / file).read_text().replace(mark, ""))
+            copy.write_text((source.path / file).read_text().replace(variant_suffix, ""))
         else:
             shutil.copyfile(source.path / file, copy)
 
@@ -162,80 +187,110 @@ def _save_changed_encoder(teacher: PipelineTeacher, name: str, dtype: torch.dtyp
 def save_lora(
     teacher: PipelineTeacher, changes: Iterable[FineTune], on: list[int], student: StudentFile, to: Path
 ) -> None:
-    """Write expert_1.safetensors and so on, each with diffusers' layer names and again with ComfyUI's.
+    """Write a LoRA student's folder: its LoRA files, student.json, the files for other programs, and the model card.
 
-    DiffSynth-Studio gets its own file if it cannot read ComfyUI's. B includes the scale alpha / rank, so loaders use a
-    strength of 1. `changes` has each expert's change to the published base, and `on` the index of its transformer.
+    `changes` has each expert's change to the published base, and `on` the index of each expert's transformer. B
+    includes the scale alpha / rank, so loaders use a strength of 1.
     """
-    student = _public(student)
-    formats = [(f"{teacher.denoiser}.", dict[str, str](), "")]
-    formats += [(prefix, teacher.comfyui_names, suffix) for suffix, prefix in teacher.lora_formats.items()]
+    student = _without_private_path(student)
     teacher.save_scheduler(student.grid, to)
-    for k, (change, base) in enumerate(zip(changes, on, strict=True)):
-        description = {
-            "grid": student.grid,
-            "shift": round(shift_of(student.grid), 6),
-            "boundaries": student.bounds,
-            "steps_of_this_expert": [i for i, expert in enumerate(student.experts) if expert == k],
-            "base_model": stated_name(student.teacher),
-            "base_transformer": teacher.expert_names(len(teacher.experts))[base],
-            "licence": teacher.students_licence.identifier,
-            "guidance_scale": teacher.stock_arguments.get("guidance_scale", 1.0),
-        }
-        metadata = {"pdmd": json.dumps(description)}  # one entry: safetensors writes several in no fixed order
-        for prefix, names, suffix in formats:
-            tensors = _lora_tensors(change, fold_factors=bool(suffix))
-            renamed = {prefix + _renamed(key, names): x.cpu().contiguous() for key, x in tensors.items()}
-            for encoder, encoder_change in change.encoders.items():
-                of_encoder = _lora_tensors(encoder_change, fold_factors=bool(suffix))
-                renamed |= {f"{encoder}.{key}": x.contiguous() for key, x in of_encoder.items()}
-            save_file(renamed, to / f"expert_{k + 1}{suffix}.safetensors", metadata=metadata)
-    files = [f"expert_{k}.safetensors" for k in range(1, len(on) + 1)]
+    for k, (change, transformer) in enumerate(zip(changes, on, strict=True)):
+        _save_expert_files(teacher, change, _header(teacher, student, k, transformer), to, f"expert_{k + 1}")
+    files = [f"expert_{k + 1}.safetensors" for k in range(len(on))]
     student = replace(student, lora=LoraFiles(teacher.spec, files, on))
     student.write(to)
-    programs, text = other_programs(teacher, student, on)
-    for file, content in programs.items():
+    program_files, instructions = other_programs(teacher, student, on)
+    for file, content in program_files.items():
         (to / file).write_text(json.dumps(content, indent=1) + "\n")
-    (to / CARD).write_text(card(teacher, student, "lora", text), encoding="utf-8")
+    (to / CARD).write_text(card(teacher, student, "lora", instructions), encoding="utf-8")
+
+
+def _header(teacher: PipelineTeacher, student: StudentFile, k: int, transformer: int) -> dict[str, str]:
+    """Return the safetensors metadata for the files of expert k, which says how to sample them without student.json."""
+    description = {
+        "grid": student.grid,
+        "shift": round(shift_of(student.grid), 6),
+        "boundaries": student.bounds,
+        "steps_of_this_expert": [step for step, expert in enumerate(student.experts) if expert == k],
+        "base_model": stated_name(student.teacher),
+        "base_transformer": teacher.expert_names(len(teacher.experts))[transformer],
+        "licence": teacher.students_licence.identifier,
+        "guidance_scale": teacher.stock_arguments.get("guidance_scale", 1.0),
+    }
+    return {"pdmd": json.dumps(description)}  # one entry: safetensors writes several in no fixed order
+
+
+def _save_expert_files(teacher: PipelineTeacher, change: FineTune, header: dict[str, str], to: Path, stem: str) -> None:
+    """Write one expert as STEM.safetensors with diffusers' layer names, and again for each of the teacher's formats.
+
+    That is usually STEM_comfyui.safetensors. DiffSynth-Studio gets a file too if it cannot read ComfyUI's.
+    """
+    # Each format has the suffix of its file's name, the prefix of its layers, and the replacements in their names.
+    formats: list[tuple[str, str, Mapping[str, str]]] = [("", f"{teacher.denoiser}.", {})]
+    formats += [(suffix, prefix, teacher.comfyui_names) for suffix, prefix in teacher.lora_formats.items()]
+    for suffix, prefix, replacements in formats:
+        has_comfyui_format = suffix != ""
+        tensors = {}
+        for key, x in _lora_tensors(change, fold_factors=has_comfyui_format).items():
+            tensors[prefix + _renamed(key, replacements)] = x.cpu().contiguous()
+        for encoder, encoder_change in change.encoders.items():
+            for key, x in _lora_tensors(encoder_change, fold_factors=has_comfyui_format).items():
+                tensors[f"{encoder}.{key}"] = x.contiguous()
+        save_file(tensors, to / f"{stem}{suffix}.safetensors", metadata=header)
 
 
 def _lora_tensors(change: FineTune, fold_factors: bool) -> dict[str, Tensor]:
-    """The tensors of a LoRA file: low-rank factors, and dense differences in ComfyUI's format. ComfyUI accepts only one
-    change per parameter, so `fold_factors` adds a weight's factors to its dense difference."""
-    tensors, factors, others = dict[str, Tensor](), padded(change.factors), change.others
-    for path, (a, b) in factors.items():
-        if not (fold_factors and f"{path}.weight" in others):
-            tensors |= {f"{path}.lora_A.weight": a, f"{path}.lora_B.weight": b}
-    for name, x in others.items():
+    """Return one network's tensors for a LoRA file: low-rank factors, and dense differences in ComfyUI's format.
+
+    A weight may have both, but ComfyUI accepts only one change per parameter. With `fold_factors`, the factors of such
+    a weight are therefore multiplied out and added to its dense difference.
+    """
+    tensors: dict[str, Tensor] = {}
+    factors = padded(change.factors)
+    for layer, (a, b) in factors.items():
+        is_folded = fold_factors and f"{layer}.weight" in change.others
+        if not is_folded:
+            tensors |= {f"{layer}.lora_A.weight": a, f"{layer}.lora_B.weight": b}
+    for name, x in change.others.items():
         layer, _, part = name.rpartition(".")
         if fold_factors and part == "weight" and layer in factors:
             a, b = factors[layer]
             x = x.cpu().float() + product(a.cpu(), b.cpu())
-        tensors[f"{layer}.{DIFFERENCES[part]}" if part in DIFFERENCES else f"{name}.diff"] = x
+        if part in DIFFERENCES:
+            tensors[f"{layer}.{DIFFERENCES[part]}"] = x
+        else:  # a parameter that belongs to no layer, such as a scale-shift table
+            tensors[f"{name}.diff"] = x
     return tensors
 
 
 def read_lora(file: Path, names: Collection[str]) -> FineTune:
-    """Read the change that a student's expert_K.safetensors makes. `names` are the transformer's parameter names.
-    Raises KeyError if a factor is missing."""
+    """Read the change that a student's expert_K.safetensors makes. Raises KeyError if a factor is missing.
+
+    The key "X.diff" may be the difference of "X.weight", or of a parameter "X" that belongs to no layer. `names`, the
+    transformer's parameter names, decide between the two.
+    """
     tensors = load_file(file)
-    change, parts = FineTune({}, {}), {theirs: ours for ours, theirs in DIFFERENCES.items()}
-    for stored, x in tensors.items():
-        network, key = DIFFUSERS_KEY.fullmatch(stored).groups("")  # type: ignore[union-attr]
-        layer, _, part = key.rpartition(".")
-        is_of_encoder = "encoder" in network
-        of_network = change.encoders.setdefault(network, FineTune({}, {})) if is_of_encoder else change
+    part_by_suffix = {suffix: part for part, suffix in DIFFERENCES.items()}
+    change = FineTune({}, {})
+    for stored_key, x in tensors.items():
+        network, key = DIFFUSERS_KEY.fullmatch(stored_key).groups("")  # type: ignore[union-attr]
+        is_encoder = "encoder" in network
+        network_change = change.encoders.setdefault(network, FineTune({}, {})) if is_encoder else change
         if key.endswith(".lora_A.weight"):
-            of_network.factors[key.removesuffix(".lora_A.weight")] = x, tensors[stored.replace(".lora_A.", ".lora_B.")]
+            b = tensors[stored_key.replace(".lora_A.", ".lora_B.")]
+            network_change.factors[key.removesuffix(".lora_A.weight")] = x, b
         elif ".lora_" not in key:
-            name = f"{layer}.{parts[part]}"
-            of_network.others[name if is_of_encoder or name in names else layer] = x
+            layer, _, suffix = key.rpartition(".")
+            name = f"{layer}.{part_by_suffix[suffix]}"
+            if not is_encoder and name not in names:
+                name = layer
+            network_change.others[name] = x
     return change
 
 
-def _renamed(name: str, names: Mapping[str, str]) -> str:
-    for ours, theirs in names.items():
-        name = name.replace(ours, theirs)
+def _renamed(name: str, replacements: Mapping[str, str]) -> str:
+    for old, new in replacements.items():
+        name = name.replace(old, new)
     return name
 
 
@@ -255,7 +310,8 @@ def warn_of_other_configuration(base: PipelineTeacher, folder: Path, student: St
     recorded = student.teacher.get(CONFIGURATION)
     if base.spec == student.lora.base or recorded is None or (folder / SETTINGS_FILE).exists():
         return
-    if all(identity.get(CONFIGURATION) != recorded for identity in chain([base.identity()], base.earlier_identities())):
+    identities = chain([base.identity()], base.earlier_identities())
+    if all(identity.get(CONFIGURATION) != recorded for identity in identities):
         warn_once(
             f"{base.spec} has the weights of the student's teacher, but another configuration or size, so the samples "
             "may differ; compare its .json files with those of the original"
@@ -263,8 +319,11 @@ def warn_of_other_configuration(base: PipelineTeacher, folder: Path, student: St
 
 
 def attach(base: PipelineTeacher, folder: Path, student: StudentFile) -> list[nn.Module]:
-    """A LoRA student's experts as adapters on the base's transformers. Raises UserError if the files do not fit the
-    base, or if the base has changed."""
+    """Load a LoRA student's experts as frozen adapters on the base's transformers, and return them.
+
+    The files may also hold dense differences and changes of text encoders, from a LoRA that the user had merged into
+    the teacher. Those are merged into the base. Raises UserError if the files do not fit, or if the base has changed.
+    """
     lora = student.lora
     assert lora
     check_base(base, folder, student)
@@ -277,13 +336,21 @@ def attach(base: PipelineTeacher, folder: Path, student: StudentFile) -> list[nn
                 base.merged[on] = merge_file(base.experts[on], folder / name, 1.0, with_factors=False)
             if k == 0:  # and all experts have the same changes of the text encoders
                 base.change_encoders(change.encoders)
-            rank = len(next(iter(change.factors.values()))[0])
-            layers = "|".join(map(re.escape, sorted(change.factors)))
-            net = adapt(base.experts[on], Lora(f"expert_{k}", rank, rank, 0), layers)
-            if set(change.factors) != set(net.paths):
-                raise ValueError("its layers are not the base's")
-            for path, (a, b) in net.parts().items():
-                a.weight.data.copy_(change.factors[path][0])
-                b.weight.data.copy_(change.factors[path][1])
+            net = _adapter_with(change.factors, base.experts[on], f"expert_{k}")
         experts.append(net.requires_grad_(False).eval())
     return experts
+
+
+def _adapter_with(factors: Factors, transformer: nn.Module, name: str) -> Adapted:
+    """Add an adapter with these factors to a transformer, and return it. Raises ValueError if a layer is missing."""
+    first_a, _ = next(iter(factors.values()))
+    rank = len(first_a)  # all layers of a student's file have the same rank
+    layer_pattern = "|".join(map(re.escape, sorted(factors)))
+    net = adapt(transformer, Lora(name, rank=rank, alpha=rank, seed=0), layer_pattern)
+    if set(factors) != set(net.paths):
+        raise ValueError("its layers are not the base's")
+    for path, (down, up) in net.parts().items():
+        a, b = factors[path]
+        down.weight.data.copy_(a)
+        up.weight.data.copy_(b)
+    return net
