@@ -1,7 +1,11 @@
-"""Reads an adapter file as changes of parameters.
+"""Reads an adapter file, such as a LoRA, as one dense change for each parameter that it affects.
 
 It supports LoRA, DoRA, LoHa, LoKr, full parameters and parameter differences, as LyCORIS, PEFT and ComfyUI define them.
 A file with a key that is not understood is refused.
+
+fine_tune.py calls `read_changes`, and adds the changes to a network. Reading has two steps. First, each key is split
+into a layer and a "role", which says what the tensor is to that layer: "transformer.blocks.0.ffn.lora_down.weight" has
+the layer "blocks.0.ffn" and the role "lora_A". Then the tensors of each layer are multiplied out.
 """
 
 from __future__ import annotations
@@ -32,12 +36,13 @@ PREFIX = re.compile(
 )
 #: What compiled, distributed and checkpointed networks add to the names of their layers.
 WRAPPER = re.compile(r"(_orig_mod|_fsdp_wrapped_module|_checkpoint_wrapped_module)[._]|(?<![^.])module\.")
-#: Splits a key into the layer and the tensor's role, in the naming of PEFT and LyCORIS.
+#: Splits a key into the layer, the tensor's role in the naming of PEFT and LyCORIS, and ".bias" if the tensor is the
+#: bias of a factor.
 KEY = re.compile(
     r"(.+?)\.(lora[._][a-zA-Z_]+|(?:hada|lokr)_\w+|alpha|dora_scale|diff(?:_[bm])?|[wb]_norm|weight|bias)"
     r"(?:\.default)?(?:\.weight|(\.bias))?"
 )
-#: Other programs' names for the same tensors.
+#: Other programs' names for roles -> the names that this file uses.
 ALIASES = {
     "lora_down": "lora_A", "lora.down": "lora_A", "lora_up": "lora_B", "lora.up": "lora_B", "w_norm": "diff",
     "b_norm": "diff_b", "lora_magnitude_vector": "dora_scale",
@@ -49,7 +54,8 @@ UNSUPPORTED = {
 }  # fmt: skip
 PEFT_CONFIG = "adapter_config.json"  # next to a file that PEFT wrote
 DIFFUSERS_CONFIG = "lora_adapter_metadata"  # in the header of a file that diffusers wrote
-#: PEFT's initialisations that take the first factors out of the base's weights.
+#: PEFT's initialisations that subtract the initial factors from the base model's weights. Such an adapter does not fit
+#: the unchanged base.
 CHANGES_BASE = re.compile(r"pissa|olora|corda|loftq")
 #: diffusers' older spellings of the factors, and the present ones.
 OLDER_KEYS = {
@@ -63,8 +69,10 @@ OLDER_KEYS = {
 class ParameterChange:
     """The change of one parameter.
 
-    `x` is the difference or, if `is_new`, the new value. `factors` are A and B if x = B A. `norms` are DoRA's
-    magnitudes: the norms of the new value's rows or columns.
+    x        the difference to add or, if `is_new`, the parameter's new value
+    is_new   whether x replaces the parameter
+    factors  for a plain LoRA, its A and B, with x = B A. B includes the scale
+    norms    for DoRA, its magnitudes: the norms that the rows or columns must have after the change
     """
 
     x: Tensor
@@ -113,7 +121,10 @@ def read_changes(file: Path, wanted: Callable[[str], bool]) -> Iterator[tuple[st
 
 
 def peft_config_of(file: Path) -> Path | None:
-    """The configuration beside an adapter that PEFT wrote; None if there is none, or if the file's header has one."""
+    """Return the path of the adapter_config.json beside an adapter that PEFT wrote.
+
+    Returns None if PEFT did not write the adapter, if there is no such file, or if the header has a configuration.
+    """
     with safe_open(file, "pt") as opened:
         in_header = json.loads((opened.metadata() or {}).get(DIFFUSERS_CONFIG, "{}"))
         is_of_peft = any(WRAPPER.sub("", key).startswith("base_model.") for key in opened.keys())  # noqa: SIM118
@@ -122,8 +133,11 @@ def peft_config_of(file: Path) -> Path | None:
 
 
 def _read_config(file: Path, metadata: Mapping[str, str]) -> dict[str, Any]:
-    """PEFT's configuration of the adapter, from the file's header or from beside the file; empty if there is none.
-    Raises ValueError if the adapter does not fit the unchanged base."""
+    """Return PEFT's configuration of the adapter, from the file's header or from beside the file; empty if there is
+    none.
+
+    Raises ValueError if the adapter does not fit the unchanged base model.
+    """
     beside = peft_config_of(file)
     config = parse_json(beside.read_bytes()) if beside else json.loads(metadata.get(DIFFUSERS_CONFIG, "{}"))
     for name, value in config.items():
@@ -232,7 +246,7 @@ def _product(by_role: dict[str, Tensor], scale: float) -> ParameterChange | None
 
 
 def _configured_scale(config: Mapping[str, Any], layer: str) -> float:
-    """The factor by which PEFT scales a layer's change, according to the adapter's configuration."""
+    """Return the factor by which PEFT scales a layer's change: usually alpha / rank, or 1 without a configuration."""
     if encoder := re.match(r"(text_encoder(?:_\d)?\.)", layer):  # diffusers stores a configuration for each network
         config = {key.removeprefix(encoder[1]): value for key, value in config.items() if key.startswith(encoder[1])}
     if not config:

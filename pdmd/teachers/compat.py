@@ -1,4 +1,8 @@
-"""What programs and runs of earlier versions need from teachers: their prompts with images, and their defaults."""
+"""Keeps two things about teachers working as they did in earlier versions of pdmd.
+
+`Pictured` is how programs written for version 0.1.0 attach an image to a prompt. `earlier_settings` returns the
+defaults that a teacher had in an earlier version, so that a run which began in that version resumes unchanged.
+"""
 
 from __future__ import annotations
 

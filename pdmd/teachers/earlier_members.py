@@ -1,4 +1,8 @@
-"""Keeps the earlier names of a teacher's members working, also in users' families."""
+"""Keeps the earlier names of a teacher's methods and attributes working.
+
+Users add model families by subclassing a teacher, and their classes may define or call members that pdmd has since
+renamed. interface.py calls `alias_teacher_members` for `Teacher` and for each of its subclasses.
+"""
 
 from __future__ import annotations
 
@@ -37,5 +41,5 @@ def _nearest_class_with(family: type, names: set[str]) -> type:
 
 
 def attribute_alias(name: str) -> Any:
-    """An attribute that reads and writes the attribute with this name."""
+    """Return a property that reads and writes the attribute with this name."""
     return property(lambda self: getattr(self, name), lambda self, value: setattr(self, name, value))

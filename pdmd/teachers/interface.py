@@ -1,4 +1,15 @@
-"""The interface that every model family implements. Library details stay inside this package."""
+"""Defines `Teacher`, the interface that every model family implements, and the small types that go with it.
+
+A teacher is the pretrained model that pdmd distils into a few-step student. A "family" is the class that adapts one
+architecture, such as Wan, to this interface. Training runs and samplers use only the interface, so the details of
+diffusers stay inside this package.
+
+A noise level t runs from 1 (pure noise) to 0 (data), and a "grid" is the sequence of noise levels of a sampler's steps.
+An "expert" is a network that covers one range of noise levels. Most teachers have one expert, and Wan2.2 A14B has two.
+A model's "identity" is a dict that identifies it, which runs and results store to recognise the model later.
+
+The file also has `Compute`, which says in what precision and on what device networks run.
+"""
 
 from __future__ import annotations
 
@@ -27,15 +38,17 @@ if TYPE_CHECKING:  # commands refuse bad input before they load torch
 References: TypeAlias = "np.ndarray | tuple[np.ndarray, ...]"
 #: The images of some prompts; None if the prompts have none.
 Images = Sequence[References] | None
-#: The built-in teachers other than `pans`, which is a module (BUILT_IN_MODULES). None needs a download.
+#: The built-in teachers other than `pans`, which is a torch module (BUILT_IN_MODULES). They need no download.
 EMBEDDED = ("sprites", "sprites-i2v", "mixture")
-#: The kinds of models. The first two take no prompts, and their `domain` is their kind.
+#: The kinds of models: the built-in Gaussian mixture, an unconditional U-Net, a diffusers pipeline, and a torch module
+#: wrapped in a FlowModel. The first two take no prompts, and their `domain` is the name of their kind.
 MIXTURE, UNCONDITIONAL, PIPELINE, MODULE = "mixture", "unconditional", "pipeline", "module"
 #: The key in a teacher's identity for the hash of its configuration files. Runs and caches of earlier versions lack it.
 CONFIGURATION = "configuration"
 #: The guidance scale w: one number, or one for each of the teacher's experts.
 Guidance = float | Sequence[float]
-#: Model cards write either number for sampling without guidance. As a weight w, 0 would drop the prompt.
+#: The guidance scales that mean "no guidance". Model cards write either number, although w = 0 taken literally would
+#: drop the prompt.
 GUIDANCE_OFF = (1.0, 0.0)
 #: The order in which a seed's random numbers fill a latent: as the pipeline itself does, token by token, or as the
 #: pixels of an unpacked latent. Results record it.
@@ -46,6 +59,7 @@ DTYPES = get_args(Dtype)
 PROMPTS_IN_MEMORY = 256
 #: An image has the shape of the samples if their aspect ratios differ by at most this factor.
 SAME_SHAPE = 1.1
+#: The usual end of the warning about images of another shape.
 MAY_STRETCH = "crop such images, or the pipeline may stretch them"
 #: The supported device types, as torch names them.
 DEVICES = ("cpu", "cuda", "mps", "xpu", "hpu", "npu")
@@ -60,7 +74,7 @@ OLD_DRIVER = (
 
 @dataclass(frozen=True)
 class Prompts:
-    """Prompt texts. For editing and for image to video, `images` has what each sample starts from."""
+    """Prompt texts. For editing and for image to video, `images` has the image or images of each prompt."""
 
     texts: list[str]
     images: Images = None
@@ -74,12 +88,12 @@ class Prompts:
 
 
 def each_image(references: References) -> tuple[np.ndarray, ...]:
-    """A prompt's images as a tuple, also if there is only one."""
+    """Return a prompt's images as a tuple, even if there is only one."""
     return references if isinstance(references, tuple) else (references,)
 
 
 def only_image(references: References, model: str) -> np.ndarray:
-    """A prompt's image, for a model that takes only one. Raises UserError if there are several."""
+    """Return a prompt's image, for a model that takes only one. Raises UserError if there are several."""
     images = each_image(references)
     if len(images) > 1:
         raise UserError(f"model {model} takes one image with a prompt, not {len(images)}")
@@ -87,7 +101,7 @@ def only_image(references: References, model: str) -> np.ndarray:
 
 
 def aspect_ratio(references: References) -> float:
-    """The width of a prompt's first image, divided by its height."""
+    """Return the width of a prompt's first image, divided by its height."""
     height, width = each_image(references)[0].shape[:2]
     return float(width / height)
 
@@ -111,14 +125,16 @@ def other_shapes(ratios: Mapping[str, float], size: tuple[int, int], outcome: st
 
 @dataclass(frozen=True)
 class TokenLimit:
-    """How many `tokens` of a prompt the text encoder with this name reads, including its tokenizer's own marks."""
+    """How many `tokens` of a prompt the text encoder called `encoder` reads, including the special tokens."""
 
     encoder: str
     tokenizer: Any
     tokens: int
 
     def cuts(self, prompt: str) -> bool:
-        if not prompt or len(prompt.encode(errors="replace")) + 3 <= self.tokens:  # at most one token per byte
+        """Return whether the prompt is too long, so that the encoder does not read its end."""
+        # A short prompt need not be tokenised: it has at most one token per byte, and a few special tokens.
+        if not prompt or len(prompt.encode(errors="replace")) + 3 <= self.tokens:
             return False
         return len(self.tokenizer(prompt, verbose=False).input_ids) > self.tokens
 
@@ -167,14 +183,18 @@ class Compute:
         return {key: value for key, value in settings.items() if value != getattr(Compute, key)}
 
     def stated_with(self, weights: Mapping[str, Any]) -> dict[str, str]:
-        """`stated`, for a model with this identity of its weights. In bfloat16, version 0.4.0 lost a part of each LoRA
-        that it merged, so its samples of such a model must not be reused."""
+        """Return the entries that these settings add to the identity of a model, given the identity of its `weights`.
+
+        These are the entries of `stated`. A model with a merged LoRA in bfloat16 also gets "rounding". Version 0.4.0
+        lost a part of each LoRA that it merged in bfloat16, and this entry keeps its samples from being reused.
+        """
         is_rounded = "fine_tune" in weights and self.dtype == "bfloat16"
         return self.stated | ({"rounding": "stochastic"} if is_rounded else {})
 
 
 def check_device(device: str) -> None:
-    """Raises UserError if the device is unknown or not available."""
+    """Raise UserError if the device is unknown or not available."""
+    #: The kind of model, which decides how its students are saved and initialised (see family.py).
     kind = device.partition(":")[0]
     check_known(f"device {device!r} cannot be used here", kind, DEVICES)
     if device == "cpu":
@@ -193,7 +213,7 @@ def check_device(device: str) -> None:
 
 
 def compute_in(device: str, dtype: str | None = None) -> Compute:
-    """The settings for inference on a device.
+    """Return the settings for inference on a device.
 
     The default dtype is bfloat16 on a GPU, where it is many times faster, and float32 on a CPU. Raises UserError if the
     dtype is unknown or the device is not available.
@@ -205,7 +225,10 @@ def compute_in(device: str, dtype: str | None = None) -> Compute:
 
 
 def faster_dtype(device: str) -> Dtype:
-    """bfloat16 on CUDA and on CPUs that have instructions for it. Other CPUs emulate it slowly, so they get float32."""
+    """Return bfloat16 for CUDA and for CPUs that have instructions for it, and float32 for any other device.
+
+    Other CPUs emulate bfloat16 slowly.
+    """
     if device == "cpu":
         return "bfloat16" if cpu_has_bfloat16() else "float32"
     return "bfloat16" if device.startswith("cuda") else "float32"
@@ -230,7 +253,7 @@ class Teacher(protocol.Teacher, Protocol):
     device: torch.device
     #: Its kind of model, whose `Family` saves and starts its students.
     kind: str = PIPELINE
-    #: For a model from the hub, owner/name@commit. It is no part of the identity: a copy is the same model.
+    #: For a model from the hub, owner/name@commit. It is not part of the identity, since a copy is the same model.
     pin: str = ""
     #: Whether the timing of one block shows the fastest attention backend for the whole network.
     tunable: bool = False
@@ -246,13 +269,14 @@ class Teacher(protocol.Teacher, Protocol):
     #: Whether all experts fit on the device at once.
     experts_fit_on_device: bool = False
     roomy: bool = attribute_alias("experts_fit_on_device")  # its name up to 0.8.0
-    #: The order of the noise in its latents, against that of its pipeline.
+    #: The order in which a seed's random numbers fill its latents: AS_PIPELINE, AS_TOKENS or AS_PIXELS.
     noise_order: str = AS_PIPELINE
     #: What `check_parity` has shown, as a line for the log.
     proof: str = ""
     #: The names of the parameters that stay frozen in its students and critics.
     frozen_parameters: Collection[str] = ()
-    #: If the user's code makes its samples, the checksum of one: the weights do not show that this code has changed.
+    #: If the user's code makes the samples: the checksum of one sample. It reveals a change in that code, which the
+    #: checksum of the weights would not.
     first_sample: str = ""
 
     def __init_subclass__(cls) -> None:
@@ -265,11 +289,11 @@ class Teacher(protocol.Teacher, Protocol):
         return self.first_frames and self.frames == 1
 
     def check_parity(self) -> None:
-        """Check the loaded teacher against the program that it stands for. Raises UserError if they differ."""
+        """Check that the teacher computes what its original pipeline computes. Raises UserError if they differ."""
         return
 
     def differences(self) -> list[str]:
-        """Warnings about what the teacher does otherwise than its own pipeline, where that changes its samples much."""
+        """Return warnings about where the teacher departs from its pipeline in a way that changes its samples much."""
         return []
 
     @property
@@ -279,29 +303,31 @@ class Teacher(protocol.Teacher, Protocol):
 
     @abstractmethod
     def shape(self, frames: int) -> tuple[int, ...]:
-        """The shape of one latent with this many frames."""
+        """Return the shape of one latent for a sample with this many frames."""
 
     def tokens(self, frames: int) -> int | None:
-        """The number of tokens in a latent with this many frames; None if context parallelism is not supported."""
+        """Return the number of tokens in a latent with this many frames; None if context parallelism is unsupported."""
         return None
 
     def grid(self, steps: int) -> tuple[float, ...]:
-        """The family's own noise levels for this many steps: 1 >= t_0 > ... > t_N = 0."""
+        """Return the family's own noise levels for this many steps: 1 >= t_0 > ... > t_N = 0."""
         from pdmd.flow import time_grid  # loads torch
 
         return time_grid(steps, self.shift)
 
     def timesteps_at(self, t: Tensor) -> Tensor:
-        """The timesteps (n,) that stand for the noise levels t (n,) in this model."""
+        """Return the timesteps (n,) that stand for the noise levels t (n,) in this model."""
         return 1000 * t
 
     def student_grid(self, wanted: Sequence[float]) -> tuple[float, ...]:
-        """The noise levels of a student's steps: those that its method wants, unless the teacher's pipeline can sample
-        only at others."""
+        """Return the noise levels of a student's steps, given those that the distillation method has `wanted`.
+
+        The two differ only if the teacher's pipeline cannot sample at the wanted levels.
+        """
         return tuple(wanted)
 
     def from_noise(self, z: Tensor, t: float) -> Tensor:
-        """The latents at the first noise level t of a grid, computed from standard normal noise z."""
+        """Return the latents at the first noise level t of a grid, computed from standard normal noise z."""
         return z
 
     def initial_noise(self, n: int, t: float, rng: torch.Generator, frames: int | None = None) -> Tensor:
@@ -311,28 +337,30 @@ class Teacher(protocol.Teacher, Protocol):
         return self.from_noise(z.to(self.device), t)
 
     def check_student(self, grid: Sequence[float], lora: bool) -> None:
-        """Raises UserError if a student with these noise levels cannot be saved, or if `lora` is not supported."""
+        """Raise UserError if a student with these noise levels cannot be saved, or if `lora` is not supported."""
 
     @abstractmethod
     def network(self, t: float = 1.0, lora: Lora | None = None) -> nn.Module:
-        """A new trainable network, initialised from the teacher's expert for noise level t. It is a full copy or, with
-        `lora`, an adapter on the teacher's weights."""
+        """Return a new trainable network, initialised from the teacher's expert for noise level t.
+
+        It is a full copy or, with `lora`, an adapter on the teacher's weights.
+        """
 
     def networks(self, levels: Sequence[float], lora: Lora | None = None) -> list[nn.Module]:
-        """One new trainable network for each noise level. The levels must belong to different experts."""
+        """Return one new trainable network for each noise level. The levels must belong to different experts."""
         return [self.network(t, lora) for t in levels]
 
     def calls_at(self, t: float) -> int:
-        """How many network calls `guided` makes for one sample at noise level t: two with guidance, otherwise one."""
+        """Return how many network calls `guided` makes for one sample at noise level t: two with CFG, otherwise one."""
         return 1
 
     def turn_guidance_off(self) -> None:
-        """From now on, `guided` follows the prompt without classifier-free guidance."""
+        """Make `guided` follow the prompt without classifier-free guidance from now on."""
         return
 
     @property
     def negative_prompt_text(self) -> str:
-        """The negative prompt. The shorter name is left to users' families, which may have such an attribute."""
+        """The negative prompt. It is not called `negative_prompt`, since users' families may have that attribute."""
         return ""
 
     def set_negative_prompt(self, prompt: str) -> None:
@@ -341,48 +369,56 @@ class Teacher(protocol.Teacher, Protocol):
 
     @abstractmethod
     def encode(self, prompts: Sequence[str], images: Images = None) -> Any:
-        """The conditions of the prompts (a `Cond`), one row per prompt. They are in host memory, because all prompts
-        together would fill a GPU. `images` has each prompt's images, if the family needs them. Raises UserError if a
-        prompt has several, unless the teacher takes `several_references`."""
+        """Return the conditions of the prompts (a `Cond`), with one row per prompt.
+
+        They are in host memory, because all prompts together would fill a GPU. `images` has each prompt's images, if
+        the family needs them. Raises UserError if a prompt has several, unless the teacher takes `several_references`.
+        """
 
     def encode_ahead(self, batches: Sequence[Sequence[str]]) -> None:
         """Encode batches of prompts in advance, for later calls of `encode`. They replace earlier batches."""
         return
 
     def store(self, prompts: Sequence[str], images: Images, progress: Update | None) -> bool:
-        """Add the missing prompts to the disk cache. Returns whether `encode` reads from that cache."""
+        """Add the prompts that are missing from the disk cache. Returns whether `encode` reads from that cache."""
         return False
 
     def token_limits(self) -> list[TokenLimit]:
-        """How much of a prompt each of its text encoders reads."""
+        """Return how much of a prompt each of the teacher's text encoders reads."""
         return []
 
     @abstractmethod
     def decode(self, x: Tensor) -> np.ndarray:
-        """The pixels of latents, uint8 (n, frames, H, W, 3)."""
+        """Return the pixels of latents, uint8 (n, frames, H, W, 3)."""
 
     def pixels(self, x: Tensor, cond: Any) -> np.ndarray:
-        """The pixels of latents with their conditions. Some pipelines put a prompt's image back into the sample."""
+        """Decode latents given their conditions, since some pipelines put a prompt's image back into the sample."""
         return self.decode(x)
 
     @abstractmethod
     def training_prompts(self, n: int, seed: int, image: bool) -> Prompts:
-        """n default prompts for training; with `image` for single images. Raises UserError if the family has none."""
+        """Return n default prompts for training. With `image`, they are prompts for single images instead of clips.
+
+        Raises UserError if the family has no default prompts.
+        """
 
     def training_conditions(self) -> Any:
         prompts = self.training_prompts(PROMPTS_IN_MEMORY, 0, False)
         return self.encode(prompts.texts, prompts.images)
 
     def network_calls(self, steps: int) -> int:
-        """How many network calls one sample takes with this many steps."""
+        """Return how many network calls one sample takes with this many steps."""
         return sum(self.calls_at(t) for t in self.grid(steps)[:-1])
 
     @abstractmethod
     def identity(self) -> dict[str, Any]:
-        """What identifies the weights: their kind, path and sha256."""
+        """Return what identifies the weights: their kind, path and sha256."""
 
     def earlier_identities(self) -> Iterable[dict[str, Any]]:
-        """For each way in which earlier versions hashed the same files, the keys of `identity` with their values."""
+        """Return the identities that earlier versions of pdmd gave to the same files, so that their runs still match.
+
+        There is one dict for each earlier way of hashing. It has keys of `identity`, with the values of that version.
+        """
         return ()
 
     def resize(self, size: Mapping[str, int]) -> None:
@@ -390,11 +426,14 @@ class Teacher(protocol.Teacher, Protocol):
         raise OptionError(f"{self.name} makes samples of one size; leave out {' and '.join(size)}")
 
     def at_size(self, height: int, width: int) -> Teacher:
-        """A teacher on the same networks, whose latents and conditions are for samples of this size in pixels."""
+        """Return a teacher on the same networks, whose latents and conditions are for this size in pixels."""
         raise OptionError(f"teacher {self.name} cannot change its size")
 
     def set_aspect_ratio(self, ratio: float) -> None:
-        """Make samples of about this width / height and of the present area, if the teacher `edits` at any size."""
+        """Give the samples about this ratio of width to height, at their present area.
+
+        This has an effect only on a teacher that `edits` images of any size.
+        """
         return
 
     def write_student(
@@ -404,7 +443,10 @@ class Teacher(protocol.Teacher, Protocol):
         resolve_name("pdmd.teachers.load:save_new_student")(self, experts, grid, steps, folder)
 
     def for_saving(self, on_cpu: Teacher) -> Teacher:
-        """The teacher that saves the student of a sharded run. `on_cpu` is this teacher loaded again, without proof."""
+        """Return the teacher that saves the student of a sharded run.
+
+        `on_cpu` is this teacher loaded a second time, on the CPU and without `check_parity`.
+        """
         return on_cpu
 
     # Offloading to the CPU. Only teachers whose networks may not fit on the device together override these methods.

@@ -1,4 +1,11 @@
-"""Finds the layers of a denoiser or a text encoder by the names that other programs give them in adapter files."""
+"""Finds the parameters of a network that the layer names in an adapter file stand for.
+
+The programs that train LoRAs name layers in different ways. Some use diffusers' names, some those of the model's
+original code, and kohya's scripts write underscores for dots. A layer of the original code may also be several layers
+in diffusers: the rows of one fused `qkv` go to `to_q`, `to_k` and `to_v`.
+
+fine_tune.py uses `LayerNames` for a denoiser (a transformer or U-Net), and `EncoderNames` for the text encoders.
+"""
 
 from __future__ import annotations
 
@@ -17,33 +24,36 @@ from pdmd.errors import without_logged_warnings
 from pdmd.teachers.original_names import original_layers, original_name
 
 MAX_WORDS = 12  # the most words in a layer name for which each underscore is also tried as a dot
-#: The prefix of a text encoder's layers: with its number for kohya's scripts and diffusers, with its name for ComfyUI.
+#: The prefix of a text encoder's layers. Its groups are the encoder's number in kohya's scripts, its number in
+#: diffusers, and its name in ComfyUI.
 TEXT_ENCODER = re.compile(r"lora_te(\d?)_|text_encoder(?:_(\d))?\.|text_encoders\.(\w+)\.transformer\.")
-#: What stands before an encoder's layers or not, depending on its class and on the version of transformers.
+#: The prefixes that an encoder's layers may or may not have, depending on its class and on the version of transformers.
 ENCODER_WRAPPERS = re.compile(r"^((text_|language_)?model_)+")
 #: What diffusers' converters raise for a name that they do not know, or because they need a whole file.
 NOT_CONVERTED = (LookupError, TypeError, ValueError, StopIteration, RuntimeError, AssertionError, UnboundLocalError)
 #: A pipeline's `lora_state_dict`, which translates the tensors of a plain LoRA into diffusers' names.
 Convert = Callable[[dict[str, Tensor]], Any]
-#: The parameters that a file's layer maps to, each with the indices of its rows in that layer.
+#: Where a layer of a file goes: the names of parameters, each with the indices of that layer's rows which it gets.
 Targets = dict[str, Tensor]
 
 
 class LayerNames:
-    """The parameters of a denoiser, by the names that a file may give their layers.
+    """Finds the parameters of a denoiser by the names that an adapter file may give their layers.
 
-    diffusers' converters drop what they do not support, such as DoRA's magnitudes. So they never see a file: they are
-    only asked where the rows of one layer go, and the answer serves every kind of adapter.
+    diffusers has converters for other programs' names, but they drop what they do not support, such as DoRA's
+    magnitudes. So they are never given the user's file. They get a made-up tensor for one layer, whose values are its
+    row numbers. Their output then shows where each row goes, and that answer serves every kind of adapter.
     """
 
     def __init__(self, net: Any, convert: Convert | None = None) -> None:
         self.net, self.convert = net, convert
-        # PEFT wraps adapted layers
+        #: The parameters by name, without the "base_layer" that PEFT inserts when it wraps a layer.
         self.parameters = {name.replace(".base_layer.", "."): p for name, p in net.named_parameters()}
-        #: Each parameter's name, by its spellings with underscores for dots.
+        #: Each parameter's name, by that name with underscores for dots. For a U-Net, also by its original name.
         self.names = {name.replace(".", "_"): name for name in self.parameters}
         if isinstance(net, UNet2DConditionModel):
             self.names |= {original_name(net, name).replace(".", "_"): name for name in self.parameters}
+        #: For a transformer in original_names.py: diffusers' layers, by the original name with underscores for dots.
         self.original = {name.replace(".", "_"): layers for name, layers in original_layers(net).items()}
 
     def targets(self, layer: str, part: str, count: int) -> Targets:
@@ -63,6 +73,7 @@ class LayerNames:
         raise UnknownLayer(f"the transformer has no layer {layer} with {count} rows")
 
     def _candidates(self, layer: str, part: str, rows: Tensor) -> Iterator[Targets]:
+        """Yield the result of each way to translate a layer's name. A way that does not know the name gives {}."""
         yield self._by_original_name(layer, part)
         for spelling in _spellings(layer):
             for name in (f"{spelling}.{part}", spelling):
@@ -135,7 +146,7 @@ def _spellings(layer: str) -> Iterator[str]:
 
 
 class EncoderNames:
-    """The parameters of a pipeline's text encoders, by the names that a file may give their layers."""
+    """Finds the parameters of a pipeline's text encoders by the names that an adapter file may give their layers."""
 
     def __init__(self, encoders: Mapping[str, nn.Module]) -> None:
         #: The names of the encoders that are CLIP models.
@@ -168,7 +179,10 @@ class EncoderNames:
         raise UnknownLayer(f"the text encoders have no layer {layer}")
 
     def _encoders_for_prefix(self, number: str, comfyui_name: str | None) -> list[str]:
-        """The encoders that a prefix may stand for. kohya's scripts give T5 the number 3, also in FLUX.1."""
+        """Return the encoders that a prefix may stand for, given the number or ComfyUI's name in that prefix.
+
+        kohya's scripts give T5 the number 3, even in FLUX.1, which has only two encoders.
+        """
         if comfyui_name == "clip_g":
             return self.clips[1:]
         if comfyui_name and comfyui_name.startswith("clip"):
@@ -179,4 +193,5 @@ class EncoderNames:
 
 
 def _lookup_key(name: str) -> str:
+    """Return a parameter's name in the form that all its spellings share: with underscores, and without wrappers."""
     return ENCODER_WRAPPERS.sub("", name.replace(".", "_"))

@@ -1,5 +1,8 @@
-"""Loads a pipeline without its weights: its networks are on the meta device. That is enough to write a student's files,
-and to count what a run needs."""
+"""Loads a pipeline without its weights, with its networks on torch's meta device.
+
+That needs only the configuration files. It is enough to export a student's files, to estimate the memory that a run
+needs, and to refuse an unsuitable model before its weights are downloaded.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +50,7 @@ def _is_network(library: str, class_name: str) -> bool:
 
 
 def empty_network(folder: Path) -> Any:
-    """A diffusers network on the meta device, built from the configuration in a folder."""
+    """Build a diffusers network on the meta device, from the config.json in a folder."""
     config = read_table(folder / "config.json")
     if not _is_network("diffusers", config["_class_name"]):
         raise ValueError(f"{folder} holds no network of diffusers")

@@ -1,4 +1,8 @@
-"""The teacher of a dry run. It has no weights, and for a published model it needs no files."""
+"""Builds the teacher of a dry run, which checks settings and estimates costs without training or sampling.
+
+The teacher has no weights: its networks are on torch's meta device. A published model, such as Wan2.1, does not even
+need files, because sources/published.py has its architecture as a `Blueprint`.
+"""
 
 from __future__ import annotations
 

@@ -1,13 +1,17 @@
-"""The names that layers have in their makers' code, for the networks whose converters in diffusers cannot translate a
-single layer: Stable Diffusion's U-Net, FLUX.1 and Stable Diffusion 3."""
+"""The names that layers have in the original code of Stable Diffusion's U-Net, FLUX.1 and Stable Diffusion 3.
+
+Many LoRA files use these names instead of diffusers'. layer_names.py usually asks diffusers' converters to translate a
+layer's name, but the converters for these networks cannot translate a single layer. So their names are listed here:
+`original_layers` serves the transformers, and `original_name` the U-Net.
+"""
 
 from __future__ import annotations
 
 import re
 from typing import Any
 
-#: The names of a U-Net's layers in Stable Diffusion's original code, which kohya's scripts use for SDXL: those outside
-#: of its blocks, and those inside a residual block.
+#: diffusers' name of a U-Net's layer -> its name in Stable Diffusion's original code, which kohya's scripts use for
+#: SDXL. The first table has the layers outside the blocks, and the second those inside a residual block.
 ORIGINAL_OUTER = {
     "conv_in": "input_blocks.0.0", "conv_norm_out": "out.0", "conv_out": "out.2",
     "time_embedding.linear_1": "time_embed.0", "time_embedding.linear_2": "time_embed.2",
@@ -17,7 +21,7 @@ ORIGINAL_RESIDUAL = {
     "norm1": "in_layers.0", "conv1": "in_layers.2", "time_emb_proj": "emb_layers.1", "norm2": "out_layers.0",
     "conv2": "out_layers.3", "conv_shortcut": "skip_connection",
 }  # fmt: skip
-#: A layer's original name -> the layers of diffusers that its rows go to, in their order.
+#: A layer's original name -> the layers of diffusers that its rows go to, in their order. A fused qkv goes to three.
 Layers = dict[str, tuple[str, ...]]
 
 IMAGE_QKV = ("attn.to_q", "attn.to_k", "attn.to_v")
@@ -64,12 +68,13 @@ SD3_JOINT: Layers = {
     "x_block.attn2.qkv": ("attn2.to_q", "attn2.to_k", "attn2.to_v"), "x_block.attn2.proj": ("attn2.to_out.0",),
     "x_block.attn2.ln_q": ("attn2.norm_q",), "x_block.attn2.ln_k": ("attn2.norm_k",),
 }  # fmt: skip
-#: The lists of blocks: the original name, diffusers' name, and the layers of one block.
+#: For each list of blocks in a transformer: its original name, diffusers' name, and the layers of one block.
 FLUX_BLOCKS = (
     ("double_blocks", "transformer_blocks", FLUX_DOUBLE),
     ("single_blocks", "single_transformer_blocks", FLUX_SINGLE),
 )
 SD3_BLOCKS = (("joint_blocks", "transformer_blocks", SD3_JOINT),)
+#: diffusers' class -> its layers outside the blocks, and its lists of blocks.
 TRANSFORMERS = {
     "FluxTransformer2DModel": (FLUX_OUTER, FLUX_BLOCKS),
     "ChromaTransformer2DModel": (FLUX_OUTER, FLUX_BLOCKS),

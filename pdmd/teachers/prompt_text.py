@@ -1,4 +1,8 @@
-"""What a model does not read of a prompt: the tokens past its encoders' limits, and the syntax of web UIs."""
+"""Warns of prompts that a model will not read as the user intends.
+
+A text encoder cuts off a prompt that has too many tokens. It also reads the syntax of Stable Diffusion's web UIs, such
+as "(cat:1.2)" or "<lora:name:1>", as plain text. Training and sampling call `prompt_warnings` to point out both.
+"""
 
 from __future__ import annotations
 
@@ -12,14 +16,15 @@ from pdmd.teachers.sources.kinds import call_parameters
 
 #: A warning lists at most this many prompts.
 MAX_LISTED = 5
-#: Where a prompt stands, such as "--prompt" or "p.csv, line 3", and its text.
+#: A pair of where a prompt comes from, such as "--prompt" or "p.csv, line 3", and its text.
 Placed = tuple[str, str]
 
 
 def pipeline_limits(pipeline: Any, call: Mapping[str, Any]) -> list[TokenLimit]:
-    """The limit of each text encoder of a diffusers pipeline that is called with the arguments `call`.
+    """Return the token limit of each text encoder of a diffusers pipeline that is called with the arguments `call`.
 
-    CLIP reads as many tokens as its tokenizer states. The other encoders read the call's `max_sequence_length`.
+    CLIP reads as many tokens as its tokenizer states. Other encoders read the call's `max_sequence_length`. If the call
+    has no such argument, their limit is the pipeline's `tokenizer_max_length`, or else what the tokenizer states.
     """
     parameter = call_parameters(type(pipeline)).get("max_sequence_length")
     default_length = parameter.default if parameter else None
@@ -39,8 +44,10 @@ def pipeline_limits(pipeline: Any, call: Mapping[str, Any]) -> list[TokenLimit]:
 
 
 def prompt_warnings(prompts: Sequence[Placed], limits: Sequence[TokenLimit], negative_prompt: str = "") -> list[str]:
-    """Warnings about the prompts, and about the negative prompt, that are cut at these `limits` or that have a web UI's
-    weights or tags."""
+    """Return warnings about the prompts that are cut at these `limits`, or that have a web UI's weights or tags.
+
+    The negative prompt gets separate warnings.
+    """
     warnings = []
     for group in prompts, [("the negative prompt", negative_prompt)]:
         warnings += _cut_warnings(group, limits) + _syntax_warnings(group)
@@ -48,8 +55,10 @@ def prompt_warnings(prompts: Sequence[Placed], limits: Sequence[TokenLimit], neg
 
 
 def _cut_warnings(prompts: Sequence[Placed], limits: Sequence[TokenLimit]) -> list[str]:
-    """Return a warning for each encoder that cuts prompts. Encoders that cut the same prompts at one length share
-    one."""
+    """Return a warning for each encoder that cuts prompts.
+
+    Encoders that cut the same prompts at the same length share a warning.
+    """
     encoders_by_cut: dict[tuple[int, tuple[str, ...]], list[str]] = {}  # by the limit and the places of cut prompts
     for limit in limits:
         places = tuple(where for where, text in prompts if limit.cuts(text))
@@ -63,6 +72,7 @@ def _cut_warnings(prompts: Sequence[Placed], limits: Sequence[TokenLimit]) -> li
 
 
 def _syntax_warnings(prompts: Sequence[Placed]) -> list[str]:
+    """Return one warning about all prompts that have a web UI's syntax, or an empty list if none has."""
     places, example = [], ""
     for where, text in prompts:
         match = WEIGHT.search(text) or TAG.search(text)

@@ -1,4 +1,8 @@
-"""The noise of a seed, and the Euler steps of a teacher and of a student. Sampling and validation both use them."""
+"""The noise of a seed, and Euler's method for a teacher and for a student. Sampling and validation both use them.
+
+A `grid` holds the N + 1 noise levels of N steps, in descending order. A student consists of one or more "experts",
+which are networks that each make some of its steps.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +21,7 @@ T = TypeVar("T")
 
 
 def noise(teacher: Teacher, seeds: Sequence[int], frames: int) -> Tensor:
-    """Noise (n, *shape), one latent per seed. A seed gives the same noise in any batch."""
+    """Return standard normal latents (n, *shape), one for each seed. A seed gives the same noise in any batch."""
     shape = teacher.shape(frames)
     latents = [torch.randn(shape, generator=torch.Generator().manual_seed(seed)) for seed in seeds]
     return torch.stack(latents).to(teacher.device)
@@ -38,8 +42,11 @@ def counted(steps: Iterable[T], progress: Update | None) -> Iterator[T]:
 def guided_flow(
     teacher: Teacher, x: Tensor, cond: Cond, grid: Sequence[float], settle: bool = False, progress: Update | None = None
 ) -> Tensor:
-    """The guided teacher's Euler steps from x at grid[0] to x at grid[-1]. With `settle` a network stays on the device
-    until the next network is needed."""
+    """Take the teacher's Euler steps with guidance, from the latents x at grid[0]. Returns the latents at grid[-1].
+
+    `settle` matters if the teacher has networks that are offloaded to the CPU. With it, each network stays on the
+    device until the next is needed, instead of moving there for every call.
+    """
     for t, s in counted(pairwise(grid), progress):
         if settle:
             teacher.keep_on_device((), (), t)
@@ -57,8 +64,11 @@ def expert_flow(
     grid: Sequence[float],
     progress: Update | None = None,
 ) -> Tensor:
-    """A student's Euler steps over the grid, each by its expert. Unless all experts fit, one expert at a time
-    stays on the device."""
+    """Take a student's Euler steps, from the latents x at grid[0]. Returns the latents after the last step.
+
+    Step i is made by the expert `nets[expert_of_step[i]]`. The teacher supplies the code that calls it. Unless all
+    experts fit on the device, only the current expert stays there.
+    """
     for t, s, k in counted(zip(grid, grid[1:], expert_of_step, strict=False), progress):
         teacher.keep_on_device(nets if teacher.experts_fit_on_device else [nets[k]], nets)
         x = euler(x, teacher.velocity(nets[k], x, x.new_full((len(x),), t), cond), t, s)

@@ -1,5 +1,14 @@
-"""How a checkpoint of Stable Diffusion is sampled, according to its marks, its header and the .yaml beside it.
-diffusers reads none of these."""
+"""Reads how a Stable Diffusion checkpoint in a single file must be sampled.
+
+A fine-tune may predict v instead of noise, have another noise schedule, or skip CLIP's last layers. It says so in up to
+three places, none of which diffusers reads:
+
+- its "marks": tensors called `v_pred` and `ztsnr`, or a prediction type of "v" in the header;
+- what the training scripts have written into the safetensors header;
+- a .yaml of the same name beside the file, in the format of Stable Diffusion's original code.
+
+single_file.py calls `read_sampling`, and configures the converted pipeline with the result.
+"""
 
 from __future__ import annotations
 
@@ -11,13 +20,15 @@ from typing import Any
 from pdmd.errors import explained
 from pdmd.teachers.sources.headers import PREDICTIONS, stated_training
 
-#: The noise schedule in a .yaml: its key, the scheduler's option, and Stable Diffusion's value.
+#: The options of the noise schedule. Each row has the key in a .yaml, the name of the option in diffusers' scheduler,
+#: and Stable Diffusion's value.
 SCHEDULE = (
     ("linear_start", "beta_start", 0.00085),
     ("linear_end", "beta_end", 0.012),
     ("timesteps", "num_train_timesteps", 1000),
 )
-#: The last of Stable Diffusion's `alphas_cumprod`. Below ZERO_SNR, the last timestep is pure noise.
+#: LAST_ALPHA is the last of Stable Diffusion's `alphas_cumprod`. If a checkpoint's is below ZERO_SNR, its last timestep
+#: is pure noise ("zero terminal SNR").
 LAST_ALPHA, ZERO_SNR = 0.00466, 1e-5
 
 
@@ -25,10 +36,10 @@ LAST_ALPHA, ZERO_SNR = 0.00466, 1e-5
 class CheckpointSampling:
     """What a checkpoint says about its sampling.
 
-    scheduler  the options in which the scheduler differs from the base model's
-    marked     those of them that the file's marks state, which is all that earlier versions followed
+    scheduler  the options in which its scheduler differs from the base model's
+    marked     the part of `scheduler` that the file's marks state. Earlier versions of pdmd followed only this part
     clip_skip  how many of CLIP's last layers are skipped
-    ignored    sentences about what is stated and not followed
+    ignored    warnings about what the checkpoint states and pdmd does not follow
     """
 
     scheduler: dict[str, object]
@@ -102,14 +113,14 @@ def _marked_options(tensor_names: set[str], metadata: dict[str, str]) -> dict[st
 
 
 def _read_yaml(file: Path) -> Any:
-    """PyYAML is imported only here, because an installation for comparing alone lacks it."""
+    """Parse a YAML file. PyYAML is imported only here, because an installation that only compares results lacks it."""
     import yaml  # type: ignore[import-untyped,unused-ignore]
 
     return yaml.safe_load(file.read_bytes())
 
 
 def _entry(table: Any, *keys: str) -> Any:
-    """The value under these keys in nested tables; None if there is none."""
+    """Return table[keys[0]][keys[1]]..., or None if there is no such entry."""
     for key in keys:
         table = table.get(key) if isinstance(table, dict) else None
     return table
@@ -145,6 +156,6 @@ def _schedule(params: dict[str, Any]) -> dict[str, object]:
 
 
 def _last_alpha(opened: Any) -> float:
-    """The last of `alphas_cumprod`. In precisions that numpy cannot read, it is taken for the usual one."""
+    """Return the last of the file's `alphas_cumprod`, or the usual value if numpy cannot read the tensor's dtype."""
     is_readable = opened.get_slice("alphas_cumprod").get_dtype() in ("F16", "F32", "F64")
     return float(opened.get_tensor("alphas_cumprod")[-1]) if is_readable else LAST_ALPHA

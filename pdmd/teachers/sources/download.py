@@ -1,4 +1,9 @@
-"""The small files of a model on the hub: all that it takes to know the model before its weights are downloaded."""
+"""Downloads the small files of a model on the Hugging Face hub: its configurations, tokenizers and model card.
+
+These files are enough to know what the model is, so pdmd can refuse a model before it downloads gigabytes of weights.
+model_source.py calls `small_files` for each hub id, and fetches the weights later. A `hub.Snapshot` is one commit of a
+repository, with the list of its files.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +18,8 @@ from pdmd.teachers.sources.headers import NEEDS_SPARSE_ATTENTION, SPARSE_GATE
 from pdmd.teachers.sources.model_files import CARD, SETTINGS_FILE, STUDENT_FILE, STUDENT_MARK
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 
-#: Published models with sparse attention. Only a list of shards would show that before the weights are downloaded.
+#: Published models with sparse attention, which pdmd cannot run. They are known by name, because among the small files
+#: only a list of shards would show the sparse layers.
 SPARSE_MODELS = (
     "FastVideo/FastWan2.1-T2V-1.3B-Diffusers",
     "FastVideo/FastWan2.1-T2V-14B-Diffusers",
@@ -48,8 +54,11 @@ def small_files(name: str, pin: str = "") -> tuple[hub.Snapshot, PipelineFolder]
 
 
 def warn_of_missing_own_files(name: str, files: PipelineFolder) -> None:
-    """Warn if a model came without its student.json or pdmd.json, as it does from diffusers' `from_pretrained`. pdmd
-    then takes it for an ordinary pipeline, with the family's steps and CFG."""
+    """Warn if a model should have a student.json or a pdmd.json, but was downloaded without it.
+
+    diffusers' `from_pretrained` leaves these files out. pdmd then takes the model for an ordinary pipeline, and samples
+    it with the steps and CFG of its family.
+    """
     expected = set(_listed_in_cache(files.path))
     if files.index.get(STUDENT_MARK):
         expected.add(STUDENT_FILE)
@@ -64,8 +73,11 @@ def warn_of_missing_own_files(name: str, files: PipelineFolder) -> None:
 
 
 def _listed_in_cache(folder: Path) -> list[str]:
-    """Return all files of the commit in a folder snapshots/COMMIT of the hub's cache, also those that were not
-    downloaded. Newer versions of huggingface_hub keep that list. Without it, the result is empty."""
+    """Return the names of all files of a commit, including those that were not downloaded.
+
+    `folder` is snapshots/COMMIT in the hub's cache. Newer versions of huggingface_hub keep such a list. If there is no
+    list, the result is empty.
+    """
     try:
         return list(parse_json((folder.parent.parent / "trees" / f"{folder.name}.json").read_bytes())["files"])
     except (OSError, ValueError, KeyError, TypeError):
@@ -73,6 +85,7 @@ def _listed_in_cache(folder: Path) -> list[str]:
 
 
 def _download(snapshot: hub.Snapshot) -> PipelineFolder:
+    """Download a snapshot's small files, and return its folder. Raises UserError if it needs sparse attention."""
     at_top = [file for file in snapshot.files if "/" not in file]
     snapshot.download(file for file in at_top if file.endswith(".json") or file in (CARD, SUMS))
     folder = PipelineFolder.read(snapshot.folder, snapshot.files)

@@ -1,4 +1,9 @@
-"""What a .safetensors file says about itself: the scales of its weights, and how it is sampled. This needs no torch."""
+"""Reads the header of a .safetensors file, without torch and without loading any weights.
+
+The names of the tensors show whether the weights are quantised to eight bits, since such a weight comes with a second
+tensor, its scale. The metadata may say how a Stable Diffusion model or its LoRA was trained. The loaders of
+checkpoints, pipelines and LoRA files all use these functions.
+"""
 
 from __future__ import annotations
 
@@ -12,20 +17,21 @@ from pdmd.errors import warn_once
 
 #: Tensors that only say how a program should compute in eight bits. pdmd computes in 16 or 32.
 QUANTISATION_MARK = re.compile(r"(^|\.)(scaled_fp8|scale_input|input_scale|comfy_quant)$")
-#: The layers that FastVideo's sparse attention (VSA) adds to each block, and why such a model is refused.
+#: SPARSE_GATE is in the names of the layers that FastVideo's sparse attention (VSA) adds to each block. The message
+#: below says why pdmd refuses such a model.
 SPARSE_GATE = ".to_gate_compress."
 NEEDS_SPARSE_ATTENTION = (
     "it was trained with FastVideo's sparse attention, which diffusers lacks; sample it with FastVideo, and measure "
     "its clips with pdmd bench --media"
 )
-#: diffusers' name of what a network predicts, by the names in headers and in the original code's configurations.
+#: What a network predicts: the name in a header or in the original code's configuration -> diffusers' name.
 PREDICTIONS = {
     "epsilon": "epsilon", "eps": "epsilon", "v": "v_prediction", "v_prediction": "v_prediction", "x0": "sample",
 }  # fmt: skip
 
 
 def open_tensors(file: Path) -> Any:
-    """A .safetensors file, opened without torch. Use it in a `with` statement."""
+    """Open a .safetensors file without torch. Use the result in a `with` statement."""
     from safetensors import safe_open  # an installation for comparing alone lacks it
 
     return safe_open(file, "numpy")
@@ -39,7 +45,7 @@ def trigger_phrase(file: Path) -> str:
 
 
 def tensor_files(files: Iterable[Path]) -> dict[str, Path]:
-    """The file that holds each tensor. Files of other formats, such as a list of shards, are skipped."""
+    """Return the file that holds each tensor, by the tensor's name. Files other than .safetensors are skipped."""
     file_of_tensor: dict[str, Path] = {}
     for file in files:
         if file.suffix == ".safetensors":
@@ -49,7 +55,11 @@ def tensor_files(files: Iterable[Path]) -> dict[str, Path]:
 
 
 def scales_in(names: Collection[str]) -> dict[str, str]:
-    """The name of the scale of each weight that has one. Despite its name, a `weight_scale_inv` multiplies too."""
+    """Return the name of the scale of each quantised weight, by the weight's name. `names` are all tensors' names.
+
+    The scale of "fc.weight" is called "fc.scale_weight", "fc.weight_scale" or "fc.weight_scale_inv". The weight is
+    multiplied by its scale in all three cases, despite the last name.
+    """
     scales = {}
     for name in names:
         if name.endswith("weight"):
@@ -60,12 +70,13 @@ def scales_in(names: Collection[str]) -> dict[str, str]:
 
 
 def listed(names: Iterable[str]) -> str:
-    """The first of some tensors' names, and the number of the others."""
+    """Return tensor names for a message: the first in alphabetical order, and a count, as in "a.bias and 2 more"."""
     first, *others = sorted(names)
     return f"{first} and {len(others)} more" if others else first
 
 
 def has_scales(files: Iterable[Path]) -> bool:
+    """Return whether any of these files has a quantised weight with a scale."""
     return bool(scales_in(tensor_files(files)))
 
 
@@ -77,9 +88,9 @@ def warn_of_unused(place: Path, names: Iterable[str]) -> None:
 class Training:
     """What a header says about the training of a Stable Diffusion model or its adapter.
 
-    prediction  in diffusers' words if it has any for it; None if the header does not say
+    prediction  what the network predicts, by diffusers' name if there is one; None if the header does not say
     zero_snr    whether the last timestep was pure noise
-    clip_skip   how many of CLIP's last layers were skipped. Other programs' "clip skip 2" is 1, as in diffusers
+    clip_skip   how many of CLIP's last layers were skipped. As in diffusers, 1 is what others call "clip skip 2"
     """
 
     prediction: str | None
@@ -88,7 +99,11 @@ class Training:
 
 
 def stated_training(metadata: Mapping[str, str]) -> Training:
-    """Read the keys of Stability AI's model specification and of kohya's scripts, which write "None" for no value."""
+    """Return what a header's metadata says about training.
+
+    The keys are those of Stability AI's model specification ("modelspec.") and of kohya's scripts ("ss_"). kohya's
+    scripts write "None" for a missing value.
+    """
     prediction = metadata.get("modelspec.prediction_type", "None")
     if metadata.get("ss_v_parameterization", "").lower() == "true":
         prediction = "v"

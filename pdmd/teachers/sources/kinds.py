@@ -1,5 +1,9 @@
-"""What kind of model a pipeline is, judged by the names of its classes. Recipes depend on that before anything is
-loaded."""
+"""Tells what kind of model a diffusers pipeline is, from its classes alone.
+
+The names of the classes and the signature of the pipeline's call show whether it is a flow model, whether it takes an
+image, and whether it makes clips. pdmd needs to know that before any weights are loaded, for example to choose the
+default settings of training.
+"""
 
 from __future__ import annotations
 
@@ -15,12 +19,12 @@ VARIANCE_PRESERVING = re.compile(
 )
 #: Pipelines whose prompts come with an image: for editing, or as the first frame of a clip.
 TAKES_IMAGE = re.compile(r"Edit|Kontext|Pix2Pix|ImageToVideo|Image2Video|I2V")
-#: The arguments of a stock call that can give the length of a clip.
+#: The names that pipelines give to the argument for the number of frames in a clip.
 LENGTH_ARGUMENTS = ("num_frames", "video_length", "frames")
 
 
 def is_variance_preserving(scheduler_name: str, config: Mapping[str, Any]) -> bool:
-    """Whether a scheduler of this class and configuration samples a variance-preserving model, and not a flow."""
+    """Return whether a scheduler of this class and configuration samples a variance-preserving model, not a flow."""
     is_flow = config.get("use_flow_sigmas") or config.get("prediction_type") == "flow_prediction"
     is_continuous = config.get("timestep_type") == "continuous"
     return bool(VARIANCE_PRESERVING.fullmatch(scheduler_name)) and not is_flow and not is_continuous
@@ -36,12 +40,12 @@ def pipeline_class(name: str) -> Any:
 
 
 def call_parameters(kind: Any) -> Mapping[str, inspect.Parameter]:
-    """The named parameters of a pipeline class's call."""
+    """Return the parameters of `__call__` in the pipeline class `kind`, without `self` and `**kwargs`."""
     parameters = inspect.signature(kind.__call__).parameters
     return {name: p for name, p in parameters.items() if name != "self" and p.kind is not p.VAR_KEYWORD}
 
 
 def length_argument(kind: Any) -> str | None:
-    """The argument that gives the number of frames; None for a pipeline that makes images."""
+    """Return the argument for the number of frames in the pipeline class `kind`; None if it makes images."""
     parameters = call_parameters(kind)
     return next((name for name in LENGTH_ARGUMENTS if name in parameters), None)

@@ -1,4 +1,8 @@
-"""Reads the licence of a model from its model card, or else from its licence file."""
+"""Reads the licence of a model from its model card, or else from its licence file.
+
+A student inherits its teacher's licence, so the result goes into the student's model card. A card is the README.md in
+the model's folder, and its "front matter" is the YAML block between two lines of "---" at the top.
+"""
 
 from __future__ import annotations
 
@@ -21,8 +25,13 @@ IDENTIFIER = re.compile(r"[\w.+-]+")
 
 @dataclass(frozen=True)
 class Licence:
-    """A licence by the hub's `identifier`, with its `name` if that identifier is "other". `stated_in` is the model's
-    file that states it, in words. That is empty if the licence is only what pdmd knows of the model's family."""
+    """A model's licence.
+
+    identifier  the hub's identifier, such as "apache-2.0", or else OTHER or UNKNOWN
+    name        the licence's own name, for the identifier "other"
+    stated_in   where the model states it, in words: "model card" or "file LICENSE". It is empty if the model states no
+                licence, as when pdmd knows only the licence of the model's family
+    """
 
     identifier: str
     name: str = UNKNOWN
@@ -51,14 +60,20 @@ def licence_in(folder: Path) -> Licence:
 
 
 def stated_licence(folder: Path, key: str = LICENCE) -> str:
-    """Return the value of a key in the front matter of the folder's model card, or UNKNOWN if it is no identifier."""
+    """Return the value of a key in the front matter of the folder's model card.
+
+    Returns UNKNOWN if the key is missing, or if its value does not look like an IDENTIFIER.
+    """
     value = _stated_value(folder, key)
     return value if IDENTIFIER.fullmatch(value) else UNKNOWN
 
 
 def _stated_value(folder: Path, key: str) -> str:
-    """Return the text of a key in the front matter, without quotes and comments. The items of a list are joined by
-    commas. The front matter is not parsed as a whole, since a mistake in another key must not hide the licence."""
+    """Return the value of a key in the front matter as text, without quotes and comments; empty if there is none.
+
+    The items of a list are joined by commas. Only this key's entry is parsed, since a mistake in another key must not
+    hide the licence.
+    """
     import yaml
 
     try:

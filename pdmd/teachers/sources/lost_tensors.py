@@ -1,4 +1,8 @@
-"""Finds the tensors of a checkpoint that its conversion to a pipeline has left out."""
+"""Finds the tensors of a single-file checkpoint that diffusers has left out in converting it to a pipeline.
+
+diffusers silently drops the tensors that it has no place for, so the pipeline may be another model than the file.
+single_file.py calls `left_out` after a conversion, and then warns the user or refuses the file.
+"""
 
 from __future__ import annotations
 
@@ -46,6 +50,6 @@ def left_out(original: Path, converted: Sequence[Path], dtype: str, preferred_pr
 
 
 def _fingerprint(x: Tensor) -> tuple[int, int]:
-    """The number of elements and the sum of their bit patterns, which does not depend on their order."""
+    """Return the number of elements and the sum of their bit patterns. Neither depends on the elements' order."""
     bits = x.flatten().view(torch.int32 if x.element_size() == 4 else torch.int16)
     return len(bits), int(bits.sum(dtype=torch.int64))

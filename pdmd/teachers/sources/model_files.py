@@ -1,4 +1,12 @@
-"""pdmd's own files in a model's folder: `student.json` describes a student, `pdmd.json` changes settings."""
+"""Reads pdmd's own two files in a model's folder, and defines their content.
+
+student.json (`StudentFile`) is in the folder of every student that pdmd has trained. It has the noise levels of the
+student's steps, and what is known of its teacher. A student consists of one or more "experts": networks that each make
+some of its steps.
+
+pdmd.json (`SettingsFile`) is optional, and users write it too. It changes a model's default settings, such as the size
+of its samples or its guidance scale.
+"""
 
 from __future__ import annotations
 
@@ -21,16 +29,17 @@ STUDENT_FILE, SETTINGS_FILE = "student.json", "pdmd.json"
 CARD = "README.md"
 #: The key under which runs, students and results record a model's commit on the hub, as owner/name@commit.
 PIN = "hub"
-#: The key in a student's `teacher` which says that its weights are that teacher's with adapters merged into them.
+#: A key in `StudentFile.teacher`. It says that the student's weights are the teacher's, with adapters merged into them.
 MERGED = "merged_lora"
-#: A key in a whole student's model_index.json. It shows when student.json was not downloaded with the rest.
+#: A key in the model_index.json of a student that is a whole pipeline. If the key is there and student.json is not, the
+#: download was incomplete.
 STUDENT_MARK = "_pdmd_student"
 #: The format of student.json. Increase it when older versions would misread the file.
 FORMAT = 1
 #: Defaults for the keys that version 0.1.0 did not write.
 MISSING_KEYS = {"format": 1, "pdmd": "0.1.0"}
-#: An expert's lower boundary lies this far above the end of its phase, because a scheduler reproduces the grid's levels
-#: only within 1e-6.
+#: The boundary between two experts lies this far above the noise level at which the second expert starts, because a
+#: scheduler reproduces the grid's levels only within 1e-6.
 BOUNDARY_MARGIN = 1e-4
 Size = Annotated[int, Range(1, 10**6)]
 Number = Annotated[float, Range(0, 10**6)]
@@ -38,8 +47,12 @@ Number = Annotated[float, Range(0, 10**6)]
 
 @dataclass(frozen=True)
 class LoraFiles:
-    """A LoRA student's adapters. `files` has one file per expert, and `on` has the index of the transformer in `base`
-    that each file applies to."""
+    """A LoRA student's adapters.
+
+    base   the name of the model that they were trained on
+    files  one file for each expert
+    on     for each file, the index of the base's transformer that it applies to. Wan2.2 A14B has two transformers
+    """
 
     base: str
     files: list[str]
@@ -61,11 +74,13 @@ class StudentFile:
     """The content of student.json.
 
     grid     the N + 1 noise levels of the student's N steps, from 1 down to 0
-    experts  the index of the expert for each step
-    teacher  the teacher's identity, with its guidance in training and its network calls per sample, and under
-             PIN its commit on the hub
-    pdmd     the version that wrote the file
-    changes  the settings that changed while it was trained, if any did
+    experts  for each step, the index of the expert that makes it, such as [0, 0, 1, 1]
+    teacher  the teacher's identity, with its guidance in training and its network calls per sample, and under PIN its
+             commit on the hub
+    lora     the adapters of a LoRA student; None if the folder holds whole networks
+    format   the version of this file's format
+    pdmd     the version of pdmd that wrote the file
+    changes  the settings that changed while the student was trained; None if none did
     """
 
     grid: list[float]
@@ -105,17 +120,17 @@ class StudentFile:
 
 
 def pin_record(pin: str) -> dict[str, str]:
-    """What runs, students and results record of a model's commit: nothing if it is not on the hub."""
+    """Return the entry in which runs, students and results record a model's commit; empty if it is not on the hub."""
     return {PIN: pin} if pin else {}
 
 
 def has_student(folder: Path) -> bool:
-    """Whether a folder holds a finished student."""
+    """Return whether a folder holds a finished student."""
     return (folder / STUDENT_FILE).is_file()
 
 
 def read_student(folder: Path) -> StudentFile:
-    """Raises UserError if the folder's student.json is missing or damaged, or if a newer pdmd wrote it."""
+    """Read a folder's student.json. Raises UserError if it is missing or damaged, or needs a newer pdmd."""
     path = folder / STUDENT_FILE
     try:
         student = read(StudentFile, MISSING_KEYS | parse_json(path.read_bytes()), str(path))
@@ -127,8 +142,10 @@ def read_student(folder: Path) -> StudentFile:
 
 
 def refuse_newer(folder: Path) -> None:
-    """Raises UserError if a newer pdmd wrote the folder's student.json. Call it only when something in the folder is
-    not understood, because a newer version's files are accepted otherwise."""
+    """Raise UserError if a newer pdmd wrote the folder's student.json.
+
+    Call this only when something in the folder is not understood. A newer version's files are accepted otherwise.
+    """
     path = folder / STUDENT_FILE
     try:
         content = parse_json(path.read_bytes())
@@ -154,7 +171,7 @@ def _check(student: StudentFile) -> None:
 
 @dataclass(frozen=True)
 class Settings:
-    """A family's defaults, which `pdmd.json` in a teacher's folder can override.
+    """A teacher's settings. Each model family has defaults, which a pdmd.json in the teacher's folder can override.
 
     domain           the kind of prompts that the teacher understands
     frames, fps      the length and frame rate of a clip
@@ -163,7 +180,7 @@ class Settings:
     steps, shift     the teacher's own sampling steps and time shift; a shift of 0 means the scheduler's
     negative_prompt  the prompt of the unconditional branch of guidance
     image            whether each prompt comes with an image, for a pipeline that can do both
-    call             further arguments of the pipeline's stock call
+    call             further arguments for calling the diffusers pipeline
     base             in a folder without a model: the model that these settings are for
     """
 
@@ -188,14 +205,16 @@ class Settings:
 
 @dataclass(frozen=True)
 class SettingsFile(Settings):
-    """All keys of a pdmd.json: the settings, and these SAMPLING_KEYS, which training does not follow.
+    """All keys of a pdmd.json: those of `Settings`, and the following, which only sampling follows (SAMPLING_KEYS).
 
     lora           LoRA files that are merged into the model, on the disk or on the hub
-    lora_strength  the factor of their changes, or one for each file
-    scheduler      a scheduler of diffusers: its name, or its `_class_name` with options; or EULER
-    timesteps      the timesteps of the steps
+    lora_strength  the factor of their changes: one number, or one for each file
+    scheduler      a scheduler of diffusers, by its name or as a table of `_class_name` and options. "euler" stands for
+                   pdmd's own Euler steps
+    timesteps      the timestep of each sampling step
     prompt_suffix  text that is appended to each prompt
-    noise          "pipeline" lets the pipeline order its noise, also if its students get another order
+    noise          "pipeline" lets the pipeline fill its latents with a seed's noise in its own order, even if the
+                   model's students get that noise in another order
     """
 
     lora: Sequence[str] | str | None = None
@@ -207,8 +226,10 @@ class SettingsFile(Settings):
 
 
 def recorded_overrides(student: StudentFile) -> dict[str, Any]:
-    """The settings that a student's teacher had in training, if its own folder does not state them. Raises UserError if
-    they are damaged."""
+    """Return the settings of a student's teacher in training, apart from those that the teacher's own folder states.
+
+    Raises UserError if their record in student.json is damaged.
+    """
     recorded = student.teacher.get("settings") or {}
     if not isinstance(recorded, dict):
         raise UserError(f"{STUDENT_FILE} is damaged: its teacher's settings are not a table")
@@ -216,8 +237,11 @@ def recorded_overrides(student: StudentFile) -> dict[str, Any]:
 
 
 def read_overrides(folder: Path) -> dict[str, Any]:
-    """The keys in the folder's `pdmd.json`, if it has one. A value of null stands for the default.
-    Raises UserError, with the line number, if that file has a mistake, or if a newer pdmd wrote something unknown."""
+    """Return the checked keys of the folder's pdmd.json; empty if there is no such file.
+
+    A known key whose value is null is left out, so that it keeps its default. Raises UserError if the file has a
+    mistake, with the line number, or if a newer pdmd wrote something unknown into it.
+    """
     path = folder / SETTINGS_FILE
     if not path.is_file():
         return {}
@@ -243,6 +267,6 @@ def read_overrides(folder: Path) -> dict[str, Any]:
 
 
 def _line_of(key: str, text: str) -> int:
-    """The line of a key in JSON; of several with the same name the last one counts."""
+    """Return the number of the line that has a key in a JSON text, from 1. If the key is repeated, the last counts."""
     offsets = [match.start() for match in re.finditer(rf'"{re.escape(key)}"\s*:', text)]
     return 1 + text.count("\n", 0, offsets[-1] if offsets else 0)

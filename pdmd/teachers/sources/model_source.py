@@ -1,4 +1,20 @@
-"""Resolves a model's name, once, into a `ModelSource`. It loads no weights, and uses the network only for hub ids."""
+"""Resolves a model's name into a `ModelSource`, which says what the model is and where its files are.
+
+A command resolves each name once, usually with `find_model`, and hands the `ModelSource` to the loaders. Only small
+files are read here, such as model_index.json and student.json. No weights are loaded, and the network is used only for
+models on the hub.
+
+A name may stand for:
+
+- a built-in teacher, such as "sprites";
+- a diffusers folder, a hub id (owner/name), or a Stable Diffusion checkpoint in a single file;
+- a student that pdmd has trained, or its finished run. A LoRA student holds only adapters. The model that they were
+  trained on is its "base";
+- an "alias": a folder with only a pdmd.json, which names another model as `base` and changes that model's settings;
+- the user's Python code, as FILE.py:FUNCTION. Only `find_module` and `find_sampled` accept such a name.
+
+A "pin" is owner/name@commit. Runs and students record the pin of their teacher, to find the same weights again.
+"""
 
 from __future__ import annotations
 
@@ -64,8 +80,13 @@ BLUEPRINT_FILES = ("transformer/config.json", "vae/config.json", SCHEDULER_CONFI
 
 @dataclass(frozen=True)
 class Outline:
-    """What a model generates: the `domain` of its prompts, the `frames` of a sample, and whether each prompt needs a
-    first frame."""
+    """What a model generates, as far as that is known without loading it.
+
+    name          the model's short name
+    domain        the kind of prompts that it understands, such as "open" or "sprites"
+    frames        the number of frames in a sample, which is 1 for images
+    first_frames  whether each prompt needs an image: the first frame of a clip, or the image to edit
+    """
 
     name: str
     domain: str
@@ -75,8 +96,11 @@ class Outline:
 
 @dataclass(frozen=True)
 class MovedTeacher:
-    """A student's teacher in the new place that the user has named. `has_weights` tells whether it has the checksum
-    that a student or a run has recorded."""
+    """A student's teacher in the new place that the user has named with --teacher.
+
+    `has_weights` takes the checksum that a student or a run has recorded of its teacher, and returns whether the model
+    in `source` has that checksum.
+    """
 
     source: ModelSource
     has_weights: Callable[[object], bool]
@@ -84,25 +108,28 @@ class MovedTeacher:
 
 @dataclass(frozen=True)
 class ModelSource:
-    """What a model's name stands for, and the settings that are stated for it, from which `resolve` decides how it is
-    sampled. Everything here comes from small files; `downloaded` gets the weights.
+    """What a model's name stands for, with the settings that are stated for the model.
 
-    name        as the user gave it
-    spec        the name that finds the model itself from any working directory
-    kind        MIXTURE, UNCONDITIONAL, PIPELINE, MODULE or FUNCTION
-    files       its folder, and the files that are loaded
-    student     its student.json; None for a teacher
-    settings    the keys of its pdmd.json that training follows too
-    snapshot    its commit, if it is on the hub
-    alias_of    for a folder with only a pdmd.json: the model that this file names as `base`, and whose settings its
-                other keys, the `overrides`, change. Such a folder is always a teacher
-    planned     for a dry run of a published model, which has no files: its architecture
-    needed_by   the LoRA students whose base it is
-    layers      what only sampling follows: the other keys of both files, and then the options
-    teacher_of  the student whose teacher it is, and with whose records it must agree
-    checkpoint  the checkpoint whose student it is; its `files` are then temporary
-    module      the module that it is, or whose student it is. That of a test world has its domain in `settings`
-    moved_teacher  for a student: the teacher that the user has named, which replaces the recorded one if it fits
+    Everything here comes from small files. `downloaded` fetches the weights, and `pdmd.sample.resolve` decides from the
+    settings how the model is sampled.
+
+    name           the name as the user gave it
+    spec           a name that finds the model from any working directory, such as an absolute path
+    kind           MIXTURE, UNCONDITIONAL, PIPELINE, MODULE or FUNCTION
+    files          the model's folder, and the files that are loaded from it
+    student        the content of its student.json; None for a teacher
+    settings       the keys of its pdmd.json that both training and sampling follow
+    snapshot       its commit on the hub; None for a local model
+    alias_of       for an alias: the model that its pdmd.json names as `base`. An alias always counts as a teacher
+    overrides      keys that replace those in `settings`, such as the keys of an alias's pdmd.json
+    planned        for a dry run of a published model, which has no files: the model's architecture
+    needed_by      the `spec` of each LoRA student that has led to this base. It reveals a student that is its own base
+    layers         the settings that only sampling follows: first those in the pdmd.json files, then the options
+    teacher_of     the student whose teacher this model is, and with whose records it must agree
+    checkpoint     for the student in a training checkpoint: that checkpoint. The `files` are then temporary
+    module         for the kind MODULE: the FlowModel, or a student's teacher. A built-in module, which belongs to one
+                   of pdmd's test worlds, also has its domain in `settings`
+    moved_teacher  for a student: the teacher that the user has named. It replaces the recorded teacher if it fits
     """
 
     name: str
@@ -124,7 +151,7 @@ class ModelSource:
 
     @property
     def short_name(self) -> str:
-        """Its name in tables and for folders of results. That of a checkpoint is RUN-step-N."""
+        """The model's name in tables and for folders of results. A checkpoint is called RUN-step-N."""
         if self.checkpoint:
             return f"{run_of_checkpoint(self.checkpoint).resolve().name}-{self.checkpoint.stem}"
         return Path(self.name).name
@@ -154,8 +181,11 @@ class ModelSource:
         return replace(base, needed_by=(*self.needed_by, self.spec))
 
     def _place_of_base(self, recorded: str) -> str:
-        """Return the name of a LoRA student's base. That is the `recorded` name, unless the weights are gone from
-        there, and `pdmd train --resume --teacher` has told the student's run their new place."""
+        """Return the name of a LoRA student's base, which is usually the name `recorded` in its student.json.
+
+        If the base has moved, `pdmd train --resume --teacher` may have told the student's run the new place. That place
+        is returned if it has the right weights and the recorded place does not.
+        """
         assert self.student
         in_run = teacher_in_run(self.folder.parent)
         if not in_run or recorded in (hub.split(in_run)[0], os.path.realpath(in_run)):
@@ -173,7 +203,10 @@ class ModelSource:
 
     @cached_property
     def pipeline(self) -> ModelSource:
-        """The model whose folder has the networks, with all settings that apply: this one, or else its base."""
+        """The model whose folder holds the networks, with all settings that apply merged into its `settings`.
+
+        That is usually this model itself. For an alias or a LoRA student, it is the base.
+        """
         if self.alias_of:
             model, overrides = self.alias_of.pipeline, self.overrides
         elif self.student and self.student.lora:
@@ -199,7 +232,7 @@ class ModelSource:
     @property
     def predicts_noise(self) -> bool:
         """Whether its pipeline is a variance-preserving model, such as Stable Diffusion, and not a flow."""
-        if self.folder.is_file():
+        if self.folder.is_file():  # a checkpoint in a single file is always Stable Diffusion
             return True
         _, scheduler = self.files.parts.get("scheduler", ("", ""))
         return is_variance_preserving(scheduler, self.files.config(SCHEDULER_CONFIG))
@@ -224,8 +257,10 @@ class ModelSource:
 
     @property
     def published(self) -> str | None:
-        """The key in PUBLISHED of the model with this architecture, which has its makers' defaults; None if there is
-        none. A fine-tune and a copy have the same."""
+        """The key in PUBLISHED of the model with the same architecture; None if there is no such model.
+
+        That entry has the makers' default settings. A fine-tune or a copy of a published model gets the same key.
+        """
         for name, model in PUBLISHED.items():
             if model.blueprint.pipeline == self.files.class_name and self.blueprint.same_model(model.blueprint):
                 return name
@@ -233,7 +268,7 @@ class ModelSource:
 
     @property
     def outline(self) -> Outline | None:
-        """What it generates; None if it must be loaded to know."""
+        """What the model generates; None if that is known only once the model is loaded."""
         name = self.short_name
         if self.kind == MODULE:
             return None
@@ -248,7 +283,11 @@ class ModelSource:
         return Outline(name, settings["domain"], settings["frames"], takes_image)
 
     def with_options(self, origin: str = Origin.OPTIONS, **options: Any) -> ModelSource:
-        """The model with a further layer of options. None changes nothing. Raises UserError if a LoRA is missing."""
+        """Return the model with further sampling options, which take precedence over the earlier ones.
+
+        `origin` tells the user where the options come from. Options that are None are ignored. Raises UserError if a
+        LoRA file is missing.
+        """
         for name in options.get("lora") or ():
             check_lora(name)
         stated = {key: value for key, value in options.items() if value is not None}
@@ -256,6 +295,7 @@ class ModelSource:
 
     @property
     def options(self) -> dict[str, Any]:
+        """The sampling settings of all `layers`, merged."""
         return merged(self.layers)
 
     @property
@@ -263,14 +303,15 @@ class ModelSource:
         return self.options.get("lora", [])
 
     def unpacked(self) -> ModelSource:
-        """The model with a folder. A checkpoint in a single file is converted, unless the cache has it."""
+        """Return the model as a folder. A checkpoint in a single file is converted, unless the cache has it."""
         if not self.folder.is_file():
             return self
         return replace(self, files=PipelineFolder.read(single_file.converted(self.folder)))
 
     @property
     def large_files(self) -> list[str]:
-        """The files that `downloaded` gets. A student's checksums cover all of its files."""
+        """The files that `downloaded` fetches: usually the weights. A student on the hub needs all of its files,
+        because its checksums cover them all."""
         if self.snapshot and self.student:
             return list(self.snapshot.files)
         return self.files.unet_weights if self.kind == UNCONDITIONAL else self.files.weights
@@ -287,8 +328,10 @@ class ModelSource:
         return bool(self.snapshot) and not all((self.folder / file).is_file() for file in self.large_files)
 
     def downloaded(self) -> ModelSource:
-        """The model with its weights on the disk. Raises UserError if they cannot be downloaded, and if a student's
-        files differ from their checksums. The work is done only once."""
+        """Return the model with its weights on the disk. The work is done only once.
+
+        Raises UserError if the weights cannot be downloaded, or if a student's files differ from their checksums.
+        """
         return self._downloaded
 
     @cached_property
@@ -307,7 +350,7 @@ class ModelSource:
         return self.unpacked()
 
     def _missing_files(self) -> list[str]:
-        """What the model needs beside the files in its folder."""
+        """Return what the model needs and its folder lacks, as file names or as words such as "the weights"."""
         if self.student and SUMS in self.files.names:
             return [file for file in listed_in(self.folder / SUMS) if not (self.folder / file).is_file()]
         if self.student and self.student.lora:
@@ -344,8 +387,10 @@ def find_model(name: str, pin: str = "", module: FlowModel | None = None) -> Mod
 
 
 def find_teacher(name: str, recorded: Mapping[str, Any], student: object, moved: MovedTeacher | None) -> ModelSource:
-    """Resolve the teacher of a student or a run. That is the `moved` teacher if it has the `recorded` checksum, and
-    otherwise the model `name` at the recorded commit.
+    """Resolve the teacher of a student or a run. `recorded` is what the student or the run has stored about it.
+
+    The teacher is usually the model `name`, at the recorded commit. If the user has named a `moved` teacher that has
+    the recorded checksum, that teacher is returned instead.
 
     Raises UserError if the teacher is not found. The message names the `student`, and says how to name a new place.
     """
@@ -370,8 +415,10 @@ def find_teacher(name: str, recorded: Mapping[str, Any], student: object, moved:
 
 
 def _local_model_with_weights(recorded: Mapping[str, Any], name: str) -> ModelSource | None:
-    """Return the model `name` if it is on this machine, and has the weights of a student's `recorded` teacher. For a
-    folder of settings, that model is its base."""
+    """Return the model `name` if it is on this machine and has the weights of a student's `recorded` teacher.
+
+    Returns None otherwise. If `name` is an alias, its base is returned.
+    """
     pin = str(recorded.get(PIN, ""))
     is_local = os.path.exists(name) or (HUB_ID.fullmatch(name) and hub.in_cache(hub.pinned(name, pin)))
     if not is_local:
@@ -384,7 +431,7 @@ def _local_model_with_weights(recorded: Mapping[str, Any], name: str) -> ModelSo
 
 
 def _require_libraries(source: ModelSource) -> None:
-    """Raises LibraryError if a library is missing or too old for a model."""
+    """Raise LibraryError if a library that the model needs is missing or too old."""
     require("diffusers" if source.kind in (PIPELINE, UNCONDITIONAL) else "models", source.name)
     _require_pipeline(source.files.class_name, source.name)
 
@@ -395,7 +442,7 @@ def _require_pipeline(class_name: str, model: str) -> None:
 
 
 def needs_module(name: object) -> UserError:
-    """The error for a student or a checkpoint of a user's own module, if that module is not given."""
+    """Return the error for a student or a checkpoint of a user's own module, when that module is not given."""
     return UserError(
         f"{name} is a student of your own module, whose code is not in its folder; add --teacher FILE.py:make, or "
         f"load it in Python with pdmd.load_student({str(name)!r}, teacher)"
@@ -421,7 +468,7 @@ def find_module(teacher: FlowModel | str | None) -> ModelSource | None:
 
 
 def of_module(module: FlowModel) -> ModelSource:
-    """The source of a user's own module, which has no files."""
+    """Return the source of a user's own module, which has no files."""
     require("models")
     return ModelSource(module.name, module.name, MODULE, PipelineFolder(Path(), (), {}), module=module)
 
@@ -435,8 +482,10 @@ def _built_in_module(name: str) -> ModelSource:
 
 
 def find_sampled(name: str) -> ModelSource:
-    """Resolve the name of a model to sample. Beside the names of `find_model`, FILE.py:FUNCTION stands for a function.
-    Such a name runs code, so it must come from the user, and never from a model's files."""
+    """Resolve the name of a model to sample: any name that `find_model` takes, or FILE.py:FUNCTION.
+
+    The function makes the samples. Such a name runs code, so it must come from the user, never from a model's files.
+    """
     check_sampled(name)
     if match := FUNCTION_NAME.fullmatch(name):
         require("models")
@@ -519,7 +568,7 @@ def _find_folder(name: str) -> ModelSource:
 
 
 def _require_for_hub_id(name: str) -> None:
-    """Raises LibraryError for what is known before any file is downloaded."""
+    """Raise LibraryError if the hub id alone shows that a library is missing or too old, before any download."""
     require("diffusers", name)
     for key, hub_id in HUB_IDS.items():
         if hub_id == hub.split(name)[0]:
@@ -541,7 +590,7 @@ def _source_in_folder(name: str, spec: str, files: PipelineFolder) -> ModelSourc
 
 
 def _with_stated_size(student: StudentFile, settings: Mapping[str, Any], folder: Path) -> StudentFile:
-    """A LoRA student with the size that a pdmd.json in its folder states. Warns of any other setting."""
+    """Return a LoRA student with the size that the pdmd.json in its folder states. Warn of any other setting there."""
     unused = [key for key in settings if key not in SIZE_KEYS]
     if unused:
         warn(f"{folder / SETTINGS_FILE} can change only a student's size, so its {' and '.join(unused)} is not used")
@@ -552,6 +601,7 @@ def _with_stated_size(student: StudentFile, settings: Mapping[str, Any], folder:
 
 
 def _kind_of(files: PipelineFolder, student: StudentFile | None) -> str:
+    """Return the kind of the model in a folder. A student has the kind of its teacher."""
     if student and student.teacher.get("kind") == MIXTURE:
         return MIXTURE
     if student and student.teacher.get("family") == MODULE:
@@ -568,10 +618,12 @@ def _kind_of(files: PipelineFolder, student: StudentFile | None) -> str:
 
 
 def _read_alias(name: str) -> tuple[str, dict[str, Any]] | None:
-    """For a folder with a pdmd.json but no model, that file's `base` and its other keys. The base is a hub id,
-    a built-in teacher, or a path from that folder. The hub id of a public LoRA stands for such a folder.
+    """Return the name of an alias's base, and the other keys of its pdmd.json. Returns None if `name` is no alias.
 
-    Returns None for any other name. Raises UserError if the base is missing.
+    The base is a hub id, a built-in teacher, or a path relative to the alias's folder. The hub id of a known public
+    LoRA counts as an alias too: it stands for that LoRA's base, with the LoRA's files as the key `lora`.
+
+    Raises UserError if the base is missing.
     """
     folder = Path(name)
     public = None if folder.exists() else lora_by_hub_id(name)

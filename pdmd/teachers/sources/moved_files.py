@@ -1,4 +1,8 @@
-"""Finds the files that a run or a student has recorded, after they were moved or copied to another machine."""
+"""Finds the files that a training run or a student has recorded, after they were moved or copied elsewhere.
+
+A run's config.json and a LoRA student's student.json hold paths, such as that of the teacher. Those paths may no longer
+work when the run is resumed or the student is loaded: from another directory, or on another machine.
+"""
 
 from __future__ import annotations
 
@@ -13,8 +17,12 @@ from pdmd.teachers.interface import EMBEDDED
 def relocated(path: str, near: Path) -> str:
     """Return the current location of a path that may have moved together with the folder `near`.
 
-    This happens when a project is moved or copied to another machine. If the absolute `path` is gone, its longest
-    suffix is searched for under each parent of `near`. The caller must verify the checksum of the result.
+    This happens when a project is moved or copied to another machine. If the absolute `path` is gone, ever shorter
+    endings of it are looked for under each parent of `near`. For example, /old/project/models/wan is found at
+    /new/project/models/wan if `near` is /new/project/runs/a.
+
+    A path that exists, is relative or is not found is returned unchanged. The caller must verify the checksum of the
+    result.
     """
     old = Path(path)
     if not old.is_absolute() or old.exists():

@@ -1,4 +1,8 @@
-"""Refuses a name that cannot be a model, and suggests the nearest names. It reads no model's files."""
+"""Refuses a name that cannot be a model, and suggests the nearest names.
+
+These checks read no model's files and do not ask the hub, so a command can report a typing mistake at once.
+model_source.py resolves the names that pass.
+"""
 
 from __future__ import annotations
 
@@ -20,6 +24,7 @@ from pdmd.teachers.sources.run_layout import (
     RUNS,
 )
 
+#: Why a dry run, which estimates the cost of training on GPUs, refuses the smallest built-in teachers.
 NEEDS_NO_GPU = "teacher {} needs no GPU: it trains on a CPU in a minute"
 
 
@@ -43,8 +48,7 @@ def check_name(name: str) -> None:
 
 
 def _not_found_message(name: str, parent: Path) -> str:
-    """Return the message that there is no model `name`, with suggestions. `parent` is the folder that should hold
-    it."""
+    """Return the message that there is no model `name` in the folder `parent`, with suggestions."""
     is_bare_name = Path(name).name == name
     if is_bare_name:
         if hub_id := _similar_hub_id(name):
@@ -68,7 +72,7 @@ def _similar_hub_id(name: str) -> str | None:
 
 
 def check_sampled(name: str) -> None:
-    """Raises UserError, with suggestions, unless `find_sampled` may find this name."""
+    """Check the name of a model to sample, which may also be FILE.py:FUNCTION. Raises UserError, with suggestions."""
     if name.endswith(".py"):
         raise UserError(f"{name} is a Python file; also name the function that makes a sample, as in {name}:make")
     match = FUNCTION_NAME.fullmatch(name)
@@ -79,7 +83,10 @@ def check_sampled(name: str) -> None:
 
 
 def check_planned(name: str) -> None:
-    """Raises UserError, with suggestions, unless a dry run can use `name`: a published size or a teacher's name."""
+    """Check the name of a teacher for a dry run. Raises UserError, with suggestions.
+
+    Besides the usual names, a dry run takes the key of a published model, such as "wan2.1-1.3b".
+    """
     if name in (MIXTURE, *BUILT_IN_MODULES) and is_built_in(name):
         raise UserError(NEEDS_NO_GPU.format(name))
     try:

@@ -1,6 +1,11 @@
-"""diffusers' files in a model's folder: its class and parts, the files that are loaded, and their checksums.
+"""Describes diffusers' files in a model's folder: the pipeline's parts, the files to load, and their checksums.
 
-Files are chosen by their names alone, so the choice is the same on the hub, in its cache and in a copy.
+A pipeline's model_index.json names its "parts", such as transformer, vae and tokenizer, and each part has a subfolder.
+A subfolder may hold the same weights several times: in two formats, or in "variants" such as fp16. `PipelineFolder`
+chooses among them, so that pdmd downloads, loads and hashes the same files. Every `ModelSource` has a `PipelineFolder`
+as its `files`.
+
+Files are chosen by their names alone, so the choice is the same on the hub, in the hub's cache and in a copy.
 """
 
 from __future__ import annotations
@@ -26,7 +31,7 @@ from pdmd.libraries.requirements import LibraryError, missing_class
 CONVERTED = "converted"
 #: Libraries that parts of a pipeline may come from. diffusers itself imports any module that model_index.json names.
 LIBRARIES = ("diffusers", "transformers")
-#: The folders of a student's experts that the stock pipeline may have no slot for.
+#: The folders of a student's further networks ("experts"), which model_index.json may not name as parts.
 EXPERT = re.compile(r"transformer_2|expert_\d+")
 #: A safety checker blackens what it flags, which would distort validation and benchmarks. So pdmd's own samples skip an
 #: optional one. An exported pipeline keeps it.
@@ -37,17 +42,21 @@ WEIGHTLESS = re.compile(r"Tokenizer|Processor|Extractor|Scheduler|Guidance")
 WEIGHT_SUFFIXES = (".safetensors", ".bin")
 #: Files of weights, and the lists of their shards, as in model.safetensors.index.json.
 WEIGHTS = re.compile(r"\.(safetensors|bin)(\.(.+\.)?json)?$")
-#: How the names of weights begin that diffusers and transformers look for. A backup such as "model (copy)" does not.
+#: The beginning of the file names that diffusers and transformers load weights from.
+#: A backup such as "model (copy).safetensors" does not match.
 LOADED_NAME = re.compile(r"(diffusion_pytorch_model|pytorch_model|model)(-\d+-of-\d+)?\.")
 #: The suffixes of configurations and vocabularies.
 SMALL_SUFFIXES = (".json", ".txt", ".model", ".jinja")
-#: It says how a language model writes text, which an encoder of prompts does not do.
+#: This file says how a language model writes text, so a model that only encodes prompts does not need it.
 GENERATION_CONFIG = "generation_config.json"
 
 
 def variant_of(file: str) -> str | None:
-    """The variant in the name of a file of weights: "fp16" for model.fp16.safetensors, for its shards such as
-    model.fp16-00001-of-00002.safetensors, and for their list, model.safetensors.index.fp16.json."""
+    """Return the variant in the name of a file of weights; None for plain weights, such as model.safetensors.
+
+    The variant is "fp16" for model.fp16.safetensors, for a shard such as model.fp16-00001-of-00002.safetensors, and for
+    the list of those shards, model.safetensors.index.fp16.json.
+    """
     _, *words = re.sub(r"-\d+-of-\d+", "", PurePosixPath(file).name).split(".")
     return ".".join(word for word in words if word not in ("safetensors", "bin", "index", "json")) or None
 
@@ -83,12 +92,12 @@ def variant(folder: Path) -> str | None:
 
 
 def unet_weights(files: Iterable[str]) -> list[str]:
-    """The weights that are loaded from the files of an unconditional U-Net."""
+    """Return the files of weights to load, among the files of an unconditional U-Net."""
     return chosen_weights(file for file in files if PurePosixPath(file).name.startswith("diffusion_pytorch_model"))
 
 
 def read_table(path: Path) -> dict[str, Any]:
-    """The content of a configuration file. Raises UserError if it is damaged."""
+    """Return the content of a JSON configuration file. Raises UserError if the file is missing or damaged."""
     try:
         content = parse_json(path.read_bytes(), allow_infinity=True)
     except (OSError, ValueError) as error:
@@ -100,9 +109,13 @@ def read_table(path: Path) -> dict[str, Any]:
 
 @dataclass(frozen=True)
 class PipelineFolder:
-    """A model's folder. `names` are the paths of its files, down to those of its parts; of a model on the hub they need
-    not be downloaded yet. `index` is the content of its model_index.json, or else of its modular_model_index.json, and
-    empty if it has neither."""
+    """A model's folder.
+
+    path   where the folder is
+    names  the relative paths of the files in the folder and in its direct subfolders. For a model on the hub, they
+           include files that are not downloaded yet
+    index  the content of its model_index.json, or else of its modular_model_index.json; empty if it has neither
+    """
 
     path: Path
     names: Sequence[str]
@@ -110,8 +123,10 @@ class PipelineFolder:
 
     @staticmethod
     def read(path: Path, names: Iterable[str] | None = None) -> PipelineFolder:
-        """The folder with the files `names`, by default those on the disk. Raises UserError if its model_index.json is
-        damaged."""
+        """Return the folder at `path` with its index read. `names` are its files, by default those on the disk.
+
+        Raises UserError if its model_index.json is damaged.
+        """
         if names is None:
             files = [*path.glob("*"), *path.glob("*/*")]
             names = [file.relative_to(path).as_posix() for file in files if not file.is_dir()]
@@ -136,8 +151,10 @@ class PipelineFolder:
 
     @cached_property
     def parts(self) -> dict[str, tuple[str, str]]:
-        """The library and the class of each part. Raises UserError for a class outside LIBRARIES, because loading it
-        would run foreign code."""
+        """The library and the class of each part, such as {"vae": ("diffusers", "AutoencoderKL")}.
+
+        Raises UserError for a class outside LIBRARIES, because loading it would run foreign code.
+        """
         parts = {}
         for part, entry in self.index.items():
             if not _is_part(entry):
@@ -159,7 +176,7 @@ class PipelineFolder:
         return {key: value for key, value in self.index.items() if not key.startswith("_") and not _is_part(value)}
 
     def config(self, name: str) -> dict[str, Any]:
-        """The content of one of its configuration files; empty if there is no such file."""
+        """Return the content of a configuration file, such as "vae/config.json"; empty if there is no such file."""
         return read_table(self.path / name) if name in self.names else {}
 
     @property
@@ -170,7 +187,7 @@ class PipelineFolder:
     # The files that are loaded
 
     def inside(self, folder: str) -> list[str]:
-        """The files in one of its folders; "" is the top."""
+        """Return the files in a subfolder. The subfolder "" stands for the top of the model's folder."""
         return [name for name in self.names if name.rpartition("/")[0] == folder]
 
     @cached_property
@@ -183,17 +200,20 @@ class PipelineFolder:
         return None
 
     def is_network(self, part: str) -> bool:
-        """Whether a part has weights, or should have."""
+        """Return whether a part is a network, which needs weights. A tokenizer or a scheduler is not."""
         _, class_name = self.parts.get(part, ("", ""))
         return f"{part}/config.json" in self.names and not WEIGHTLESS.search(class_name)
 
     def weights_of(self, part: str) -> list[str]:
-        """The weights that a part is loaded from. Encoders are loaded one by one, each in its own variant."""
+        """Return the files of weights that a part is loaded from.
+
+        The pipeline's `variant` is preferred. Encoders are loaded one by one, so each may have a variant of its own.
+        """
         is_encoder = part in self.parts and self.parts[part][0] == "transformers"
         return chosen_weights(self.inside(part), None if is_encoder else self.variant)
 
     def small_files_of(self, part: str) -> list[str]:
-        """The other files that a part is loaded from: its configuration, or a tokenizer's vocabulary in any format."""
+        """Return the files that a part needs besides weights: its configuration, or a vocabulary in any format."""
         files = [file for file in self.inside(part) if not WEIGHTS.search(file) and not file.endswith(".py")]
         if self.is_network(part):
             return [file for file in files if file.endswith(SMALL_SUFFIXES) and not file.endswith(GENERATION_CONFIG)]
@@ -207,8 +227,11 @@ class PipelineFolder:
 
     @cached_property
     def weights(self) -> list[str]:
-        """The weights of a pipeline's parts, or all safetensors of a folder without a pipeline, such as LoRA files.
-        Repositories often hold the same weights again: in other precisions and formats, or as a single file."""
+        """The files of weights that are loaded for all parts. Repositories often hold more: the same weights in other
+        precisions and formats, or as a single file.
+
+        For a folder without a pipeline, such as a LoRA student's, these are all of its safetensors.
+        """
         if not self.index:
             return [name for name in self.names if name.endswith(".safetensors")]
         return [file for folder in self.loaded_folders for file in self.weights_of(folder)]
@@ -227,7 +250,10 @@ class PipelineFolder:
         return unet_weights(self.inside(""))
 
     def lacking(self, weights: bool) -> list[str]:
-        """The parts that have no files; with `weights`, also the networks that lack some of their weights."""
+        """Return the parts that have no files. A missing safety checker does not count.
+
+        With `weights`, a network that lacks some of its weights is listed too, as "the weights of PART".
+        """
         lacking = []
         for part in self.parts:
             if not self.inside(part):
@@ -237,8 +263,12 @@ class PipelineFolder:
         return [what for what in lacking if not what.endswith(SAFETY_CHECKER)]
 
     def check_classes(self, model: str) -> None:
-        """Raises LibraryError if diffusers or transformers is too old for one of its networks, and UserError if the
-        configuration of a network would make transformers run a kernel from the hub that the user has not allowed."""
+        """Check that the pipeline's networks can be loaded safely. `model` is its name in messages.
+
+        Raises LibraryError if diffusers or transformers is too old to have the class of a network. Raises UserError if
+        a network's configuration would make transformers run an attention kernel from the hub, unless the user has
+        allowed that.
+        """
         for part, (library, name) in self.parts.items():
             if library in LIBRARIES and self.is_network(part) and not hasattr(import_module(library), name):
                 raise LibraryError(f"the {part} of {model} is a {name}, {missing_class(library)}")
@@ -248,7 +278,7 @@ class PipelineFolder:
                 raise UserError(f"the {part} of {model} runs {kernel} from the hub; to allow that: USE_HUB_KERNELS=YES")
 
     def has_all(self, weights: Sequence[str]) -> bool:
-        """Whether these downloaded files are all weights of a network: one whole file, or all shards of a list."""
+        """Return whether these downloaded files are a network's complete weights: a whole file, or all shards."""
         for file in weights:
             if file.endswith(".json"):
                 return set(shards_in(self.path / file)) <= {PurePosixPath(name).name for name in weights}
@@ -258,21 +288,27 @@ class PipelineFolder:
 
     @cached_property
     def sha256(self) -> str:
-        """One hash over the weights that are loaded. A converted checkpoint has the hash of its file, whichever version
-        of diffusers converted it."""
+        """One hash over the weights that are loaded.
+
+        A checkpoint that was converted from a single file has that file's hash, so that the hash does not depend on the
+        version of diffusers that converted it.
+        """
         if self.is_converted:
             return self.path.name
         return self._sha256_of(file for file in self.weights if file.endswith(WEIGHT_SUFFIXES))
 
     def earlier_sha256s(self) -> Iterator[str]:
-        """The hashes that earlier versions computed: over all safetensors of its parts, and over all in the folder.
-        They saw only the files that were downloaded."""
+        """Yield the two hashes that earlier versions of pdmd computed, and that their runs and students have recorded.
+
+        The first covers all safetensors of the parts, and the second all safetensors in the folder. Both cover only the
+        files that are downloaded.
+        """
         files = [name for name in self.names if name.endswith(".safetensors") and (self.path / name).is_file()]
         yield self._sha256_of(file for file in files if file.rpartition("/")[0] in self.loaded_folders)
         yield self._sha256_of(files)
 
     def has_sha256(self, stated: object) -> bool:
-        """Whether `stated` is its hash, by this version or an earlier one."""
+        """Return whether `stated` is the hash of the weights, as this version of pdmd or an earlier one computes it."""
         return stated == self.sha256 or any(stated == earlier for earlier in self.earlier_sha256s())
 
     def _sha256_of(self, files: Iterable[str]) -> str:
@@ -312,16 +348,20 @@ class PipelineFolder:
 
 
 def _is_part(entry: object) -> bool:
-    """Whether an entry of model_index.json is a library and a class, and not an option whose value is a list. In a
-    modular pipeline, a table follows that says where the part is."""
+    """Return whether an entry of model_index.json describes a part, and is not an option whose value is a list.
+
+    A part is [library, class]. In a modular pipeline, a third item follows: a table that says where the part is.
+    """
     if not isinstance(entry, list) or len(entry) < 2 or not isinstance(entry[0], str | None):
         return False
     return len(entry) == 2 or (len(entry) == 3 and isinstance(entry[2], dict))
 
 
 def _is_pipeline_module(name: str) -> bool:
-    """Whether a name is that of a package in diffusers.pipelines, as the library of Stable Diffusion's safety checker
-    is. diffusers looks there first."""
+    """Return whether `name` is a package in diffusers.pipelines, where diffusers looks first for a part's library.
+
+    For example, Stable Diffusion's safety checker has the library "stable_diffusion".
+    """
     spec = find_spec("diffusers")
     assert spec
     assert spec.origin

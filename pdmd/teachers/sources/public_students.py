@@ -1,4 +1,9 @@
-"""Few-step models that others have published, and how their makers sample them."""
+"""A table of the few-step models that others have published, with the settings at which their makers sample them.
+
+Such a "public student" is a whole model, such as SDXL-Turbo, or a LoRA for a base model, such as LCM-LoRA. Its files
+usually do not say how many steps it needs. So pdmd recognises it by its name, and `pdmd.sample.resolve` takes its
+settings from this table. pdmd also uses the table to point out an existing student before a costly run.
+"""
 
 from __future__ import annotations
 
@@ -20,16 +25,16 @@ FASTWAN_PIPELINE = "WanDMDPipeline"
 
 @dataclass(frozen=True)
 class PublicStudent:
-    """A published student.
+    """A published few-step model.
 
-    hub_id    where it is
-    pattern   finds it in the name of a model's folder, or for a LoRA in the LoRA's path
+    hub_id    its repository on the hub
+    pattern   a regular expression that recognises it in the name of a model's folder, or in the path of a LoRA
     source    where its makers say how to sample it
-    settings  its settings, as in a pdmd.json
-    loras     for a LoRA, the files that `hub_id` stands for
+    settings  its official settings, as the keys of a pdmd.json
+    loras     for a LoRA, the files that `hub_id` stands for; empty for a whole model
     base      the hub id of the model that it was distilled from, if that is public
     obstacle  why pdmd cannot sample it; empty if it can
-    in_name   the settings that the name of a LoRA's file states
+    in_name   the settings in the name of the user's LoRA file, such as "8steps". `recognised` fills this in
     """
 
     hub_id: str
@@ -43,11 +48,15 @@ class PublicStudent:
 
     @property
     def layers(self) -> list[Layer]:
+        """Its settings with their origins. Those in the LoRA's name come last, and so override the official ones."""
         return [Layer(Origin.OFFICIAL, self.settings), Layer("the LoRA's name", self.in_name or {})]
 
     @property
     def as_options(self) -> str:
-        """How to name it in a command. Where several students share a repository, its hub id stands for the first."""
+        """How to name the student in a command: usually by its hub id.
+
+        If several students share a repository, the hub id stands for the first. The others need --model and --lora.
+        """
         first = lora_by_hub_id(self.hub_id)
         if first is None or first.base == self.base:
             return self.hub_id
@@ -63,7 +72,8 @@ def _wan_lightning(task: str, folder: str) -> PublicStudent:
 
 
 def _klein(size: str) -> PublicStudent:
-    """Its model_index.json says that it is distilled, which gives it its steps."""
+    """Return the entry for FLUX.2-klein. It needs no settings: its model_index.json says that it is distilled, which
+    gives it its steps."""
     hub_id, base = f"black-forest-labs/FLUX.2-klein-{size}B", HUB_IDS[f"flux.2-klein-base-{size}b"]
     return PublicStudent(hub_id, rf"^flux\.?2.klein.{size}b$", "its model_index.json", {}, base=base)
 
@@ -189,11 +199,11 @@ def _recognised_lora(lora: str) -> PublicStudent | None:
 
 
 def student_of(base: str) -> PublicStudent | None:
-    """The public student of the model with this hub id."""
+    """Return the first public student that was distilled from the model with this hub id; None if there is none."""
     return next((student for student in PUBLIC_STUDENTS if student.base == base), None)
 
 
 def needs_few_steps(name: str) -> bool:
-    """Whether the name of a model or a LoRA file says that it is distilled already."""
+    """Return whether the name of a model or a LoRA file says that it is distilled already."""
     is_public = recognised(name, "", [name])
     return bool(is_public or FEW_STEP_WORDS.search(short_name(name)))

@@ -1,4 +1,8 @@
-"""The published models: their configurations, known without a download, and their official sampling settings.
+"""A table of the published teachers that pdmd knows, such as Wan and Qwen-Image. The table is PUBLISHED.
+
+Each entry has a `Blueprint`, which is the model's architecture. With it, a dry run can estimate memory and time without
+any download. Each entry also has the makers' official sampling settings, which are pdmd's defaults for every model of
+that architecture.
 
 docs/teachers.md gives the sources of the settings, and says where pdmd differs.
 """
@@ -11,12 +15,12 @@ from typing import Any
 
 from pdmd.teachers.sources.model_files import Settings
 
-#: Follows a message that a video model takes no image. As published, TI2V-5B's pipeline takes none.
+#: Advice to append to the message that a video model takes no image. As published, TI2V-5B's pipeline takes none.
 TI2V_ADVICE = "; to start Wan2.2 TI2V-5B from an image, see docs/train.md#images"
 
 
 def build_part(config: dict[str, Any]) -> Any:
-    """A network with random weights, or a scheduler, from its config in a blueprint."""
+    """Build a network with random weights, or a scheduler, from its configuration in a blueprint."""
     import diffusers  # slow to import
 
     return getattr(diffusers, config["_class_name"]).from_config(config)
@@ -36,7 +40,7 @@ class Blueprint:
 
     @property
     def boundary(self) -> float | None:
-        """The noise level between its two experts; None if it has one."""
+        """The noise level at which its second transformer takes over from the first; None if it has only one."""
         return self.options.get("boundary_ratio")
 
     @property
@@ -50,13 +54,19 @@ class Blueprint:
 
     @property
     def experts(self) -> int:
+        """The number of its transformers. Each is the "expert" for a range of noise levels."""
         return 1 if self.boundary is None else 2
 
 
 @dataclass(frozen=True)
 class Published:
-    """A published model. `hub_id` is empty if another entry has the same repository. If `settings` has no `shift`, the
-    scheduler's shift is used. `comfyui` has the file names of its transformers in ComfyUI's templates."""
+    """A published model.
+
+    hub_id     its repository; empty if another entry has the same repository
+    settings   its official settings. If their `shift` is 0, the scheduler's shift is used
+    blueprint  its architecture
+    comfyui    the file names of its transformers in ComfyUI's templates
+    """
 
     hub_id: str
     settings: Settings
@@ -90,7 +100,8 @@ QWEN25_VL_7B = {
 
 
 def _wan(pipeline: str = "WanPipeline", boundary: float | None = None, **transformer: int) -> Blueprint:
-    """A Wan pipeline. The defaults of its classes are Wan2.1-14B's."""
+    """Return the blueprint of a Wan pipeline. `transformer` has the options that differ from Wan2.1-14B's, which are
+    the defaults of diffusers' classes."""
     scheduler = {"_class_name": "UniPCMultistepScheduler", "flow_shift": 3.0, "use_flow_sigmas": True}
     net = {"_class_name": "WanTransformer3DModel", "num_layers": 40, **transformer}
     vae = {"_class_name": "AutoencoderKLWan", "z_dim": 16, "scale_factor_temporal": 4, "scale_factor_spatial": 8}
@@ -98,7 +109,7 @@ def _wan(pipeline: str = "WanPipeline", boundary: float | None = None, **transfo
 
 
 def _wan_5b(pipeline: str = "WanPipeline") -> Blueprint:
-    """Wan2.2-TI2V-5B, whose autoencoder is its own."""
+    """Return the blueprint of Wan2.2-TI2V-5B, which has another autoencoder than the other Wan models."""
     blueprint = _wan(pipeline, num_attention_heads=24, ffn_dim=14336, num_layers=30, in_channels=48, out_channels=48)
     sizes = {"z_dim": 48, "base_dim": 160, "decoder_base_dim": 256, "scale_factor_spatial": 16}
     pixels = {"in_channels": 12, "out_channels": 12, "patch_size": 2, "is_residual": True}
@@ -117,6 +128,7 @@ def _blocks(*channels: int) -> dict[str, Any]:
 
 
 def _klein(double: int, single: int, encoder: dict[str, Any], **transformer: int) -> Blueprint:
+    """Return the blueprint of a FLUX.2-klein with this many double-stream and single-stream blocks."""
     counts = {"num_layers": double, "num_single_layers": single, "guidance_embeds": False}
     net = {"_class_name": "Flux2Transformer2DModel", **counts, **transformer}
     vae = {"_class_name": "AutoencoderKLFlux2", "latent_channels": 32, "block_out_channels": [128, 256, 512, 512]}
@@ -130,6 +142,8 @@ WAN_NEGATIVE = (
     "JPEG压缩残留，丑陋的，残缺的，多余的手指，画得不好的手部，画得不好的脸部，畸形的，毁容的，形态畸形的肢体，"
     "手指融合，静止不动的画面，杂乱的背景，三条腿，背景人很多，倒着走"
 )
+#: The usual settings of a model that makes video clips, and of one that makes images. The domain "open" means that the
+#: model understands any prompt.
 CLIP = Settings("open", frames=81, fps=16, height=480, width=832, guidance=5.0, steps=50, negative_prompt=WAN_NEGATIVE)
 IMAGE = Settings(domain="open", frames=1, fps=1, height=1024, width=1024, guidance=4.0, steps=50)
 TI2V = replace(CLIP, frames=121, fps=24, height=704, width=1280, shift=5.0)
@@ -137,11 +151,11 @@ TI2V = replace(CLIP, frames=121, fps=24, height=704, width=1280, shift=5.0)
 #: folders for 480P and 720P have their own shifts.
 WAN21_I2V = replace(CLIP, steps=40, negative_prompt=f"镜头晃动，{WAN_NEGATIVE}")
 
-#: The shifts of Wan's 14B models for 480 x 832 and for 720 x 1280. Other sizes get the shift of the nearer area.
+#: The time shifts of Wan's 14B models for 480 x 832 and for 720 x 1280. Other sizes get the shift of the nearer area.
 SHIFT_480P, SHIFT_720P = 3.0, 5.0
 PIXELS_BETWEEN = (480 * 832 + 720 * 1280) / 2
 
-#: By the names that `--dry-run` takes.
+#: The published models, by the names that `--dry-run` takes.
 PUBLISHED = {
     "wan2.1-1.3b": Published(
         "Wan-AI/Wan2.1-T2V-1.3B-Diffusers",
@@ -226,7 +240,7 @@ def shift_for_size(defaults: Settings, height: int, width: int) -> float:
 
 
 def with_overrides(defaults: Settings, overrides: Mapping[str, Any]) -> Settings:
-    """A model's defaults with the keys of a pdmd.json. The shift follows the size, unless it is among the keys."""
+    """Return a model's defaults, changed by the keys of a pdmd.json. Unless they state a shift, it follows the size."""
     settings = replace(defaults, **overrides)
     if "shift" in overrides:
         return settings

@@ -1,4 +1,9 @@
-"""Weights in eight bits, which are stored with a scale for each matrix, row or block."""
+"""Turns weights that are quantised to eight bits, such as FP8, back into float32.
+
+A quantised weight is stored with a second tensor, its scale, by which it must be multiplied. The scale has one number
+for the whole matrix, for each row, or for each block. headers.py finds the scales by their names. The loaders of
+networks and of LoRA files apply them with the functions here.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +17,7 @@ from torch import Tensor
 
 from pdmd.teachers.sources.headers import QUANTISATION_MARK, scales_in
 
-#: The side of a block that shares a scale, unless the number of scales says otherwise. The last block may be short.
+#: The usual side of a block of weights that share one scale. The last block of a row or column may be shorter.
 BLOCK = 128
 
 
@@ -45,7 +50,11 @@ def _block_side(size: int, blocks: int) -> int:
 
 
 def read_weight(name: str, stored: Mapping[str, Path], scales: Mapping[str, str]) -> Tensor:
-    """A tensor from the file in which it is `stored`, times its scale if it has one."""
+    """Read the tensor `name`, and multiply it by its scale if it has one.
+
+    `stored` has the file of each tensor, as from `tensor_files`. `scales` has the names of the scales, as from
+    `scales_in`.
+    """
 
     def read(key: str) -> Tensor:
         with safe_open(stored[key], "pt") as file:

@@ -1,4 +1,13 @@
-"""Where a run keeps its student and its checkpoints, and which of them a path names."""
+"""Where a training run keeps its student and its checkpoints, and which of them a path names.
+
+Users may name a run's folder wherever a model is expected, so model_source.py must tell these paths apart:
+
+    runs/NAME/config.json                the run's settings
+    runs/NAME/checkpoints/step-000100/   a checkpoint, from which training can resume
+    runs/NAME/student/                   the student, once the run is finished
+
+A diffusers model may have a config.json too, so that file alone does not make a folder a run.
+"""
 
 from __future__ import annotations
 
@@ -46,12 +55,15 @@ def names_checkpoint(name: str) -> bool:
 
 
 def run_of_checkpoint(checkpoint: Path) -> Path:
-    """The folder of the run that a checkpoint lies in."""
+    """Return the folder of the run that a checkpoint lies in."""
     return Path(os.path.normpath(checkpoint / ".." / ".."))
 
 
 def model_folder(path: Path) -> Path:
-    """The folder of a run's student; any other folder itself."""
+    """Return the folder that holds the model: `path` itself, or for a finished run the folder of its student.
+
+    Raises UserError for an unfinished run, and for a checkpoint that was taken out of its run.
+    """
     if (path / "checkpoint.json").is_file():
         raise UserError(
             f"{path} is a checkpoint without its run; put it into {CHECKPOINTS}/ beside the run's config.json"

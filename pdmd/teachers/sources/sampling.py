@@ -1,4 +1,12 @@
-"""The settings that only `pdmd sample` and `pdmd bench` follow, their origins, and the LoRA files that they name."""
+"""The settings that only `pdmd sample` and `pdmd bench` follow, and the LoRA files that these settings name.
+
+A setting can be stated in several places, such as the model's pdmd.json and the command line. The settings from one
+place form a `Layer`, which remembers its `Origin` so that pdmd can tell the user where each value comes from. `merged`
+combines the layers.
+
+A LoRA is named by a path, or as owner/name or owner/name/FILE.safetensors on the hub. `lora_file` turns such a name
+into a file on the disk.
+"""
 
 from __future__ import annotations
 
@@ -21,12 +29,14 @@ EULER = "euler"
 LEVELS = ("timesteps", "sigmas")
 #: The options of a flow's scheduler that hold its time shift.
 SHIFT_OPTIONS = ("shift", "flow_shift")
-#: The options with which a flow's scheduler moves the noise levels that it is given, each with the value that does not.
+#: The options with which a flow's scheduler moves the noise levels that it is given. Each maps to the value that turns
+#: the option off.
 SPACING_OPTIONS = {
     **dict.fromkeys(SHIFT_OPTIONS, 1.0),
     **dict.fromkeys(["use_dynamic_shifting", "use_karras_sigmas", "use_exponential_sigmas", "use_beta_sigmas"], False),
     "shift_terminal": None,
 }
+#: The keys of a pdmd.json that sampling follows and training does not.
 SAMPLING_KEYS = ("lora", "lora_strength", "scheduler", "timesteps", "prompt_suffix", "noise")
 #: A LoRA on the hub: owner/name or owner/name@revision, and then a file in it.
 HUB_LORA = re.compile(rf"({hub.WORD}/{hub.WORD}(?:@{hub.WORD})?)(?:/(.+\.safetensors))?", re.ASCII)
@@ -34,12 +44,13 @@ HUB_LORA = re.compile(rf"({hub.WORD}/{hub.WORD}(?:@{hub.WORD})?)(?:/(.+\.safeten
 USUAL_LORA_FILES = ("pytorch_lora_weights.safetensors", "adapter_model.safetensors")
 #: File names that do not tell one LoRA from another.
 GENERAL_NAME = re.compile(r"pytorch_lora_weights|adapter_model|(high|low)_noise_model|expert_\d+")
-#: How to sample a student whose experts cannot be merged into its base.
+#: Advice on how to sample a student whose LoRA files cannot all be merged into its base model.
 AS_STUDENT = "give the student's folder in place of the model"
+#: The valid strengths of a LoRA.
 STRENGTHS = Range(-100, 100)
 #: The factor of the changes that LoRA files make: one for all, or one for each file.
 Strength = float | Sequence[float]
-#: The folders of a repository's files in the hub's cache.
+#: The folder of a repository's files in the hub's cache. The groups are the owner and the name.
 IN_HUB_CACHE = re.compile(r"models--([^/]+?)--([^/]+)/snapshots/[^/]+")
 #: The most pixels on a side of a sample.
 MAX_SIDE = 16384
@@ -48,6 +59,8 @@ MIN_SHIFT, MAX_SHIFT, MAX_TIMESTEP = 0.01, 100, 1000
 
 
 class Origin(StrEnum):
+    """Where a setting comes from, in the words that the user sees."""
+
     DEFAULT = "default"
     OWN_FILE = "the model's pdmd.json"
     OFFICIAL = "official settings"
@@ -69,7 +82,7 @@ class Layer:
 
 
 def merged(layers: Sequence[Layer]) -> dict[str, Any]:
-    """The values of all layers. A later layer replaces those of an earlier one, but adds to its LoRAs."""
+    """Return the settings of all layers. A later layer overrides an earlier one, but the LoRAs of all are kept."""
     values: dict[str, Any] = {}
     loras: list[str] = []
     for layer in layers:
@@ -81,7 +94,7 @@ def merged(layers: Sequence[Layer]) -> dict[str, Any]:
 
 
 def check_sides(height: int | None, width: int | None) -> None:
-    """Raises UserError if the options --height and --width are out of range."""
+    """Raise UserError if the option --height or --width is out of range."""
     check_number("--height", height, 1, MAX_SIDE)
     check_number("--width", width, 1, MAX_SIDE)
 
@@ -116,31 +129,39 @@ def _parse_timesteps(text: str) -> list[float]:
 
 
 def split_keys(keys: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
-    """The keys of a pdmd.json that training follows too, and the SAMPLING_KEYS."""
+    """Split the keys of a pdmd.json in two: those that training follows too, and those that only sampling follows."""
     settings = {key: value for key, value in keys.items() if key not in SAMPLING_KEYS}
     return settings, {key: value for key, value in keys.items() if key in SAMPLING_KEYS}
 
 
 def located_loras(lora: Sequence[str] | str, folder: Path) -> list[str]:
-    """The LoRAs that the pdmd.json in a folder names. Paths then start at the working folder."""
+    """Return the LoRAs that the pdmd.json in `folder` names, in a form that works from the working directory.
+
+    A path in that file is relative to the folder. A name on the hub is returned unchanged.
+    """
     names = [lora] if isinstance(lora, str) else lora
     return [str(folder / with_home(name)) if is_on_disk(name, folder) else name for name in names]
 
 
 def is_on_disk(name: str, folder: Path = Path()) -> bool:
-    """Whether a name is meant as a path: its first part exists, or it cannot be a name on the hub."""
+    """Return whether a LoRA's name is meant as a path, and not as a name on the hub.
+
+    A name such as "a/b" could be either. It counts as a path if `folder` has a subfolder "a".
+    """
     return not HUB_LORA.fullmatch(name) or (folder / PurePosixPath(name).parts[0]).is_dir()
 
 
 def check_lora(name: str) -> None:
-    """Raises UserError if a LoRA's name is a path at which there is no LoRA."""
+    """Raise UserError if a LoRA's name is a path at which there is no LoRA. A name on the hub is not checked."""
     if is_on_disk(name):
         lora_file(name)
 
 
 def lora_file(name: str) -> Path:
-    """The file of a LoRA, which is downloaded if it is on the hub. A folder or a repository stands for its only LoRA.
-    Raises UserError if there is no such file."""
+    """Return the file of a LoRA, and download it first if it is on the hub.
+
+    The name of a folder or a repository stands for the only LoRA in it. Raises UserError if there is no such file.
+    """
     if is_on_disk(name):
         path = Path(with_home(name))
         if path.is_dir():
@@ -154,7 +175,7 @@ def lora_file(name: str) -> Path:
 
 
 def local_lora_file(name: str) -> Path | None:
-    """The file of a LoRA, as `lora_file`; None if it would have to be downloaded."""
+    """Return the file of a LoRA as `lora_file` does, or None if the file would have to be downloaded."""
     if is_on_disk(name):
         return lora_file(name)
     match = HUB_LORA.fullmatch(name)
@@ -203,6 +224,10 @@ def _snapshot_with_lora(repository: str, file: str | None) -> hub.Snapshot:
 
 
 def _only_lora(name: str, files: Sequence[str]) -> str:
+    """Return the LoRA among the .safetensors `files` of the folder or repository `name`.
+
+    A file with one of the usual names is preferred. Raises UserError unless exactly one file remains.
+    """
     candidates = [file for file in files if file in USUAL_LORA_FILES] or sorted(files)
     if not candidates:
         raise UserError(f"{name} has no .safetensors file, so it holds no LoRA")
@@ -214,12 +239,15 @@ def _only_lora(name: str, files: Sequence[str]) -> str:
 
 
 def as_on_hub(path: Path) -> Path:
-    """A path in the hub's cache with owner/name in place of a snapshot's folders. Any other path stays."""
+    """Return a path with models--OWNER--NAME/snapshots/COMMIT, as in the hub's cache, replaced by OWNER/NAME."""
     return Path(IN_HUB_CACHE.sub(r"\1/\2", path.as_posix()))
 
 
 def short_name(lora: str) -> str:
-    """A word for a LoRA in the name of a result: its file's name, or else its folder's."""
+    """Return a short name for a LoRA, for messages and for the names of results.
+
+    That is the name of its file. If the file has a general name, such as adapter_model, it is the name of its folder.
+    """
     path = as_on_hub(Path(lora).absolute())
     stem = path.name.removesuffix(".safetensors")
     return path.parent.name if GENERAL_NAME.fullmatch(stem) else stem

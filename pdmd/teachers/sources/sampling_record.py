@@ -1,4 +1,9 @@
-"""The record of how a model is sampled. `pdmd.sample.resolve` makes it; samplers and comparisons read it."""
+"""The record of how a model is sampled, and its description in words.
+
+`pdmd.sample.resolve` makes a `SamplingRecord` from the model's files and the user's options. Samplers follow it, and
+comparisons read it. Besides the final values, the record keeps every `Setting` that was stated, with its origin. So
+`in_words` can tell the user where each value comes from, and which stated values were overridden.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +14,8 @@ from typing import Any
 from pdmd.teachers.interface import GUIDANCE_OFF, Guidance
 from pdmd.teachers.sources.sampling import SHIFT_OPTIONS, SPACING_OPTIONS, Layer, Origin, Strength, short_name
 
-#: The settings that are printed, in their order. A scheduler's options and a call's arguments are settings each.
+#: The settings that are printed, in their order. Each option of the `scheduler`, each argument of the `call` and each
+#: LoRA counts as a separate setting.
 PRINTED = (
     *("sampler", "scheduler", "steps", "guidance", "shift", "grid", "timesteps", "sigmas", "height", "width"),
     *("negative_prompt", "prompt_suffix", "noise", "lora", "lora_strength", "call"),
@@ -18,8 +24,11 @@ PRINTED = (
 
 @dataclass(frozen=True)
 class Setting:
-    """A value with its origin. Two settings are equal if they have the same effect, whoever stated them. For an option
-    of the `scheduler` and an argument of the `call`, the value is its name and its value."""
+    """One value of a setting, with its origin. Two settings are equal if they have the same effect, whoever stated
+    them.
+
+    For the keys "scheduler" and "call", `value` is a pair: the name of one option or argument, and its value.
+    """
 
     key: str
     value: Any
@@ -28,8 +37,11 @@ class Setting:
 
 @dataclass(frozen=True)
 class SamplingRecord:
-    """Most fields are named like the keys of a pdmd.json and of a stored identity. None stands for the model's default,
-    which the `record` of the loaded model fills in."""
+    """How a model is sampled.
+
+    Most fields are named like the keys of a pdmd.json (see model_files.py) and of a model's stored identity. None
+    stands for the model's default. A loaded model has a `record` in which those defaults are filled in.
+    """
 
     sampler: str | None = None  # EULER, or the class of a scheduler
     scheduler: Mapping[str, Any] | None = None  # the configuration of a stated scheduler of diffusers
@@ -48,7 +60,7 @@ class SamplingRecord:
     width: int | None = None
     frames: int | None = None
     fps: int | None = None
-    noise: str | None = None  # its order, such as AS_PIPELINE
+    noise: str | None = None  # the order in which a seed's noise fills a latent, such as AS_PIPELINE
     lora: Sequence[str] = ()
     lora_strength: Strength = 1.0
     domain: str | None = None
@@ -56,15 +68,17 @@ class SamplingRecord:
     call: Mapping[str, Any] | None = None  # the pipeline's arguments that have no field above
     #: What any source has stated, whether or not it is used, with the strongest source last.
     stated: Sequence[Setting] = ()
-    #: A teacher's identity stores these two separately: what replaces its own pdmd.json, and the fields set on top.
+    #: `overrides` are the settings that replace those in the model's own pdmd.json. `option_names` are the fields that
+    #: options have set on top of them. A teacher's identity stores the two separately.
     overrides: Mapping[str, Any] = field(default_factory=dict)
     option_names: Collection[str] = ()
 
     def values(self, *names: str) -> dict[str, Any]:
-        """These fields by name, without those that are None."""
+        """Return the fields with these names, without those that are None."""
         return {name: getattr(self, name) for name in names if getattr(self, name) is not None}
 
     def options(self, *names: str) -> dict[str, Any]:
+        """Return the fields with these names that an option has set, without those that are None."""
         return self.values(*(name for name in names if name in self.option_names))
 
     @property
@@ -103,7 +117,7 @@ class SamplingRecord:
 
     @property
     def overridden(self) -> list[Setting]:
-        """The stated settings that take no effect. A value that several sources state has the strongest of them."""
+        """The stated settings that have no effect. If several sources state one value, only the strongest is listed."""
         used = self.used
         overridden: list[Setting] = []
         for setting in self.stated:
@@ -153,13 +167,20 @@ def _normalised(stated: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def in_words(record: SamplingRecord) -> str:
-    """Such as "Euler, 2 steps (your options); no guidance (default). Overridden: 4 steps (the LoRA's name)"."""
+    """Return all settings in words, with their origins.
+
+    For example: "Euler, 2 steps (your options); no guidance (default). Overridden: 4 steps (the LoRA's name)".
+    """
     overridden = record.overridden
     return _by_origin(record.used) + (f". Overridden: {_by_origin(overridden)}" if overridden else "")
 
 
 def in_brief(record: SamplingRecord) -> str:
-    """Such as "Euler, 4 steps, no guidance, 64 x 64", for pdmd's own models. It only names the origins of changes."""
+    """Return a short description for pdmd's own models, such as "Euler, 4 steps, no guidance, 64 x 64".
+
+    Only the settings that differ from the model's own get their origin. If a stated setting was overridden, the result
+    is that of `in_words`.
+    """
     if record.overridden:
         return in_words(record)
     usual, changed = [], []
@@ -176,13 +197,13 @@ def in_brief(record: SamplingRecord) -> str:
 
 
 def _short_phrase(setting: Setting) -> str:
-    """A long phrase, such as a negative prompt, loses its middle."""
+    """Return a setting in words. A long phrase, such as a negative prompt, loses its middle."""
     phrase = _phrase(setting)
     return f"{phrase[:40]}...{phrase[-15:]}" if len(phrase) > 60 else phrase
 
 
 def _by_origin(settings: Sequence[Setting]) -> str:
-    """The settings in words, grouped by their origins."""
+    """Return the settings in words, grouped by their origins."""
     groups: dict[str, list[str]] = {}
     for setting in settings:
         groups.setdefault(setting.origin, []).append(_short_phrase(setting))
@@ -194,6 +215,7 @@ def _by_origin(settings: Sequence[Setting]) -> str:
 
 
 def _phrase(setting: Setting) -> str:
+    """Return a setting in words, such as "4 steps" or "no guidance"."""
     value = setting.value
     match setting.key:
         case "sampler":
@@ -215,6 +237,7 @@ def _phrase(setting: Setting) -> str:
 
 
 def guides(guidance: Guidance) -> bool:
+    """Return whether a guidance scale turns CFG on. With one scale for each expert, any of them is enough."""
     return any(w not in GUIDANCE_OFF for w in _as_list(guidance))
 
 

@@ -1,5 +1,9 @@
-"""A checkpoint of Stable Diffusion 1.5 or SDXL in a single .safetensors file. It is converted once to a pipeline's
-folder in pdmd's cache, and from then on it is a folder like any other."""
+"""Converts a checkpoint of Stable Diffusion 1.5 or SDXL in a single .safetensors file to a diffusers folder.
+
+model_source.py calls `read_checkpoint` when it resolves the file's name, and `converted` once the weights are needed.
+The folder is kept in pdmd's cache, so a file is converted only once. From then on, pdmd treats it like any other
+pipeline's folder.
+"""
 
 from __future__ import annotations
 
@@ -35,13 +39,17 @@ UNET_INPUT = f"{UNET}input_blocks.0.0.weight"
 
 
 class MayBeLora(UserError):  # noqa: N818 - says what is wrong
-    """What was named as a model is none, and may be a LoRA. The command line adds where a LoRA goes."""
+    """What the user has named as a model is not a model, and may be a LoRA. The CLI adds how to pass a LoRA."""
 
 
 @dataclass(frozen=True)
 class Architecture:
-    """A kind of checkpoint. It is known by the `prefix` of its text encoder's weights. A checkpoint holds no
-    configuration and no tokenizer, so these come from the model `configured_by` on the hub."""
+    """A kind of checkpoint.
+
+    prefix         how the names of its text encoder's weights begin, by which the kind is recognised
+    pipeline       the name of diffusers' pipeline class for it
+    configured_by  the hub id of its base model, which supplies the configuration and tokenizer that a checkpoint lacks
+    """
 
     prefix: str
     pipeline: str
@@ -58,8 +66,13 @@ ARCHITECTURES = (
 
 @dataclass(frozen=True)
 class Checkpoint:
-    """What a file's header says. `dtype` is the precision that loses nothing. With `has_scales`, weights in eight bits
-    are stored with scales."""
+    """What is known of a checkpoint before it is converted.
+
+    architecture  SD 1.5 or SDXL
+    dtype         the precision in which its weights can be converted without loss
+    has_scales    whether it has 8-bit weights that must be multiplied by their scales
+    sampling      what it says about its scheduler and its clip skip
+    """
 
     architecture: Architecture
     dtype: str
@@ -68,7 +81,7 @@ class Checkpoint:
 
     @property
     def settings(self) -> dict[str, Any]:
-        """What it says about its pipeline's call, as the keys of a pdmd.json."""
+        """The arguments that the checkpoint needs in its pipeline's call, as the keys of a pdmd.json."""
         return {"call": {"clip_skip": self.sampling.clip_skip}} if self.sampling.clip_skip else {}
 
 
@@ -115,10 +128,10 @@ def _lossless_dtype(stored_dtypes: set[str]) -> str:
 
 
 def converted(file: Path) -> Path:
-    """The pipeline's folder for a checkpoint. Warns of what the file holds or states and the pipeline does not use.
+    """Return the folder of a checkpoint's pipeline, and convert the checkpoint first unless the cache has it.
 
-    Raises UserError if the file is not such a checkpoint, if its U-Net has more layers than its base's, or if the
-    configuration cannot be downloaded.
+    Warns of the tensors and settings in the file that the pipeline does not use. Raises UserError if the file is not a
+    supported checkpoint, if its U-Net has more layers than its base's, or if the configuration cannot be downloaded.
     """
     checkpoint = read_checkpoint(file)
     folder = cache_folder(CONVERTED) / _checksum(file, checkpoint)
@@ -126,7 +139,7 @@ def converted(file: Path) -> Path:
         # Another process may finish the same conversion first.
         with suppress(FileExistsError), whole_folder(folder) as temporary:
             _convert(file, checkpoint, temporary)
-            _unused_tensors(file, checkpoint, temporary)
+            _unused_tensors(file, checkpoint, temporary)  # stores the list with the folder
     unused = _unused_tensors(file, checkpoint, folder)
     if in_unet := [name for name in unused if name.startswith(UNET)]:
         raise UserError(
@@ -141,8 +154,11 @@ def converted(file: Path) -> Path:
 
 
 def _checksum(file: Path, checkpoint: Checkpoint) -> str:
-    """The name of the converted folder, which identifies the model. It is the file's checksum, unless earlier versions
-    made another model of the same file."""
+    """Return the name of the converted folder, which also identifies the model. It is usually the file's checksum.
+
+    Earlier versions of pdmd ignored scales, and followed only the scheduler options in `sampling.marked`. If they would
+    have made another model of this file, the name is a hash of the checksum and the scheduler's options.
+    """
     sha256, scheduler = cached_sha256(file), checkpoint.sampling.scheduler
     if checkpoint.has_scales or scheduler != checkpoint.sampling.marked:
         return json_sha256([sha256, scheduler], sort_keys=True)
@@ -181,7 +197,10 @@ def _convert(file: Path, checkpoint: Checkpoint, to: Path) -> None:
 
 
 def _unused_tensors(file: Path, checkpoint: Checkpoint, folder: Path) -> list[str]:
-    """The checkpoint's tensors that the pipeline in `folder` does not have. The list is kept in that folder."""
+    """Return the names of the checkpoint's tensors that the converted pipeline in `folder` does not have.
+
+    The comparison reads all weights, so its result is stored in that folder and reused.
+    """
     record = folder / UNUSED_FILE
     with explained(f"cannot compare {file} with {folder}"):
         if record.is_file():

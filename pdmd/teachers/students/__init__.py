@@ -1,8 +1,8 @@
-"""Saves and loads a student's folder.
+"""Writes and reads the folder of a trained student. Start with pipeline_students.py.
 
-pipeline_students.py  students of pipelines: a diffusers folder, or LoRA files
-pipeline_start.py     initialises them from another student (`start_from`)
-ddpm_students.py      students of unconditional U-Nets
-model_card.py         the folder's README.md
-other_programs.py     files and instructions for diffusers, ComfyUI and LightX2V
+pipeline_students.py  saves and loads students of pipelines, as a diffusers folder or as LoRA files
+pipeline_start.py     initialises a new student of a pipeline from another model (the setting `start_from`)
+ddpm_students.py      saves, loads and initialises students of unconditional U-Nets
+model_card.py         writes the folder's README.md
+other_programs.py     the files and instructions with which diffusers, ComfyUI and LightX2V run a LoRA student
 """

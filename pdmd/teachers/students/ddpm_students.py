@@ -1,7 +1,12 @@
-"""Students of unconditional U-Nets on disk: a folder that diffusers' DDIMPipeline samples in the student's steps.
+"""Saves, loads and initialises the students of unconditional U-Nets, such as google/ddpm-cifar10-32.
 
-DDIM tells the U-Net evenly spaced timesteps, but the student was trained with the teacher's timesteps for its noise
-levels. So the first layer of the saved U-Net's time embedding is rewritten to treat the former as the latter.
+load.py calls this code through FAMILY, below. A student is saved as a folder that diffusers' DDIMPipeline samples in
+the student's steps. If the student has several "experts", which are U-Nets that each make some of the steps, each gets
+a subfolder.
+
+DDIM gives the U-Net evenly spaced timesteps, but the student was trained with the teacher's timesteps for its noise
+levels. So `retime` rewrites the first layer of the saved U-Net's time embedding, which then treats DDIM's timesteps as
+those of the training.
 """
 
 from __future__ import annotations
@@ -31,7 +36,7 @@ from pdmd.teachers.students.model_card import public_name, remove_private_path, 
 
 
 def expert_names(count: int) -> list[str]:
-    """The folders of a student's experts. The stock pipeline loads only the first."""
+    """Return the subfolders of a student's experts. diffusers' pipeline loads only the first."""
     return ["unet", *(f"expert_{k}" for k in range(2, count + 1))]
 
 
@@ -49,8 +54,7 @@ def retime(unet: Any, old: Tensor, new: Tensor) -> None:
 
 
 def save(teacher: Ddpm, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], to: Path) -> None:
-    """Write a student's folder. `grid` has its noise levels in training, and `steps` the index of each step's
-    expert."""
+    """Write a student's folder. `grid` has its noise levels in training, and `steps` the expert of each step."""
     scheduler = teacher.schedule.scheduler_for(grid)
     scheduler.save_pretrained(to / "scheduler")
     scheduler.set_timesteps(len(steps))
@@ -83,7 +87,7 @@ def _write_index(to: Path) -> None:
 
 
 def load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
-    """The `Ddpm` that runs a student, the student's experts, and its identity."""
+    """Load a student. Returns the `Ddpm` that runs it, its experts, and the dict that identifies it in results."""
     assert source.student
     folder = source.folder
     compute = replace(compute, checkpointing=False)
@@ -94,8 +98,11 @@ def load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[n
 
 
 def start_student(teacher: Ddpm, source: ModelSource, net: nn.Module, level: float) -> None:
-    """Give a new expert the weights of another teacher, or those that a student's expert had in training, with the
-    teacher's timesteps. Raises ValueError if the teacher would misread what they predict."""
+    """Initialise the new expert `net` from the model `source`, which is a student or another teacher.
+
+    From a student, the expert for the noise level `level` is taken, and retimed back to the teacher's timesteps. Raises
+    ValueError if the model predicts something else than the teacher, or is a teacher with another noise schedule.
+    """
     if source.student:
         schedule = read_schedule(source.folder, None)
         levels = torch.tensor(source.student.grid[:-1])

@@ -1,4 +1,11 @@
-"""A student's model card, and its teacher's name without private paths."""
+"""Writes a student's model card: the README.md that says what the student is, and has code to sample it.
+
+The code that saves a student calls `card`, or `unconditional_card` for a U-Net without prompts. Both fill in the
+templates below. A student has one or more "experts", which are networks that each make some of its steps. Its "base" is
+the model that it was distilled from, and the "stock" pipeline is diffusers' own, unmodified.
+
+Students get published, so this file also has the functions that keep the user's private paths out of their files.
+"""
 
 from __future__ import annotations
 
@@ -21,11 +28,13 @@ from pdmd.teachers.sources.licence import UNKNOWN, Licence
 from pdmd.teachers.sources.model_files import StudentFile
 from pdmd.teachers.sources.run_layout import STUDENT
 
-#: The first diffusers whose pipelines know `dtype`. Before 0.39 it also samples Z-Image at other noise levels.
+#: The version of diffusers that the card's code needs. It is the first whose pipelines take the argument `dtype`.
+#: Versions before 0.39 also sample Z-Image at other noise levels.
 DIFFUSERS = "0.40"
 #: The keys under which diffusers and transformers record the folder that a part was loaded from.
 PATHS = {"_name_or_path", "name_or_path"}
 
+#: The beginning of the card for a pipeline's student. PIPELINE, MANY_EXPERTS or LORA follows it.
 HEAD = """---
 {licence}{base}library_name: diffusers
 pipeline_tag: {tag}
@@ -83,6 +92,7 @@ A folder `expert_K_peft` is for PEFT.{diffsynth} The files' metadata has the ste
 """
 DIFFSYNTH = """ DiffSynth-Studio reads `expert_K_comfyui.safetensors`, or if it is there,
 `expert_K_diffsynth.safetensors`."""
+#: The card for the student of an unconditional U-Net. Its `usage` is ONE_UNET or SEVERAL_UNETS.
 UNCONDITIONAL = """---
 {licence}{base}library_name: diffusers
 pipeline_tag: unconditional-image-generation
@@ -128,8 +138,10 @@ commands, or with `pdmd.load_student(FOLDER, teacher=BASE)` in Python."""
 
 
 def public_name(spec: str) -> str:
-    """A teacher's name without its path: its hub id (owner/name), its built-in name, or the name of its folder. `spec`
-    is a name that `load_teacher` takes; a path must be absolute."""
+    """Return a teacher's name without its path: its hub id (owner/name), its built-in name, or the name of its folder.
+
+    `spec` is a name that `load_teacher` takes. If it is a path, it must be absolute.
+    """
     path = Path(spec)
     if spec in SHIPPED or HUB_ID.fullmatch(spec):
         return spec
@@ -142,12 +154,12 @@ def public_name(spec: str) -> str:
 
 
 def stated_name(teacher: Mapping[str, Any]) -> str:
-    """The public name of the `teacher` in a student.json. Earlier versions wrote its path alone."""
+    """Return the public name of the `teacher` in a student.json. Earlier versions recorded only the teacher's path."""
     return visible(teacher.get("name") or public_name(f"/{teacher.get('path')}"))
 
 
 def remove_private_path(config: Path) -> None:
-    """Remove the private path that a part was loaded from out of its configuration file."""
+    """Rewrite a part's configuration file without the path that the part was loaded from."""
     content = parse_json(config.read_bytes(), allow_infinity=True)
     if PATHS & content.keys():
         public = {key: value for key, value in content.items() if key not in PATHS}
@@ -165,7 +177,7 @@ def saving_code(teacher: PipelineTeacher, call: str) -> list[str]:
 
 
 def _clip_skip_workaround(teacher: PipelineTeacher) -> list[str]:
-    """The line without which Stable Diffusion's pipeline fails on a `clip_skip`, if the call has one."""
+    """Return the line without which Stable Diffusion's pipeline fails on a `clip_skip`; no line if none is needed."""
     is_needed = teacher.stock_arguments.get("clip_skip") is not None and "text_encoder_2" not in teacher.encoders
     if not (is_needed and lacks_text_model(teacher.pipeline.text_encoder)):
         return []
@@ -173,19 +185,21 @@ def _clip_skip_workaround(teacher: PipelineTeacher) -> list[str]:
 
 
 def pip_command(teacher: PipelineTeacher, *packages: str) -> str:
-    """The pip command for what the model card's code needs besides torch and diffusers. Without imageio and
-    imageio-ffmpeg, diffusers samples a clip and then cannot write it."""
+    """Return the pip command for what the card's code needs besides torch and diffusers, with further `packages`.
+
+    Without imageio and imageio-ffmpeg, diffusers would sample a clip and then fail to write it.
+    """
     video_packages = ["ftfy", "imageio", "imageio-ffmpeg"] if teacher.frames > 1 else []
     return " ".join(["pip install transformers accelerate", *packages, *video_packages])
 
 
 def as_arguments(arguments: Mapping[str, Any]) -> str:
-    """Keyword arguments as Python code."""
+    """Return keyword arguments as Python code, such as "height=480, width=832"."""
     return ", ".join(f"{key}={value!r}" for key, value in arguments.items())
 
 
 def _licence_fields(teacher: PipelineTeacher) -> dict[str, str]:
-    """The licence that a student inherits: for the front matter, and in words."""
+    """Return the templates' fields for the licence that a student inherits: as front matter, and in words."""
     licence = teacher.students_licence
     if licence.stated_in:
         name = licence.identifier if licence.name == UNKNOWN else licence.name
@@ -299,8 +313,10 @@ def _fine_tune_row(teacher: PipelineTeacher) -> str:
 
 
 def unconditional_card(student: StudentFile, shape: Sequence[int], folders: Sequence[str], licence: Licence) -> str:
-    """The model card for the student of an unconditional U-Net. `shape` is (channels, height, width), `folders` hold
-    its experts, and `licence` is its teacher's."""
+    """Return the model card for the student of an unconditional U-Net.
+
+    `shape` is (channels, height, width), `folders` are the subfolders of its experts, and `licence` is its teacher's.
+    """
     name, steps = stated_name(student.teacher), len(student.experts)
     usage = ONE_UNET if student.expert_count == 1 else SEVERAL_UNETS
     return UNCONDITIONAL.format(

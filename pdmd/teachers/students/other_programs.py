@@ -1,4 +1,13 @@
-"""How other programs sample a LoRA student as pdmd does: the files that they open, and what the model card says."""
+"""Produces what diffusers, ComfyUI and LightX2V need to sample a LoRA student as pdmd does.
+
+That is a ComfyUI workflow, a LightX2V configuration, and instructions for the student's model card.
+pipeline_students.py calls `other_programs` when it saves the LoRA files.
+
+A LoRA student has one file for each "expert", and each expert makes some of the steps, so a program must switch files
+between steps. The files apply to the "base", the model that the student was trained on, which may have two
+transformers. Throughout this file, `on[k]` is the index of the transformer that expert k applies to. "The teacher's own
+LoRA" is one that the user merged into the teacher before training. The student's files include it.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +37,8 @@ COMFYUI_SKIPS_TABLES = """\
 It leaves out what the teacher's own LoRA changes in tables of scales and shifts, so its samples differ from
 pdmd's.
 """
-#: ComfyUI's nodes that put a first frame into the latent, or pass it to the transformer as extra channels.
+#: ComfyUI's two nodes for image to video. The first puts the first frame into the latent, in place of noise. The second
+#: passes it to the transformer as extra channels.
 IN_PLACE_OF_NOISE, BESIDE_NOISE = "Wan22ImageToVideoLatent", "WanImageToVideo"
 IN_DIFFUSERS = """
 ### diffusers
@@ -43,7 +53,7 @@ NOT_IN_DIFFUSERS = """
 It has no place for these files, because {}.
 `pdmd export FOLDER DIR --format diffusers` merges them into the base.
 """
-#: The key in a student's record of its teacher which says that the base's weights are stored with scales.
+#: A key in `StudentFile.teacher`. It says that the base's weights are quantised, and stored with scales.
 SCALED = "scaled_weights"
 #: The layers of a text encoder that diffusers loads a LoRA into.
 CLIP_LAYER = re.compile(r"text_model\.encoder\..+\.([qkv]_proj|out_proj|fc1|fc2)")
@@ -111,17 +121,17 @@ def _lightx2v_section(teacher: PipelineTeacher, base_name: str, on: Sequence[int
 
 
 def _changes_tables(fine_tune: FineTune) -> bool:
-    """Whether the teacher's own LoRA changes a scale-shift table."""
+    """Return whether the teacher's own LoRA changes a scale-shift table."""
     return any("scale_shift_table" in name for name in fine_tune.others)
 
 
 def _original_name(name: str) -> str:
-    """The name of the base's original release, before its conversion to the diffusers format."""
+    """Return words for the base's original release, before its conversion to the diffusers format."""
     return f"`{name.removesuffix('-Diffusers')}`" if HUB_ID.fullmatch(name) else "the base as its makers published it"
 
 
 def one_expert_each(teacher: PipelineTeacher, on: Sequence[int]) -> bool:
-    """Whether each of the teacher's transformers carries exactly one expert, in order."""
+    """Return whether each of the teacher's transformers carries exactly one expert, in order."""
     return list(on) == list(range(len(teacher.experts)))
 
 
@@ -200,8 +210,8 @@ def _scheduler_code(teacher: PipelineTeacher, scheduler: Any) -> str:
 
 
 def _switching_code(teacher: PipelineTeacher, student: StudentFile) -> tuple[list[str], str]:
-    """Lines that give each step its expert, and what the pipeline's call needs for that."""
-    if len(teacher.experts) > 1:
+    """Return lines of code that give each step its expert, and any text to append to the arguments of the call."""
+    if len(teacher.experts) > 1:  # the pipeline itself switches between its two transformers
         return [f"pipe.register_to_config(boundary_ratio={student.bounds[0]:.6g})"], ""
     if student.expert_count == 1:
         return [], ""

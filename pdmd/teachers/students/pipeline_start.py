@@ -1,5 +1,12 @@
-"""The setting `start_from` for pipelines: a new run's experts get the weights of LoRA files or of another model. The
-functions raise ValueError if those do not fit."""
+"""Initialises a new student of a pipeline from LoRA files or from another model, for the setting `start_from`.
+
+A student has one or more "experts", which are networks that each make some of its steps. A new expert is either a full
+copy of the teacher's transformer, or a LoRA adapter on it (`Adapted`). A `FineTune` holds a change of weights: low-rank
+`factors` by layer, and dense differences (`others`) by parameter.
+
+`start_student` in load.py calls `from_files` or `from_model`. They raise ValueError if the weights do not fit, and the
+caller turns that into a message for the user.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +29,7 @@ from pdmd.teachers.students import pipeline_students
 
 
 def from_files(files: Sequence[str], teacher: Teacher, experts: Sequence[nn.Module]) -> None:
-    """Start all experts from one LoRA file, or each from its own."""
+    """Initialise the experts from LoRA files: all from the same file, or each from a separate file."""
     if not isinstance(teacher, PipelineTeacher):
         raise ValueError("this teacher takes no LoRA files")
     if len(files) not in (1, len(experts)):
@@ -84,6 +91,7 @@ def _from_lora_student(
 
 
 def _read_change(teacher: PipelineTeacher, net: nn.Module, file: Path) -> FineTune:
+    """Return the change that a LoRA file would make to the network, without making it."""
     return merge_file(base_of(net), file, 1.0, dry=True, convert=converter(teacher.pipeline))
 
 
@@ -104,8 +112,11 @@ def _without_fine_tune(change: FineTune, fine_tune: FineTune) -> FineTune:
 
 
 def _apply_change(teacher: PipelineTeacher, net: nn.Module, change: FineTune) -> None:
-    """Add a change to a network's weights, or copy it into a new adapter. Weights that the run computes with in
-    bfloat16 are rounded as in a merge, because autocast would round a small change away."""
+    """Copy a change into a new adapter, or add it to the weights of a full network.
+
+    If the run computes with a weight in bfloat16, the sum is rounded stochastically, as when a LoRA is merged. Autocast
+    would otherwise round a small change away.
+    """
     if isinstance(net, Adapted):
         _fill_adapter(net, change)
         return

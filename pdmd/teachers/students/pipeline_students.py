@@ -1,7 +1,14 @@
-"""Saves and loads students of pipelines: a pipeline folder after full fine-tuning, or LoRA files for the teacher.
+"""Saves the students of diffusers pipelines, and loads their LoRA files again.
 
-In both cases student.json has the grid and the expert of each step. For LoRA files it also names the base model and
-each file's transformer. docs/export.md describes the formats.
+A student has one or more "experts", which are networks that each make some of its steps. After full fine-tuning, it is
+saved as a whole pipeline folder (`save_pipeline`). After LoRA training, it is saved as one file for each expert
+(`save_lora`), which `attach` loads onto the "base", the model that the student was trained on.
+
+In both cases, student.json has the noise levels (the "grid") and the expert of each step. For LoRA files, it also names
+the base, and `on` has the index of each file's transformer in that base. docs/export.md describes the formats.
+
+A `FineTune` holds a change of weights: low-rank `factors` by layer, dense differences (`others`) by parameter, and the
+changes of the text `encoders`.
 """
 
 from __future__ import annotations
@@ -34,7 +41,7 @@ from pdmd.teachers.sources.pipeline_folder import SMALL_SUFFIXES, PipelineFolder
 from pdmd.teachers.students.model_card import card, public_name, remove_private_path, stated_name
 from pdmd.teachers.students.other_programs import SCALED, other_programs
 
-#: A tensor in a LoRA file for diffusers: the name of the pipeline's part, and the tensor's name in that part.
+#: Splits a key of a LoRA file for diffusers into the pipeline's part, and the tensor's name in that part.
 DIFFUSERS_KEY = re.compile(r"(?:(transformer|unet|text_encoder(?:_\d)?)\.)?(.*)", re.DOTALL)
 #: What ComfyUI calls the difference of a layer's weight and bias.
 DIFFERENCES = {"weight": "diff", "bias": "diff_b"}
@@ -66,8 +73,7 @@ def _teacher_record(teacher: PipelineTeacher) -> dict[str, Any]:
 
 
 def _change_of_base(teacher: PipelineTeacher, adapter: Adapted, transformer: int) -> FineTune:
-    """Return all that an expert changes in the base: any LoRA that the user merged into the teacher, then the
-    adapter."""
+    """Return all that an expert changes in the base: any LoRA merged into the teacher, and then the adapter."""
     fine_tune = teacher.merged[transformer] if teacher.merged else FineTune({}, {})
     change = replace(fine_tune, factors=dict(fine_tune.factors))  # a copy, so that the teacher's record stays as it is
     change.add(FineTune(adapter.factors(), {}))
@@ -85,7 +91,7 @@ def _has_scaled_weights(teacher: PipelineTeacher) -> bool:
 
 
 def _without_private_path(student: StudentFile) -> StudentFile:
-    """The student's description with its teacher's name in place of the private path."""
+    """Return the student's description with its teacher's name in place of the teacher's path."""
     teacher = without_path(student.teacher) | {"name": stated_name(student.teacher)}
     return StudentFile(student.grid, student.experts, teacher, changes=student.changes)
 
@@ -140,8 +146,10 @@ def _write_teachers_parts(teacher: PipelineTeacher, replaced: Collection[str], d
 
 
 def _write_index(source: PipelineFolder, replaced: Mapping[str, Any], to: Path) -> None:
-    """Write the model_index.json of the pipeline in `source` with some components or options replaced. Raises UserError
-    if the source folder is gone."""
+    """Write the model_index.json of the pipeline in `source`, with some parts or options `replaced`.
+
+    Raises UserError if the source folder is gone.
+    """
     if not (source.path / "model_index.json").is_file():
         raise UserError(f"{source.path} is gone, and the student needs its other parts; restore it, then use --resume")
     index = dict(source.index)
@@ -160,8 +168,11 @@ def _write_index(source: PipelineFolder, replaced: Mapping[str, Any], to: Path) 
 
 
 def _copy_part(source: PipelineFolder, part: str, to: Path) -> None:
-    """Copy a part of a pipeline. Of its weights only those that pdmd loads are copied, and without the name of their
-    variant, such as "fp16": the student's own weights have none, and diffusers takes one variant for all parts."""
+    """Copy a part of a pipeline, with only those of its weights that pdmd loads.
+
+    The copies lose the variant in their names, such as ".fp16". The student's own weights have no variant, and
+    diffusers takes one variant for all parts.
+    """
     to.mkdir()
     for file in source.small_files_of(part):
         if file.endswith(SMALL_SUFFIXES):
@@ -176,7 +187,7 @@ def _copy_part(source: PipelineFolder, part: str, to: Path) -> None:
 
 
 def _save_changed_encoder(teacher: PipelineTeacher, name: str, dtype: torch.dtype, to: Path) -> None:
-    """Write a text encoder with its scales and the changes of the teacher's own LoRA."""
+    """Write a text encoder with its scales applied, and with the user's LoRAs for the teacher merged in."""
     encoder: Any = load_encoder(teacher.pipeline_files, name, dtype)
     for changed, change in teacher.tuned_encoders:
         if changed == name:
@@ -295,7 +306,7 @@ def _renamed(name: str, replacements: Mapping[str, str]) -> str:
 
 
 def check_base(base: PipelineTeacher, folder: Path, student: StudentFile) -> None:
-    """Raises UserError if the base of the LoRA student in `folder` is not the one that it was trained on."""
+    """Raise UserError unless `base` has the weights that the LoRA student in `folder` was trained on."""
     if not base.source.files.has_sha256(student.teacher.get("sha256")):
         raise UserError(
             f"{folder} is a LoRA for a different base: the weights of {base.spec} are not those of its training; name "
@@ -304,8 +315,11 @@ def check_base(base: PipelineTeacher, folder: Path, student: StudentFile) -> Non
 
 
 def warn_of_other_configuration(base: PipelineTeacher, folder: Path, student: StudentFile) -> None:
-    """Warn if a LoRA student's base has moved, and its configuration is not that of the training. The checksum also
-    covers the size of the samples, which the user may have changed on purpose, so this is not an error."""
+    """Warn if a LoRA student's base has moved, and has another configuration than in training.
+
+    This is not an error, because the configuration's checksum also covers the size of the samples, which the user may
+    have changed on purpose.
+    """
     assert student.lora
     recorded = student.teacher.get(CONFIGURATION)
     if base.spec == student.lora.base or recorded is None or (folder / SETTINGS_FILE).exists():
