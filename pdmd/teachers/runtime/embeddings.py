@@ -55,7 +55,8 @@ class Text:
         return Text(self.embeds.to(device), self.lengths)
 
     def __getitem__(self, index: Any) -> Text:
-        return Text(self.embeds[index], self.lengths[index.cpu() if isinstance(index, Tensor) else index])
+        cpu_index = index.cpu() if isinstance(index, Tensor) else index
+        return Text(self.embeds[index], self.lengths[cpu_index])
 
 
 def on_cpu(rows: Rows) -> Rows:
@@ -78,13 +79,17 @@ class Embeddings:
     ) -> None:
         """`others` are further parts of the pipeline that the embeddings depend on."""
         self.folder, self.files, self.encoders = folder, files, encoders
-        loaded, present = [], []
+        loaded_files, all_files = [], []
         for encoder in (*encoders, *others):
-            for part in encoder, encoder.replace("text_encoder", "tokenizer"):
-                loaded += sorted(files.path / file for file in (*files.small_files_of(part), *files.weights_of(part)))
-                present += sorted(filter(Path.is_file, (files.path / part).glob("*")))
-        #: The hash of the files that are loaded, and that of earlier versions, over all files of these parts.
-        self.encoder, self.earlier_encoder = _sha256_of(loaded), _sha256_of(present)
+            tokenizer = encoder.replace("text_encoder", "tokenizer")
+            for part in encoder, tokenizer:
+                names = (*files.small_files_of(part), *files.weights_of(part))
+                loaded_files += sorted(files.path / name for name in names)
+                all_files += sorted(file for file in (files.path / part).glob("*") if file.is_file())
+        #: The hash of the files that are loaded for these parts. It is a part of every cache key.
+        self.encoder_sha256 = _sha256_of(loaded_files)
+        #: The hash that earlier versions used instead. It covers all files of these parts, loaded or not.
+        self.earlier_encoder_sha256 = _sha256_of(all_files)
         self.in_memory: dict[Path, Rows] = {}
         self.bytes_in_memory = 0
 
@@ -94,11 +99,13 @@ class Embeddings:
 
     def path(self, prompt: str, dtype: torch.dtype = torch.float32) -> Path:
         """The cache file for a prompt that is encoded in this precision."""
-        path, earlier = (self._path(encoder, prompt, dtype) for encoder in (self.encoder, self.earlier_encoder))
-        return earlier if earlier != path and earlier.exists() else path
+        path = self._path(self.encoder_sha256, prompt, dtype)
+        earlier_path = self._path(self.earlier_encoder_sha256, prompt, dtype)
+        return earlier_path if earlier_path != path and earlier_path.exists() else path
 
-    def _path(self, encoder: str, prompt: str, dtype: torch.dtype) -> Path:
-        key = encoder + ("" if dtype == torch.float32 else f"{dtype} ") + prompt
+    def _path(self, encoder_sha256: str, prompt: str, dtype: torch.dtype) -> Path:
+        dtype_tag = "" if dtype == torch.float32 else f"{dtype} "
+        key = encoder_sha256 + dtype_tag + prompt
         if not prompt.isascii():  # version 0.1.0 tokenised some characters differently
             key = f"{NON_ASCII_VERSION} {key}"
         return self.folder / f"{hashlib.sha256(key.encode()).hexdigest()}.safetensors"
@@ -142,7 +149,9 @@ class Embeddings:
         self, paths: dict[str, Path], embed: Callable[[list[str]], Iterable[Rows]]
     ) -> Iterator[tuple[str, Rows]]:
         """Encode prompts, and write each embedding to its path."""
-        for (prompt, path), rows in zip(paths.items(), embed(list(paths)) if paths else (), strict=True):
+        if not paths:  # `embed` would load the encoders for nothing
+            return
+        for (prompt, path), rows in zip(paths.items(), embed(list(paths)), strict=True):
             _write(path, rows)
             yield prompt, rows
 
@@ -165,14 +174,14 @@ class Embeddings:
     def loaded(self, pipeline: Any, device: torch.device) -> Iterator[None]:
         """Load the pipeline's text encoders for this block, and free them afterwards. Raises UserError if an encoder
         cannot be loaded."""
-        absent = {part: getattr(pipeline, part) for part in self.encoders}
+        placeholders = {part: getattr(pipeline, part) for part in self.encoders}
         for part in self.encoders:
             setattr(pipeline, part, self.load(part, device))
         try:
             yield
         finally:
             for part in self.encoders:
-                setattr(pipeline, part, absent[part])
+                setattr(pipeline, part, placeholders[part])
             gc.collect()  # an encoder has reference cycles
             if device.type == "cuda":
                 torch.cuda.empty_cache()
@@ -202,7 +211,8 @@ def _write(path: Path, rows: Rows) -> None:
     stored = {}
     for name, x in rows.items():
         half = x.bfloat16() if x.is_floating_point() else x
-        stored[name] = (half if torch.equal(half.to(x.dtype), x) else x).contiguous()
+        is_lossless = torch.equal(half.to(x.dtype), x)
+        stored[name] = half.contiguous() if is_lossless else x.contiguous()
     _, checksum = _header_and_checksum(save(stored))
     content = save(stored, {CHECKSUM_KEY: checksum})
     write_bytes(path, content, OTHER_FOLDER)
@@ -210,8 +220,8 @@ def _write(path: Path, rows: Rows) -> None:
 
 def _header_and_checksum(content: bytes) -> tuple[bytes, str]:
     """The JSON header of a safetensors file, and the sha256 of the tensor data that follows it."""
-    end = 8 + int.from_bytes(content[:8], "little")
-    return content[8:end], hashlib.sha256(content[end:]).hexdigest()
+    header_end = 8 + int.from_bytes(content[:8], "little")  # the first 8 bytes hold the length of the header
+    return content[8:header_end], hashlib.sha256(content[header_end:]).hexdigest()
 
 
 def precision(device: torch.device | str) -> torch.dtype:
@@ -227,10 +237,12 @@ def load_encoder(files: PipelineFolder, part: str, dtype: torch.dtype) -> nn.Mod
 
     model_type, folder = encoder_class(files, part), files.path / part
     with explained(f"cannot load {folder}"):
-        options = dtype_option("transformers", dtype) | {"variant": next(map(variant_of, files.weights_of(part)), None)}
+        weights = files.weights_of(part)
+        variant = variant_of(weights[0]) if weights else None
+        options = dtype_option("transformers", dtype) | {"variant": variant}
         encoder, loading_info = model_type.from_pretrained(folder, **options, output_loading_info=True)
         widen_float8(encoder, dtype)
-        complete_encoder(encoder, [files.path / file for file in files.weights_of(part)], loading_info)
+        complete_encoder(encoder, [files.path / file for file in weights], loading_info)
     if lacks_text_model(encoder):
         vars(encoder)["text_model"] = encoder  # as a plain attribute, so that it is no module of itself
     net: nn.Module = encoder.requires_grad_(False).eval()
@@ -265,15 +277,15 @@ def encoder_class(files: PipelineFolder, part: str) -> Any:
     """The class of the text encoder that model_index.json names. Raises UserError unless it is a model of transformers,
     because loading any other class would run foreign code."""
     library, name = files.parts.get(part, ("", ""))
-    kind = model_class(name) if library == "transformers" else None
-    if kind is None:
+    model_type = model_class(name) if library == "transformers" else None
+    if model_type is None:
         raise UserError(f"{files.path / INDEX}: its {part.replace('_', ' ')} is not a model of transformers")
-    return kind
+    return model_type
 
 
 def model_class(name: str) -> Any:
     """The model of transformers with this name; None if there is none."""
     import transformers
 
-    kind = getattr(transformers, name, None)
-    return kind if isinstance(kind, type) and issubclass(kind, transformers.PreTrainedModel) else None
+    candidate = getattr(transformers, name, None)
+    return candidate if isinstance(candidate, type) and issubclass(candidate, transformers.PreTrainedModel) else None

@@ -28,13 +28,13 @@ class FusedLinear(Linear):
         if x.dtype == torch.float32 and not torch.is_autocast_enabled(x.device.type):
             return super().forward(x, *args, **kwargs)  # nothing is rounded away, and a seed keeps its sample
         base: Any = self.base_layer
-        name = next(iter(self.active_adapters), "")
-        if name not in self.lora_A:
+        name = self.active_adapters[0] if self.active_adapters else ""
+        if name not in self.lora_A:  # no adapter is active, or the active adapter does not cover this layer
             return base(x)
         rows = x.reshape(-1, x.shape[-1])
-        up: Any = self.lora_B[name]
-        added = linear(self.lora_A[name](rows) * self.scaling[name], up.weight, base.bias)
-        return torch.addmm(added, rows, base.weight.T).view(*x.shape[:-1], -1)
+        lora_b: Any = self.lora_B[name]
+        adapter_output_and_bias = linear(self.lora_A[name](rows) * self.scaling[name], lora_b.weight, base.bias)
+        return torch.addmm(adapter_output_and_bias, rows, base.weight.T).view(*x.shape[:-1], -1)
 
 
 def fuse_adapters(base: nn.Module) -> None:

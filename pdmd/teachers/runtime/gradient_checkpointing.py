@@ -14,7 +14,9 @@ from pdmd.teachers.runtime.lora import active_adapters, layers_of, switched
 
 Context = AbstractContextManager[Any]
 #: Attention's saved output is not offloaded. torch 2.16 needs to be told so; earlier versions lack the argument.
-NO_OFFLOAD: Any = dict.fromkeys({"respect_saved_tensors_hooks"} & signature(checkpoint).parameters.keys(), False)
+NO_OFFLOAD: Any = (
+    {"respect_saved_tensors_hooks": False} if "respect_saved_tensors_hooks" in signature(checkpoint).parameters else {}
+)
 
 
 def checkpoint_blocks(net: Any, keep_attention: bool = False) -> None:
@@ -24,11 +26,13 @@ def checkpoint_blocks(net: Any, keep_attention: bool = False) -> None:
     `keep_attention` therefore saves that output instead of recomputing it.
     """
 
-    def run(block: nn.Module, *args: Any, **kwargs: Any) -> Any:
+    def run_block(block: nn.Module, *args: Any, **kwargs: Any) -> Any:
         layers = layers_of(block).values()
-        adapter = next(iter(active_adapters(layers)), None)
+        active = active_adapters(layers)
+        adapter = active[0] if active else None
 
         def contexts() -> tuple[Context, Context]:
+            """Return the context of the block's forward pass, and the context in which the block is recomputed."""
             if not keep_attention:
                 return nullcontext(), switched(layers, adapter)
             keeping, reusing = create_selective_checkpoint_contexts(_keep_self_attention)
@@ -36,7 +40,7 @@ def checkpoint_blocks(net: Any, keep_attention: bool = False) -> None:
 
         return checkpoint(block, *args, use_reentrant=False, context_fn=contexts, **NO_OFFLOAD, **kwargs)
 
-    net.enable_gradient_checkpointing(run)
+    net.enable_gradient_checkpointing(run_block)
 
 
 def _keep_self_attention(context: Any, operator: Any, *args: Any, **kwargs: Any) -> CheckpointPolicy:

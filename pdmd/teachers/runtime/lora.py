@@ -44,10 +44,10 @@ class FineTune:
                 first_a, first_b = self.factors[path]
                 a, b = torch.cat([first_a.cpu(), a.cpu()]), torch.cat([first_b.cpu(), b.cpu()], dim=1)
             self.factors[path] = a, b
-        for name, x in change.others.items():
-            self.others[name] = self.others[name] + x if name in self.others else x
-        for name, of_encoder in change.encoders.items():
-            self.encoders.setdefault(name, FineTune({}, {})).add(of_encoder)
+        for name, difference in change.others.items():
+            self.others[name] = self.others[name] + difference if name in self.others else difference
+        for name, encoder_change in change.encoders.items():
+            self.encoders.setdefault(name, FineTune({}, {})).add(encoder_change)
 
 
 def padded(factors: Factors) -> Factors:
@@ -55,9 +55,10 @@ def padded(factors: Factors) -> Factors:
     rank = max((len(a) for a, _ in factors.values()), default=0)
     same_rank = {}
     for path, (a, b) in factors.items():
-        if spare := rank - len(a):
-            a = torch.cat([a, a.new_zeros(spare, *a.shape[1:])])
-            b = torch.cat([b, b.new_zeros(len(b), spare, *b.shape[2:])], dim=1)
+        missing_rank = rank - len(a)
+        if missing_rank:
+            a = torch.cat([a, a.new_zeros(missing_rank, *a.shape[1:])])
+            b = torch.cat([b, b.new_zeros(len(b), missing_rank, *b.shape[2:])], dim=1)
         same_rank[path] = a, b
     return same_rank
 
@@ -93,11 +94,12 @@ def rounded(x: Tensor, dtype: torch.dtype) -> Tensor:
     """
     if dtype != torch.bfloat16:
         return x.to(dtype)
-    dropped_bits = 2**16
+    # A bfloat16 is the upper 16 bits of a float32. So add a random number to the lower 16 bits, and then clear them.
+    step = 2**16
     rng = torch.Generator().manual_seed(0)
-    period = torch.randint(dropped_bits, (ROUNDING_PERIOD,), generator=rng, dtype=torch.int32).to(x.device)
+    period = torch.randint(step, (ROUNDING_PERIOD,), generator=rng, dtype=torch.int32).to(x.device)
     offsets = period.repeat(math.ceil(x.numel() / ROUNDING_PERIOD))[: x.numel()].view(x.shape)
-    bits = (x.view(torch.int32) + offsets) & -dropped_bits
+    bits = (x.view(torch.int32) + offsets) & -step
     return bits.view(torch.float32).to(dtype)
 
 
@@ -105,8 +107,9 @@ def with_change(name: str, weight: Tensor, change: FineTune) -> Tensor:
     """The parameter with this name after a change."""
     if name in change.others:
         weight = changed(weight, change.others[name])
-    if name.endswith(".weight") and (factors := change.factors.get(name.removesuffix(".weight"))):
-        a, b = (factor.to(weight.device) for factor in factors)
+    path = name.removesuffix(".weight")
+    if name.endswith(".weight") and path in change.factors:
+        a, b = (factor.to(weight.device) for factor in change.factors[path])
         weight = changed(weight, product(a, b))
     return weight
 
@@ -195,7 +198,7 @@ def adapt(base: nn.Module, lora: Lora, targets: str) -> Adapted:
 
     The new adapter has no effect yet: B is 0, and A is drawn from the adapter's seed.
     """
-    trained = {id(p) for p in base.parameters() if p.requires_grad}
+    trainable_before = {id(p) for p in base.parameters() if p.requires_grad}
     remove(base, lora.name)
     config = LoraConfig(r=lora.rank, lora_alpha=lora.alpha, target_modules=targets)  # type: ignore[arg-type]
     with torch.random.fork_rng(devices=[]):  # PEFT initialises from the CPU's global random generator
@@ -204,15 +207,21 @@ def adapt(base: nn.Module, lora: Lora, targets: str) -> Adapted:
     for layer in layers_of(base).values():
         layer.cast_input_dtype_enabled = False  # autocast would cast the input back at once
     _switch(layers_of(base).values(), [])
+
     net = Adapted(base, lora.name).float()
-    rng = torch.Generator().manual_seed(lora.seed)
-    for a, b in net.parts().values():
-        shape = a.weight.shape
-        a.weight.data.copy_(torch.empty(shape).uniform_(-1, 1, generator=rng) / math.sqrt(a.weight[0].numel()))
-        b.weight.data.zero_()
-    for p in base.parameters():
-        p.requires_grad_(id(p) in trained)
+    _initialise(net, lora.seed)
+    for p in base.parameters():  # PEFT has changed which parameters are trainable
+        p.requires_grad_(id(p) in trainable_before)
     return net.requires_grad_(True)
+
+
+def _initialise(net: Adapted, seed: int) -> None:
+    """Draw each A of an adapter uniformly between -1 / sqrt(fan_in) and 1 / sqrt(fan_in), and set each B to zero."""
+    rng = torch.Generator().manual_seed(seed)
+    for a, b in net.parts().values():
+        fan_in = a.weight[0].numel()
+        a.weight.data.copy_(torch.empty(a.weight.shape).uniform_(-1, 1, generator=rng) / math.sqrt(fan_in))
+        b.weight.data.zero_()
 
 
 def remove(base: nn.Module, name: str) -> None:
@@ -230,7 +239,11 @@ def base_of(net: nn.Module) -> nn.Module:
 
 
 def adapters_of(base: nn.Module) -> list[nn.Module]:
-    return [part for layer in layers_of(base).values() for part in (layer.lora_A, layer.lora_B)]
+    """Return the modules that hold the A and B layers of all adapters on a network."""
+    modules: list[nn.Module] = []
+    for layer in layers_of(base).values():
+        modules += [layer.lora_A, layer.lora_B]
+    return modules
 
 
 def plain(net: nn.Module, dtype: torch.dtype = torch.float32) -> nn.Module:
@@ -261,9 +274,9 @@ def without_adapters(base: nn.Module) -> nn.Module:
 
 def in_dtype(net: Any, dtype: torch.dtype) -> nn.Module:
     """Cast a network's weights in place and return it. Modules that diffusers keeps in float32 are skipped."""
-    keep = net._keep_in_fp32_modules or ()
+    kept_in_float32 = net._keep_in_fp32_modules or ()
     for name, p in net.named_parameters():
-        if not any(part in keep for part in name.split(".")):
+        if not any(part in kept_in_float32 for part in name.split(".")):
             p.data = p.data.to(dtype)
     return net
 
@@ -286,7 +299,10 @@ def layers_of(base: nn.Module) -> dict[str, Any]:
 
 def active_adapters(layers: Collection[LoraLayer]) -> list[str]:
     """The names of the active adapters: none or one."""
-    return next((layer.active_adapters for layer in layers), [])
+    if not layers:
+        return []
+    first_layer = next(iter(layers))  # all layers are switched together
+    return first_layer.active_adapters
 
 
 def _switch(layers: Collection[LoraLayer], names: list[str]) -> None:

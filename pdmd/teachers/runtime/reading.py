@@ -16,19 +16,23 @@ from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 AUTOENCODER = "vae"
 
 
-def read_pipeline(files: PipelineFolder, kind: Any, given: Mapping[str, Any], dtypes: Mapping[str, torch.dtype]) -> Any:
+def read_pipeline(
+    files: PipelineFolder, pipeline_class: Any, given_parts: Mapping[str, Any], dtypes: Mapping[str, torch.dtype]
+) -> Any:
     """The pipeline of the class `kind`, with the `given` parts in place of those in its folder. `dtypes` has the
     precision of parts by their names, and that of all other parts under "default".
 
     Raises ValueError if a network lacks weights, or would be wrong without some tensors of its files.
     """
     dtypes = {**dtypes, AUTOENCODER: torch.float32}
-    reads_weights = any(files.weights_of(name) for name in files.parts if name not in given)
+    reads_weights = any(files.weights_of(name) for name in files.parts if name not in given_parts)
     variant = files.variant if reads_weights else None  # diffusers refuses a variant whose files are not downloaded
     with todays_tokenizer_name():
-        pipeline = kind.from_pretrained(files.path, **dtype_option("diffusers", dtypes), variant=variant, **given)
+        pipeline = pipeline_class.from_pretrained(
+            files.path, **dtype_option("diffusers", dtypes), variant=variant, **given_parts
+        )
     for name, part in pipeline.components.items():
-        if name not in given:
+        if name not in given_parts:
             complete(part, files, name, files.weights_of(name))
     return pipeline
 

@@ -42,7 +42,10 @@ def fit_on(device: torch.device, nets: Iterable[nn.Module]) -> bool:
     """Whether the networks leave room for sampling if all of them are on the device. Only a CUDA GPU can say no."""
     if device.type != "cuda":
         return True
-    weights = {id(p): p for net in nets for p in net.parameters()}.values()
+    weights_by_id: dict[int, nn.Parameter] = {}  # a weight that several networks share counts once
+    for net in nets:
+        weights_by_id |= {id(p): p for p in net.parameters()}
+    weights = weights_by_id.values()
     already_there = sum(p.nbytes for p in weights if p.device.type == "cuda")
     torch.cuda.empty_cache()  # what torch has cached does not count as free
     free, _ = torch.cuda.mem_get_info(device)
@@ -66,7 +69,9 @@ def move(net: nn.Module, device: torch.device, returns: bool = False) -> None:
             setattr(x, CPU_COPY, x.data)
         return x.to(device)
 
-    adapter_modules = {id(module) for adapter in adapters_of(net) for module in adapter.modules()}
+    adapter_modules: set[int] = set()
+    for adapter in adapters_of(net):
+        adapter_modules.update(id(module) for module in adapter.modules())
     for module in net.modules():
         if id(module) not in adapter_modules:
             module._apply(moved, recurse=False)
@@ -75,7 +80,7 @@ def move(net: nn.Module, device: torch.device, returns: bool = False) -> None:
 @contextmanager
 def offloaded(nets: Sequence[nn.Module], device: torch.device, again: bool = False) -> Iterator[None]:
     """Offload these networks to the CPU for this block. Set `again` if they will soon be offloaded again."""
-    on_device = [net for net in nets if place(net) == device != CPU]
+    on_device = [net for net in nets if place(net) == device and device != CPU]
     for net in on_device:
         move(net, CPU)
     try:
@@ -83,6 +88,26 @@ def offloaded(nets: Sequence[nn.Module], device: torch.device, again: bool = Fal
     finally:
         for net in on_device:
             move(net, device, again)
+
+
+def _set_attention_backend(net: Any, attention: str, device: torch.device) -> None:
+    """Make a network use one of the backends in ATTENTION. Raises UserError if that backend is not available."""
+    sharding.keep_dtype(net)
+    try:
+        if device.type != "cuda":
+            raise ValueError("it needs a GPU, device=cuda")
+        net.set_attention_backend(ATTENTION[attention])
+    except (RuntimeError, ValueError, ImportError, OSError) as error:
+        raise UserError(f"attention={attention} cannot be used here: {first_line(error)}") from error
+
+
+def _compile_blocks(net: Any) -> None:
+    """Compile a network's repeated blocks. Raises UserError if its class does not say which blocks these are."""
+    if not net._repeated_blocks:
+        raise UserError(f"{type(net).__name__} does not name the blocks to compile; leave out compile")
+    # Each adapter and phase needs a separate trace. Past torch's default limit of 8, a block would run uncompiled.
+    torch._dynamo.config.recompile_limit = RECOMPILE_LIMIT
+    net.compile_repeated_blocks()
 
 
 class Runner(Teacher):
@@ -102,13 +127,19 @@ class Runner(Teacher):
     warns_of_autocast = False
 
     def set_experts(self, experts: Sequence[nn.Module], bounds: Sequence[float]) -> None:
-        """Set the experts and the boundaries between them. Raises UserError unless there is a single guidance scale, or
-        one for each expert."""
-        self.experts, self.bounds, n = list(experts), list(bounds), len(experts)
-        w = [self.guidance] * n if isinstance(self.guidance, int | float) else list(self.guidance)
-        if len(w) != n:
-            raise OptionError(f"teacher {self.name} takes {n} guidance weight{'s' * (n > 1)}, got {len(w)}")
-        self.weights = [weight or 1.0 for weight in w]  # model cards write 0 for no guidance; as w it drops the prompt
+        """Set the experts and the boundaries between them, and give each expert its guidance scale.
+
+        Raises UserError unless `guidance` is a single number, or has one number for each expert.
+        """
+        self.experts = list(experts)
+        self.bounds = list(bounds)
+        count = len(experts)
+        scales = [self.guidance] * count if isinstance(self.guidance, int | float) else list(self.guidance)
+        if len(scales) != count:
+            plural = "s" if count > 1 else ""
+            raise OptionError(f"teacher {self.name} takes {count} guidance weight{plural}, got {len(scales)}")
+        # Model cards write 0 for no guidance, but a scale of 0 would drop the prompt.
+        self.weights = [scale or 1.0 for scale in scales]
 
     def owner(self, t: float) -> nn.Module:
         """The expert for noise level t."""
@@ -121,31 +152,21 @@ class Runner(Teacher):
         return place(self.owner(t)) != self.device
 
     def prepare(self, net: Any) -> nn.Module:
-        """Set up the attention backend, gradient checkpointing and compilation, and return the network. Raises
-        UserError if one of them is not available."""
+        """Set up the attention backend, gradient checkpointing and compilation as `compute` says. Return the network.
+
+        Raises UserError if one of the three is asked for and not available.
+        """
         if self.compute.dtype != "float32":
             # Trained weights stay in float32 under autocast. torch's RMSNorm warns of that, and computes correctly.
             warnings.filterwarnings("ignore", message="Mismatch dtype between input and weight")
-        if backend := ATTENTION.get(self.compute.attention):
-            sharding.keep_dtype(net)
-            try:
-                if self.device.type != "cuda":
-                    raise ValueError("it needs a GPU, device=cuda")
-                net.set_attention_backend(backend)
-            except (RuntimeError, ValueError, ImportError, OSError) as error:
-                raise UserError(
-                    f"attention={self.compute.attention} cannot be used here: {first_line(error)}"
-                ) from error
+        if self.compute.attention in ATTENTION:
+            _set_attention_backend(net, self.compute.attention, self.device)
         if self.compute.checkpointing:
             if not net._supports_gradient_checkpointing:
                 raise UserError(f"{type(net).__name__} has no gradient checkpointing; add --set checkpointing=false")
             checkpoint_blocks(net, self.compute.keep_attention)
         if self.compute.compile:
-            if not net._repeated_blocks:
-                raise UserError(f"{type(net).__name__} does not name the blocks to compile; leave out compile")
-            # Each adapter and phase is a trace of its own; past the limit (8) torch would run uncompiled.
-            torch._dynamo.config.recompile_limit = RECOMPILE_LIMIT
-            net.compile_repeated_blocks()
+            _compile_blocks(net)
         return net
 
     def keep_on_device(self, nets: Sequence[nn.Module], others: Sequence[nn.Module], t: float | None = None) -> None:
@@ -156,17 +177,27 @@ class Runner(Teacher):
         """
         if not self.movable:  # all networks are sharded, so none is offloaded
             return
-        needed_experts = self.experts if self.experts_fit_on_device else [] if t is None else [self.owner(t)]
-        stay: list[nn.Module] = []
+        needed_experts: list[nn.Module] = []
+        if self.experts_fit_on_device:
+            needed_experts = self.experts
+        elif t is not None:
+            needed_experts = [self.owner(t)]
+
+        needed: list[nn.Module] = []
         for net in (*nets, *needed_experts):
-            stay += net.values() if isinstance(net, nn.ModuleDict) else (base_of(net), net)
-        candidates: list[nn.Module] = []
+            if isinstance(net, nn.ModuleDict):
+                needed.extend(net.values())
+            else:
+                needed += [base_of(net), net]
+        may_be_offloaded: list[nn.Module] = []
         for net in (*self.experts, *others):
-            candidates += base_of(net), net
-        for net in dict.fromkeys(candidates):
-            if net not in stay and place(net) != CPU:
+            may_be_offloaded += [base_of(net), net]
+
+        # Offload first, to make room.
+        for net in dict.fromkeys(may_be_offloaded):
+            if net not in needed and place(net) != CPU:
                 move(net, CPU)
-        for net in dict.fromkeys(stay):
+        for net in dict.fromkeys(needed):
             if place(net) != self.device:
                 move(net, self.device)
 
@@ -235,15 +266,16 @@ class Runner(Teacher):
         if len(self.experts) == 1:
             return self.guided_by(self.experts[0], self.weights[0], x, t, cond)
         v = torch.empty_like(x, dtype=torch.float32)
-        owner = expert_at(t, self.bounds)
+        expert_of_sample = expert_at(t, self.bounds)
         for k, (net, w) in enumerate(zip(self.experts, self.weights, strict=True)):
-            rows = (owner == k).nonzero().flatten()
+            rows = (expert_of_sample == k).nonzero().flatten()
             is_needed = len(rows) > 0
             if sharding.is_sharded(net):  # all ranks must call it together
                 is_needed = processes.any_rank(is_needed)
             if is_needed:
-                computed = rows if len(rows) else owner.new_zeros(1)
-                v[rows] = self.guided_by(net, w, x[computed], t[computed], cond[computed])[: len(rows)]
+                # A rank that has no sample for this expert runs sample 0 through it, and drops the result.
+                rows_to_run = rows if len(rows) else expert_of_sample.new_zeros(1)
+                v[rows] = self.guided_by(net, w, x[rows_to_run], t[rows_to_run], cond[rows_to_run])[: len(rows)]
         return v
 
     def network(self, t: float = 1.0, lora: Lora | None = None) -> nn.Module:

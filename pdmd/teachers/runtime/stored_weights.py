@@ -32,45 +32,61 @@ CHANGES_WEIGHTS = re.compile(r"lora[._]|lokr_|hada_|absmax|quant_state|qweight|w
 def load_network(architecture: Any, folder: Path, dtype: torch.dtype = torch.float32) -> Any:
     """A network of diffusers from its own folder. Raises ValueError as `complete_network` does."""
     net = architecture.from_pretrained(folder, **dtype_option("diffusers", dtype), variant=variant(folder))
-    complete_network(net, [folder / name for name in chosen_weights(file.name for file in folder.glob("*"))])
+    complete_network(net, _weight_files(folder))
     return net
+
+
+def _weight_files(folder: Path) -> list[Path]:
+    """Return the files that the network in a folder is loaded from. The folder may hold other variants as well."""
+    names = chosen_weights(file.name for file in folder.glob("*"))
+    return [folder / name for name in names]
 
 
 def round_stochastically(net: nn.Module, folder: Path) -> None:
     """Read the weights that a network has in bfloat16 again from its folder, where a LoRA is merged into them. In
     loading them, diffusers has rounded most of a small LoRA away."""
-    stored = tensor_files(folder / name for name in chosen_weights(file.name for file in folder.glob("*")))
+    stored = tensor_files(_weight_files(folder))
     for name, p in net.named_parameters():
         if p.dtype == torch.bfloat16:
             p.data = rounded(read_weight(name, stored, {}).float(), p.dtype)
 
 
 def complete_network(net: Any, files: Sequence[Path]) -> None:
-    """Apply the scales in the `files` that diffusers has loaded a network from, and warn of tensors that are not used.
+    """Finish loading a network that diffusers has read from these files: apply scales, and warn of unused tensors.
 
-    Raises ValueError if weights are missing, which diffusers leaves on the meta device, or if the network would be
-    wrong without the unused tensors.
+    Raises ValueError if weights are missing, or if the network would be wrong without the unused tensors.
     """
-    kind, stored = type(net).__name__, tensor_files(files)
-    if lacking := [name for name, p in net.named_parameters() if p.is_meta]:
-        raise ValueError(f"{kind}: {missing_weights_message(lacking)}")
+    class_name = type(net).__name__
+    stored = tensor_files(files)
+    lacking = [name for name, p in net.named_parameters() if p.is_meta]  # diffusers leaves them on the meta device
+    if lacking:
+        raise ValueError(f"{class_name}: {missing_weights_message(lacking)}")
     if not isinstance(net, ModelMixin) or net.config.get("quantization_config"):  # its quantiser reads the files
         return
+
+    unused = _unused_tensors(net, stored)
+    if any(SPARSE_GATE in name for name in unused):
+        raise ValueError(NEEDS_SPARSE_ATTENTION)
+
+    is_autoencoder = class_name.startswith("Autoencoder")
+    if is_autoencoder and scales_in(stored):
+        raise ValueError(f"{class_name}: its weights have scales; give the autoencoder in 16 or 32 bits")
+    unused -= _apply_scales(stored, net.get_parameter)
+
+    extra_layers = [name for name in unused if name.endswith(".weight") and not CHANGES_WEIGHTS.search(name)]
+    if extra_layers and not is_autoencoder:
+        raise ValueError(f"{class_name}: its files have {listed(extra_layers)}, for which its config.json has no place")
+    _check_unused(class_name, unused, stored)
+
+
+def _unused_tensors(net: Any, stored: Mapping[str, Path]) -> set[str]:
+    """Return the names of the stored tensors that a network has no place for, except those that its class ignores."""
     renamed = dict(stored)
     ModelMixin._fix_state_dict_keys_on_load(net, renamed)  # the older names of attention layers
     unused = renamed.keys() - net.state_dict().keys() - dict(net.named_buffers()).keys()
     for pattern in net._keys_to_ignore_on_load_unexpected or ():
         unused = {name for name in unused if not re.search(pattern, name)}
-    if any(SPARSE_GATE in name for name in unused):
-        raise ValueError(NEEDS_SPARSE_ATTENTION)
-    is_denoiser = not kind.startswith("Autoencoder")
-    if not is_denoiser and scales_in(stored):
-        raise ValueError(f"{kind}: its weights have scales; give the autoencoder in 16 or 32 bits")
-    unused -= _apply_scales(stored, net.get_parameter)
-    layers = [name for name in unused if name.endswith(".weight") and not CHANGES_WEIGHTS.search(name)]
-    if is_denoiser and layers:
-        raise ValueError(f"{kind}: its files have {listed(layers)}, for which its config.json has no place")
-    _check_unused(kind, unused, stored)
+    return unused
 
 
 def complete_encoder(encoder: nn.Module, files: Sequence[Path], loading_info: Mapping[str, Collection[str]]) -> None:
@@ -85,22 +101,27 @@ def complete_encoder(encoder: nn.Module, files: Sequence[Path], loading_info: Ma
     _check_unused(type(encoder).__name__, set(loading_info["unexpected_keys"]) - applied, stored)
 
 
-def _apply_scales(stored: Mapping[str, Path], parameter: Callable[[str], nn.Parameter]) -> set[str]:
+def _apply_scales(stored: Mapping[str, Path], get_parameter: Callable[[str], nn.Parameter]) -> set[str]:
     """Give each parameter that is stored with a scale its true value. Returns the names of the scales."""
     scales = scales_in(stored)
     for name in scales:
-        p = parameter(name)
+        p = get_parameter(name)
         p.data = read_weight(name, stored, scales).to(p)
     return set(scales.values())
 
 
-def _check_unused(kind: str, names: Collection[str], stored: Mapping[str, Path]) -> None:
+def _check_unused(class_name: str, names: Collection[str], stored: Mapping[str, Path]) -> None:
+    """Warn of the unused tensors with these names. Raises ValueError if one of them should have changed the weights."""
     unused = [name for name in names if not QUANTISATION_MARK.search(name)]
     if needed := [name for name in unused if CHANGES_WEIGHTS.search(name)]:
-        raise ValueError(f"{kind}: its files have {listed(needed)}; save it with plain weights, with adapters merged")
+        raise ValueError(
+            f"{class_name}: its files have {listed(needed)}; save it with plain weights, with adapters merged"
+        )
     if unused and stored:
-        warn_of_unused(next(iter(stored.values())).parent, unused)
+        first_file = next(iter(stored.values()))
+        warn_of_unused(first_file.parent, unused)
 
 
 def missing_weights_message(names: Sequence[str]) -> str:
-    return f"its files lack {len(names)} of its weights: {names[0]}{' and others' if len(names) > 1 else ''}"
+    others = " and others" if len(names) > 1 else ""
+    return f"its files lack {len(names)} of its weights: {names[0]}{others}"
