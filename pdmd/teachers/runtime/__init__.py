@@ -1,10 +1,12 @@
-"""How a teacher's networks run.
+"""Loads and runs the networks of a teacher that is a diffusers pipeline. The model families in ../families build on it.
 
-runner.py                  routing to experts, precision and offloading
-gradient_checkpointing.py  gradient checkpointing that works with adapters
-lora.py                    several LoRA adapters on one frozen transformer
+Open runner.py first.
+
+runner.py                  calls networks: picks the expert for a noise level, sets the precision, offloads idle ones
+gradient_checkpointing.py  gradient checkpointing that recomputes each block with the right LoRA adapter
+lora.py                    keeps several LoRA adapters on one frozen transformer, and merges LoRAs into weights
 fused_lora.py              adds an adapter's output before it is rounded to bfloat16
-embeddings.py              the disk cache of prompt embeddings, and loading of text encoders
+embeddings.py              caches prompt embeddings on disk, and loads text encoders
 reading.py                 reads a pipeline from its folder
-stored_weights.py          accounts for every tensor in a network's files
+stored_weights.py          checks that a loaded network uses all tensors of its files, and lacks none
 """

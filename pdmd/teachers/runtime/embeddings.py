@@ -1,6 +1,11 @@
-"""The disk cache of prompt embeddings.
+"""Caches prompt embeddings on disk, and loads the text encoders that compute them.
 
-A text encoder can be as large as the transformer, so it is loaded only while there are new prompts to encode.
+A text encoder can be as large as the transformer. With the cache, it is loaded only while there are new prompts to
+encode. A teacher (families/pipeline.py) asks `Embeddings.rows` for its prompts, and passes a function `embed` that is
+called only for the prompts that are not cached.
+
+The embedding of one prompt is a dict of named tensors, called `Rows`. A part is a component of a pipeline, such as
+"text_encoder". The functions from `precision` on load such a part, with or without its weights.
 """
 
 from __future__ import annotations
@@ -35,6 +40,7 @@ NON_ASCII_VERSION = 2
 TOKENIZER_FILE = "tokenizer.json"
 #: Up to this many bytes of embeddings are also cached in memory.
 IN_MEMORY = 10**9
+#: The advice in the error message if the cache cannot be written.
 OTHER_FOLDER = "choose another folder with --set embeddings=DIR"
 CHECKSUM_KEY = "sha256"  # the metadata key for the checksum of a file's tensor data
 #: The encoding of one prompt: named tensors, without padding.
@@ -43,7 +49,10 @@ Rows = dict[str, Tensor]
 
 @dataclass(frozen=True)
 class Text:
-    """Prompt embeddings (n, length, dim), and their unpadded `lengths` (n,), which always stay on the CPU."""
+    """A batch of prompt embeddings, padded to the longest prompt.
+
+    `embeds` is (n, length, dim). `lengths` (n,) has each prompt's length without padding, and always stays on the CPU.
+    """
 
     embeds: Tensor
     lengths: Tensor
@@ -77,7 +86,10 @@ class Embeddings:
     def __init__(
         self, folder: Path, files: PipelineFolder, encoders: Sequence[str], others: Sequence[str] = ()
     ) -> None:
-        """`others` are further parts of the pipeline that the embeddings depend on."""
+        """Open the cache in `folder` for the pipeline whose folder `files` describes.
+
+        `encoders` names the pipeline's text encoders. `others` names further parts that the embeddings depend on.
+        """
         self.folder, self.files, self.encoders = folder, files, encoders
         loaded_files, all_files = [], []
         for encoder in (*encoders, *others):
@@ -94,11 +106,15 @@ class Embeddings:
         self.bytes_in_memory = 0
 
     def for_part(self, part: str) -> Embeddings:
-        """A cache in the same folder for the outputs of another part of the pipeline, such as the autoencoder."""
+        """Return a cache in the same folder for the outputs of another part of the pipeline, such as the
+        autoencoder."""
         return Embeddings(self.folder, self.files, (part,))
 
     def path(self, prompt: str, dtype: torch.dtype = torch.float32) -> Path:
-        """The cache file for a prompt that is encoded in this precision."""
+        """Return the cache file for a prompt that is encoded in this precision.
+
+        If an earlier version has cached the prompt under another name, that file is used.
+        """
         path = self._path(self.encoder_sha256, prompt, dtype)
         earlier_path = self._path(self.earlier_encoder_sha256, prompt, dtype)
         return earlier_path if earlier_path != path and earlier_path.exists() else path
@@ -117,9 +133,12 @@ class Embeddings:
         device: torch.device,
         changes: str = "",
     ) -> list[Rows]:
-        """The embedding of each prompt, float32 on the CPU. Prompts that are not cached are encoded by `embed` on the
-        device. `changes` identifies what adapters have changed in the encoders. Raises UserError if the cache
-        cannot be written."""
+        """Return the embedding of each prompt, in float32 on the CPU.
+
+        Prompts that are not cached are encoded by `embed`, and then cached. `device` is where `embed` runs, which
+        decides the precision. `changes` is put before each prompt in its cache key, and identifies what LoRAs have
+        changed in the encoders. Raises UserError if the cache cannot be written.
+        """
         paths = {prompt: self.path(changes + prompt, precision(device)) for prompt in prompts}
         cached = {prompt: self._read_cached(path) for prompt, path in paths.items()}
         embeddings = {prompt: rows for prompt, rows in cached.items() if rows is not None}
@@ -135,8 +154,11 @@ class Embeddings:
         progress: Update | None = None,
         changes: str = "",
     ) -> None:
-        """Encode and cache the prompts that are missing, without holding all of their embeddings in memory. All ranks
-        must call this, and they share the work. `progress` gets this rank's numbers."""
+        """Encode and cache the prompts that are missing, without holding all of their embeddings in memory.
+
+        The arguments are those of `rows`. All ranks must call this, and they share the work. `progress` is told how
+        many prompts this rank has encoded, and how many its share has.
+        """
         paths = {prompt: self.path(changes + prompt, precision(device)) for prompt in prompts}
         missing = [prompt for prompt, path in paths.items() if not path.exists()]
         share = {prompt: paths[prompt] for prompt in processes.own_share(missing, self.folder, OTHER_FOLDER)}
@@ -148,7 +170,8 @@ class Embeddings:
     def _encode(
         self, paths: dict[str, Path], embed: Callable[[list[str]], Iterable[Rows]]
     ) -> Iterator[tuple[str, Rows]]:
-        """Encode prompts, and write each embedding to its path."""
+        """Encode the prompts that are the keys of `paths`. Write each embedding to its file, and yield it with its
+        prompt."""
         if not paths:  # `embed` would load the encoders for nothing
             return
         for (prompt, path), rows in zip(paths.items(), embed(list(paths)), strict=True):
@@ -156,7 +179,7 @@ class Embeddings:
             yield prompt, rows
 
     def _read_cached(self, path: Path) -> Rows | None:
-        """A cached embedding, or None if it is missing or damaged. The first IN_MEMORY bytes stay in memory."""
+        """Return a cached embedding, or None if it is missing or damaged. The first IN_MEMORY bytes stay in memory."""
         if path in self.in_memory:
             return self.in_memory[path]
         if rows := _read(path):
@@ -172,8 +195,10 @@ class Embeddings:
 
     @contextmanager
     def loaded(self, pipeline: Any, device: torch.device) -> Iterator[None]:
-        """Load the pipeline's text encoders for this block, and free them afterwards. Raises UserError if an encoder
-        cannot be loaded."""
+        """Put the text encoders into the pipeline for this block, and free them afterwards.
+
+        Raises UserError if an encoder cannot be loaded.
+        """
         placeholders = {part: getattr(pipeline, part) for part in self.encoders}
         for part in self.encoders:
             setattr(pipeline, part, self.load(part, device))
@@ -188,6 +213,7 @@ class Embeddings:
 
 
 def _sha256_of(files: Iterable[Path]) -> str:
+    """Return one hash over VERSION and the names and contents of the files."""
     digest = hashlib.sha256(str(VERSION).encode())
     for file in files:
         digest.update(file.name.encode() + bytes.fromhex(cached_sha256(file)))
@@ -195,7 +221,10 @@ def _sha256_of(files: Iterable[Path]) -> str:
 
 
 def _read(path: Path) -> Rows | None:
-    """A stored embedding; None if it is missing or damaged. pdmd 0.1 stored no checksum."""
+    """Return the embedding in a file, or None if the file is missing or damaged.
+
+    A file without a checksum is accepted, because pdmd 0.1 stored none.
+    """
     try:
         content = path.read_bytes()
         rows = load(content)
@@ -219,20 +248,24 @@ def _write(path: Path, rows: Rows) -> None:
 
 
 def _header_and_checksum(content: bytes) -> tuple[bytes, str]:
-    """The JSON header of a safetensors file, and the sha256 of the tensor data that follows it."""
+    """Return the JSON header of a safetensors file, and the sha256 of the tensor data that follows it."""
     header_end = 8 + int.from_bytes(content[:8], "little")  # the first 8 bytes hold the length of the header
     return content[8:header_end], hashlib.sha256(content[header_end:]).hexdigest()
 
 
 def precision(device: torch.device | str) -> torch.dtype:
-    """The dtype of a text encoder on this device. Large encoders are published and run in bfloat16, but that is slow on
-    a CPU."""
+    """Return the dtype of a text encoder on this device.
+
+    Large encoders are published and run in bfloat16, but that is slow on a CPU.
+    """
     return torch.float32 if torch.device(device).type == "cpu" else torch.bfloat16
 
 
 def load_encoder(files: PipelineFolder, part: str, dtype: torch.dtype) -> nn.Module:
-    """A pipeline's text encoder, frozen, on the CPU. Raises UserError if it cannot be loaded or lacks weights, which
-    transformers would initialise randomly."""
+    """Load a pipeline's text encoder onto the CPU, and return it frozen.
+
+    Raises UserError if it cannot be loaded, or if it lacks weights, which transformers would initialise randomly.
+    """
     from pdmd.teachers.runtime.stored_weights import complete_encoder  # a module's run needs neither diffusers nor peft
 
     model_type, folder = encoder_class(files, part), files.path / part
@@ -244,19 +277,21 @@ def load_encoder(files: PipelineFolder, part: str, dtype: torch.dtype) -> nn.Mod
         widen_float8(encoder, dtype)
         complete_encoder(encoder, [files.path / file for file in weights], loading_info)
     if lacks_text_model(encoder):
-        vars(encoder)["text_model"] = encoder  # as a plain attribute, so that it is no module of itself
+        vars(encoder)["text_model"] = encoder  # through vars, so that it does not become its own submodule
     net: nn.Module = encoder.requires_grad_(False).eval()
     return net
 
 
 def lacks_text_model(encoder: nn.Module) -> bool:
-    """Whether an encoder is CLIP without the module `text_model`. transformers 5 has removed that module, but Stable
-    Diffusion's pipelines still ask for it if they get a `clip_skip`."""
+    """Return whether an encoder is CLIP without the module `text_model`.
+
+    transformers 5 has removed that module, but Stable Diffusion's pipelines still ask for it if they get a `clip_skip`.
+    """
     return type(encoder).__name__ == "CLIPTextModel" and "text_model" not in dict(encoder.named_children())
 
 
 def empty_encoder(files: PipelineFolder, part: str) -> nn.Module:
-    """A pipeline's encoder on the meta device: it has its configuration, but no weights."""
+    """Return a pipeline's encoder on the meta device: it has its configuration, but no weights."""
     model_type = encoder_class(files, part)
     with torch.device("meta"):
         net: nn.Module = model_type._from_config(model_type.config_class.from_pretrained(files.path / part))
@@ -274,8 +309,10 @@ def follow_tokenizer_file(tokenizer: Any, folder: Path) -> None:
 
 
 def encoder_class(files: PipelineFolder, part: str) -> Any:
-    """The class of the text encoder that model_index.json names. Raises UserError unless it is a model of transformers,
-    because loading any other class would run foreign code."""
+    """Return the class that model_index.json names for a text encoder.
+
+    Raises UserError unless it is a model of transformers, because loading any other class would run foreign code.
+    """
     library, name = files.parts.get(part, ("", ""))
     model_type = model_class(name) if library == "transformers" else None
     if model_type is None:
@@ -284,7 +321,7 @@ def encoder_class(files: PipelineFolder, part: str) -> Any:
 
 
 def model_class(name: str) -> Any:
-    """The model of transformers with this name; None if there is none."""
+    """Return the model class of transformers with this name, or None if there is no such model."""
     import transformers
 
     candidate = getattr(transformers, name, None)

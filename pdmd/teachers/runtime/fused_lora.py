@@ -1,9 +1,12 @@
-"""Lets the small output of a young LoRA adapter reach the network's output in bfloat16.
+"""Keeps the small output of a LoRA adapter from being rounded away in bfloat16. That output is small early in training.
 
-PEFT adds the adapter's output to that of the base layer, which is rounded already. The sum is rounded back to the same
-number unless the adapter adds half a step of bfloat16. Here the adapter's output enters the base layer's matrix
-product, which sums in float32 and rounds once (reports/lora). An output far below the layer's bias is still partly
-lost, and convolutions are not fused.
+PEFT adds the adapter's output to the base layer's output, which has been rounded to bfloat16 already. Unless the
+adapter adds at least half the distance between two bfloat16 numbers, the sum is rounded back to the same number, and
+the adapter has no effect.
+
+`FusedLinear` instead passes the adapter's output into the base layer's matrix product, which sums in float32 and rounds
+only once (reports/lora). An output far below the layer's bias is still partly lost, and convolutions are not fused.
+train/rounding.py fuses adapters for training, and load_pipeline.py for sampling.
 """
 
 from __future__ import annotations
@@ -22,11 +25,15 @@ MIN_SURVIVING_SHARE = 0.85
 
 
 class FusedLinear(Linear):
-    """PEFT's linear layer for pdmd's adapters: at most one is active, and none has dropout or a bias."""
+    """PEFT's LoRA layer, changed to add the adapter's output before rounding.
+
+    It handles only pdmd's adapters: at most one is active, and none has dropout or a bias.
+    """
 
     def forward(self, x: Tensor, *args: Any, **kwargs: Any) -> Tensor:
         if x.dtype == torch.float32 and not torch.is_autocast_enabled(x.device.type):
-            return super().forward(x, *args, **kwargs)  # nothing is rounded away, and a seed keeps its sample
+            # float32 rounds nothing away. PEFT's order of operations is kept, so that a seed keeps its sample.
+            return super().forward(x, *args, **kwargs)
         base: Any = self.base_layer
         name = self.active_adapters[0] if self.active_adapters else ""
         if name not in self.lora_A:  # no adapter is active, or the active adapter does not cover this layer
@@ -38,7 +45,7 @@ class FusedLinear(Linear):
 
 
 def fuse_adapters(base: nn.Module) -> None:
-    """From now on, the adapters on this network's linear layers are added before rounding."""
+    """Turn the linear LoRA layers of a network into `FusedLinear` layers, in place."""
     for layer in layers_of(base).values():
         if type(layer) is Linear and type(layer.base_layer) is nn.Linear:
             layer.__class__ = FusedLinear
@@ -46,8 +53,11 @@ def fuse_adapters(base: nn.Module) -> None:
 
 @torch.no_grad()
 def is_rounded_away(net: Adapted) -> bool:
-    """Whether autocast would lose much of this adapter once it is merged into float32 weights, judging by its last
-    layer. That happens to a young adapter on weights that were stored in bfloat16."""
+    """Return whether autocast would lose much of this adapter once it is merged into float32 weights.
+
+    That happens to a briefly trained adapter on weights that were stored in bfloat16. Only the last adapted layer is
+    examined: the change that survives rounding is projected onto the true change.
+    """
     path = net.paths[-1]
     weight = layers_of(net.base)[path].base_layer.weight
     change = product(*net.factors()[path]).to(weight.device)

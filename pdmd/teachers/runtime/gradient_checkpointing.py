@@ -1,4 +1,9 @@
-"""Gradient checkpointing: the backward pass recomputes each block instead of storing its activations."""
+"""Gradient checkpointing: the backward pass recomputes each block of a network instead of storing its activations.
+
+diffusers' default checkpointing is not enough here. The student and the critic can be two LoRA adapters on one
+transformer, and an adapter is active only during its forward pass (lora.py). A block must therefore remember which
+adapter it ran with. runner.py calls `checkpoint_blocks` when it prepares a network.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +18,8 @@ from torch.utils.checkpoint import CheckpointPolicy, checkpoint, create_selectiv
 from pdmd.teachers.runtime.lora import active_adapters, layers_of, switched
 
 Context = AbstractContextManager[Any]
-#: Attention's saved output is not offloaded. torch 2.16 needs to be told so; earlier versions lack the argument.
+#: Further arguments of `checkpoint`, so that the saved output of attention is not offloaded to the CPU. torch 2.16
+#: needs to be told so, and earlier versions lack the argument.
 NO_OFFLOAD: Any = (
     {"respect_saved_tensors_hooks": False} if "respect_saved_tensors_hooks" in signature(checkpoint).parameters else {}
 )
@@ -44,7 +50,11 @@ def checkpoint_blocks(net: Any, keep_attention: bool = False) -> None:
 
 
 def _keep_self_attention(context: Any, operator: Any, *args: Any, **kwargs: Any) -> CheckpointPolicy:
-    """Save the output of torch's fused self-attention. Cross-attention has few keys and is cheap to recompute."""
+    """Tell selective checkpointing to save the output of torch's fused self-attention, and to recompute all the rest.
+
+    Self-attention is recognised by having as many keys as queries. Cross-attention has few keys, and is cheap to
+    recompute.
+    """
     if operator.name().startswith("aten::_scaled_dot_product"):
         query, key = args[:2]
         if key.shape[-2] == query.shape[-2]:

@@ -1,7 +1,12 @@
-"""Several networks in the memory of one: LoRA adapters on a single frozen transformer, by PEFT.
+"""LoRA adapters on a frozen transformer, and the merging of LoRAs into a network's weights.
 
-An adapter is active only while its `Adapted` runs. Between calls the base has no active adapter: it is the teacher.
-PEFT's own switch is not used, because it also turns gradients on and off.
+The first half of this file merges. A `FineTune` holds what LoRA files change in a network, and `changed` adds such a
+change to a weight without losing it to rounding.
+
+The second half, from `Adapted` on, lets the teacher, the student and the critic share one copy of the weights. `adapt`
+uses PEFT to put an adapter on the frozen transformer, which is called the base, and returns an `Adapted` network. An
+adapter is active only while its `Adapted` runs. Between such calls no adapter is active, so the base computes the
+teacher. PEFT's way of switching adapters is not used, because it also turns gradients on and off.
 """
 
 from __future__ import annotations
@@ -24,21 +29,30 @@ from pdmd.teachers.interface import Lora
 #: The change B A of each layer's weight, by the layer's name: A (rank, in) and B (out, rank). For a convolution, A is
 #: (rank, in, height, width) and B (out, rank, 1, 1).
 Factors = dict[str, tuple[Tensor, Tensor]]
-#: Stochastic rounding repeats this many random numbers. It is a prime, so that no two rows of a weight get the same.
+#: The random numbers of stochastic rounding repeat after this many weights. It is a prime, so that no two rows of a
+#: matrix get the same numbers.
 ROUNDING_PERIOD = 65521
 
 
 @dataclass
 class FineTune:
-    """What adapter files changed in a network. `factors` has the low-rank changes of layers, and `others` the dense
-    differences of parameters, by name. For a denoiser, `encoders` has the changes of the text encoders, by name."""
+    """What LoRA files change in a network.
+
+    factors   the low-rank changes, by the name of the layer
+    others    the dense differences, by the name of the parameter
+    encoders  if the network is a denoiser, what the same files change in the text encoders, by the name of the encoder
+    """
 
     factors: Factors
     others: dict[str, Tensor]
     encoders: dict[str, FineTune] = field(default_factory=dict)
 
     def add(self, change: FineTune) -> None:
-        """Add another change. Its factors follow those that a layer has already."""
+        """Add another change to this one, in place.
+
+        If both change the same layer, their factors are concatenated along the rank, so that B A is the sum of both
+        changes.
+        """
         for path, (a, b) in change.factors.items():
             if path in self.factors:
                 first_a, first_b = self.factors[path]
@@ -51,7 +65,7 @@ class FineTune:
 
 
 def padded(factors: Factors) -> Factors:
-    """The same changes with one rank for all layers, as loaders expect."""
+    """Return the same changes with one rank for all layers, as loaders expect. Smaller ranks are padded with zeros."""
     rank = max((len(a) for a, _ in factors.values()), default=0)
     same_rank = {}
     for path, (a, b) in factors.items():
@@ -64,13 +78,15 @@ def padded(factors: Factors) -> Factors:
 
 
 def product(a: Tensor, b: Tensor) -> Tensor:
-    """The change B A, in the shape of the layer's weight."""
+    """Return the change B A, in the shape of the layer's weight."""
     return (b.flatten(1) @ a.flatten(1)).reshape(len(b), *a.shape[1:])
 
 
 def changed(weight: Tensor, difference: Tensor) -> Tensor:
-    """weight + difference, in the weight's dtype. Every merge of a LoRA goes through here. On a full GPU, the result
-    overwrites the weight."""
+    """Return weight + difference, in the weight's dtype. Every merge of a LoRA goes through here.
+
+    If the GPU has no room for the sum, it is computed on the CPU and then overwrites `weight`.
+    """
 
     def add(weight: Tensor, difference: Tensor) -> Tensor:
         return rounded(weight.float() + difference, weight.dtype)
@@ -80,16 +96,16 @@ def changed(weight: Tensor, difference: Tensor) -> Tensor:
 
 
 def _where_it_fits(compute: Callable[..., Tensor], device: torch.device, *inputs: Tensor) -> Tensor:
-    """compute(*inputs) on the device, or on the CPU if the network has left too little memory there."""
+    """Return compute(*inputs), computed on the device. Fall back to the CPU if the device runs out of memory."""
     with suppress(torch.OutOfMemoryError):
         return compute(*(x.to(device) for x in inputs))
     return compute(*(x.cpu() for x in inputs))
 
 
 def rounded(x: Tensor, dtype: torch.dtype) -> Tensor:
-    """The float32 weight x, which has a LoRA's change, in a dtype.
+    """Convert the float32 weight x, into which a LoRA has been merged, to a dtype.
 
-    Rounding to the nearest bfloat16 would undo most changes below a thousandth of the weight, so x is rounded
+    Rounding to the nearest bfloat16 would undo most changes below a thousandth of the weight. So x is rounded
     stochastically: up or down, with x as the mean (reports/lora). The random numbers are the same on every device.
     """
     if dtype != torch.bfloat16:
@@ -104,7 +120,7 @@ def rounded(x: Tensor, dtype: torch.dtype) -> Tensor:
 
 
 def with_change(name: str, weight: Tensor, change: FineTune) -> Tensor:
-    """The parameter with this name after a change."""
+    """Return the parameter `weight` with the change applied. `name` is the parameter's name in its network."""
     if name in change.others:
         weight = changed(weight, change.others[name])
     path = name.removesuffix(".weight")
@@ -135,13 +151,16 @@ def change_encoder(encoder: nn.Module, change: FineTune) -> None:
 
 
 def encoder_parameter(encoder: nn.Module, name: str) -> nn.Parameter:
-    """A parameter by its name in a checkpoint. CLIPTextModel has lost the prefix "text_model" in transformers 5."""
+    """Return a text encoder's parameter by the name that it has in a checkpoint.
+
+    Checkpoints of CLIPTextModel have the prefix "text_model.", which the model lacks in transformers 5.
+    """
     has_prefix = "text_model" in dict(encoder.named_children())
     return encoder.get_parameter(name if has_prefix else name.removeprefix("text_model."))
 
 
 def changes_sha256(changes: Iterable[tuple[str, FineTune]]) -> str:
-    """One hash over changes of text encoders, each with its encoder's name."""
+    """Return one hash over changes of text encoders. `changes` has pairs of an encoder's name and its change."""
     digest = hashlib.sha256()
     for encoder, change in changes:
         for layer, (a, b) in sorted(change.factors.items()):
@@ -152,8 +171,11 @@ def changes_sha256(changes: Iterable[tuple[str, FineTune]]) -> str:
 
 
 class Adapted(nn.Module):
-    """A transformer with one of its adapters. Its parameters are the adapter's, in float32; `paths` are the names of
-    the adapted layers in the base."""
+    """A base transformer with one of its adapters, as a network that can be called and trained.
+
+    Its `parameters()` are only the adapter's weights, in float32. `paths` has the names of the adapted layers in the
+    base.
+    """
 
     def __init__(self, base: nn.Module, name: str) -> None:
         super().__init__()
@@ -177,18 +199,18 @@ class Adapted(nn.Module):
             return self.base(*args, **kwargs)
 
     def parts(self) -> dict[str, tuple[Any, Any]]:
-        """The linear layers A and B of each adapted layer, by the layer's name in the base."""
+        """Return the modules A and B of each adapted layer, by the layer's name in the base."""
         adapter: Any = self.adapter
         layers = {path: adapter[path.replace(".", "/")] for path in self.paths}
         return {path: (layer["lora_A"], layer["lora_B"]) for path, layer in layers.items()}
 
     def factors(self) -> Factors:
-        """The adapter's factors A and B for each layer. B includes the scale alpha / rank."""
+        """Return the adapter's factors A and B for each layer. B includes the scale alpha / rank."""
         parts = self.parts()
         return {path: (a.weight.detach(), b.weight.detach() * self.scale(path)) for path, (a, b) in parts.items()}
 
     def scale(self, path: str) -> float:
-        """alpha / rank of an adapted layer."""
+        """Return the scale alpha / rank of an adapted layer."""
         layer: Any = self.base.get_submodule(path)
         return float(layer.scaling[self.name])
 
@@ -234,7 +256,7 @@ def remove(base: nn.Module, name: str) -> None:
 
 
 def base_of(net: nn.Module) -> nn.Module:
-    """The base of an `Adapted`. Any other network is returned unchanged."""
+    """Return the base of an `Adapted`. Any other network is returned unchanged."""
     return net.base if isinstance(net, Adapted) else net
 
 
@@ -247,7 +269,7 @@ def adapters_of(base: nn.Module) -> list[nn.Module]:
 
 
 def plain(net: nn.Module, dtype: torch.dtype = torch.float32) -> nn.Module:
-    """A copy of a network without adapters, in a dtype. The adapter of an `Adapted` is merged into the copy."""
+    """Return a copy of a network without adapters, in a dtype. The adapter of an `Adapted` is merged into the copy."""
     merged = without_adapters(copy.deepcopy(base_of(net)))
     for p in merged.parameters():
         p.data = p.data.float()
@@ -259,7 +281,7 @@ def plain(net: nn.Module, dtype: torch.dtype = torch.float32) -> nn.Module:
 
 
 def merged_in_place(net: Adapted) -> nn.Module:
-    """The base of an adapter, with that adapter merged into its weights. Any other adapter on it is lost."""
+    """Merge an adapter into the weights of its base, and return the base. Any other adapter on that base is lost."""
     factors = net.factors()
     merge_factors(without_adapters(net.base), factors)
     return net.base
@@ -293,12 +315,12 @@ def switched(layers: Collection[LoraLayer], name: str | None) -> Iterator[None]:
 
 
 def layers_of(base: nn.Module) -> dict[str, Any]:
-    """The layers with adapters, by their names in the base."""
+    """Return the layers that have adapters, by their names in the base."""
     return {path: module for path, module in base.named_modules() if isinstance(module, LoraLayer)}
 
 
 def active_adapters(layers: Collection[LoraLayer]) -> list[str]:
-    """The names of the active adapters: none or one."""
+    """Return the names of the adapters that are active on these layers: a list of one name, or an empty list."""
     if not layers:
         return []
     first_layer = next(iter(layers))  # all layers are switched together

@@ -1,4 +1,9 @@
-"""Reads a diffusers pipeline from its folder: for a teacher, for calling it unchanged, or without its weights."""
+"""Reads a diffusers pipeline from its folder, and checks that its parts were loaded completely.
+
+A part is a component that model_index.json names, such as "transformer", "vae" or "tokenizer". `read_pipeline` serves
+three callers: load_pipeline.py loads a teacher, load_empty.py loads a pipeline without its weights, and
+sample/foreign/loading.py loads a pipeline that is then called unchanged.
+"""
 
 from __future__ import annotations
 
@@ -19,8 +24,10 @@ AUTOENCODER = "vae"
 def read_pipeline(
     files: PipelineFolder, pipeline_class: Any, given_parts: Mapping[str, Any], dtypes: Mapping[str, torch.dtype]
 ) -> Any:
-    """The pipeline of the class `kind`, with the `given` parts in place of those in its folder. `dtypes` has the
-    precision of parts by their names, and that of all other parts under "default".
+    """Load the pipeline in a folder as a `pipeline_class`, and return it.
+
+    `given_parts` has the parts that the caller supplies, by name. They are not read from the folder. `dtypes` has the
+    precision of parts by their names, and the precision of all other parts under "default".
 
     Raises ValueError if a network lacks weights, or would be wrong without some tensors of its files.
     """
@@ -38,7 +45,11 @@ def read_pipeline(
 
 
 def complete(part: Any, files: PipelineFolder, subfolder: str, weights: list[str]) -> None:
-    """Account for all tensors of a network, and make a tokenizer follow its file."""
+    """Finish loading one part of a pipeline, which lies in `subfolder`.
+
+    A network is checked against `weights`, the files that it was read from. A T5 tokenizer is made to follow its
+    tokenizer.json exactly. Any other part is left as it is.
+    """
     if isinstance(part, torch.nn.Module):
         complete_network(part, [files.path / file for file in weights])
     else:

@@ -1,4 +1,13 @@
-"""Runs a teacher's networks: routing to experts, precision, and offloading to the CPU."""
+"""Runs a teacher's networks: picks the expert for a noise level, sets the precision, and offloads idle networks.
+
+`Runner` is the base class of every teacher that is a diffusers pipeline (families/pipeline.py). The student and the
+critic have the teacher's architecture, so they are made and called through the Runner too.
+
+An expert is a network that covers one range of noise levels. Most teachers have one expert, and Wan2.2-A14B has two. A
+trainable network is either a full copy of an expert or a LoRA adapter, whose base is the frozen expert that it sits on
+(lora.py). To offload a network is to move its weights to the CPU. A network that is sharded over several processes is
+never offloaded.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +36,7 @@ CPU = torch.device("cpu")
 CPU_COPY = "_pdmd_home"
 #: diffusers' names for the attention backends, other than torch's default, that have a backward pass.
 ATTENTION = {"cudnn": "_native_cudnn", "flash3": "_flash_3_hub"}
-#: In sampling, weights may fill this share of a GPU. What does not fit is offloaded while it is idle.
+#: In sampling, weights may fill this share of a GPU. Networks that do not fit are offloaded while they are idle.
 WEIGHTS_ON_GPU = 0.85
 #: The most traces that torch.compile keeps for a block.
 RECOMPILE_LIMIT = 64
@@ -35,11 +44,15 @@ T = TypeVar("T")
 
 
 def place(net: nn.Module) -> torch.device:
+    """Return the device that a network's weights are on."""
     return next(net.parameters()).device
 
 
 def fit_on(device: torch.device, nets: Iterable[nn.Module]) -> bool:
-    """Whether the networks leave room for sampling if all of them are on the device. Only a CUDA GPU can say no."""
+    """Return whether the networks leave room for sampling if all of them are on the device.
+
+    Only the memory of a CUDA GPU is checked. For any other device the answer is True.
+    """
     if device.type != "cuda":
         return True
     weights_by_id: dict[int, nn.Parameter] = {}  # a weight that several networks share counts once
@@ -60,6 +73,7 @@ def move(net: nn.Module, device: torch.device, returns: bool = False) -> None:
     """
 
     def moved(x: Tensor) -> Tensor:
+        """Return the tensor on the device. Only a frozen weight can have a copy on the CPU, as it never changes."""
         cpu_copy: Tensor | None = x.__dict__.pop(CPU_COPY, None)
         if x.requires_grad or not isinstance(x, nn.Parameter):
             return x.to(device)
@@ -79,7 +93,10 @@ def move(net: nn.Module, device: torch.device, returns: bool = False) -> None:
 
 @contextmanager
 def offloaded(nets: Sequence[nn.Module], device: torch.device, again: bool = False) -> Iterator[None]:
-    """Offload these networks to the CPU for this block. Set `again` if they will soon be offloaded again."""
+    """Offload these networks from the device to the CPU for this block, and bring them back afterwards.
+
+    Set `again` if they will soon be offloaded again. Their frozen weights then keep a copy on the CPU, as in `move`.
+    """
     on_device = [net for net in nets if place(net) == device and device != CPU]
     for net in on_device:
         move(net, CPU)
@@ -120,10 +137,12 @@ class Runner(Teacher):
     experts: list[nn.Module]
     bounds: list[float]
     weights: list[float]
+    #: A regular expression for the full names of the layers that get LoRA adapters.
     adapted_layers: ClassVar[str]
     compute = Compute()
     device = CPU
-    #: Whether its float32 weights have a merged adapter that the caller's autocast would round away.
+    #: Whether the float32 weights have a merged adapter that the caller's autocast would round away. If so, `call`
+    #: warns once under autocast.
     warns_of_autocast = False
 
     def set_experts(self, experts: Sequence[nn.Module], bounds: Sequence[float]) -> None:
@@ -142,10 +161,11 @@ class Runner(Teacher):
         self.weights = [scale or 1.0 for scale in scales]
 
     def owner(self, t: float) -> nn.Module:
-        """The expert for noise level t."""
+        """Return the expert that covers the noise level t."""
         return self.experts[expert_at(t, self.bounds)]
 
     def calls_at(self, t: float) -> int:
+        """Return how many network calls one sample takes at noise level t: two with guidance, otherwise one."""
         return 1 if self.weights[expert_at(t, self.bounds)] == 1 else 2
 
     def is_offloaded(self, t: float) -> bool:
@@ -170,10 +190,12 @@ class Runner(Teacher):
         return net
 
     def keep_on_device(self, nets: Sequence[nn.Module], others: Sequence[nn.Module], t: float | None = None) -> None:
-        """Keep `nets` and the expert for t on the device, and offload `others` and the remaining experts.
+        """Put the networks that are needed next on the device, and offload `others` and the remaining experts.
 
-        An adapter keeps its base on the device too. A critic with several adapters does not: their bases are loaded
-        one at a time.
+        The needed networks are `nets` and the expert for noise level t. If `experts_fit_on_device`, all experts stay.
+
+        An adapter keeps its base on the device too. The exception is a critic with several adapters, which is an
+        nn.ModuleDict: the bases of its adapters are loaded one at a time.
         """
         if not self.movable:  # all networks are sharded, so none is offloaded
             return
@@ -205,6 +227,7 @@ class Runner(Teacher):
         self.experts_fit_on_device = fit_on(self.device, self.experts)
 
     def copies_on_cpu(self) -> AbstractContextManager[None]:
+        """Return a context in which the experts are offloaded, so that `network` makes its copies in host memory."""
         return offloaded(self.movable, self.device)
 
     def hold_at(self, t: float) -> AbstractContextManager[None]:
@@ -232,7 +255,7 @@ class Runner(Teacher):
                     move(module, CPU)
 
     def run(self, net: nn.Module, x: Any, *args: Any, **kwargs: Any) -> Tensor:
-        """A network's first output in float32. A list of outputs is stacked into one tensor."""
+        """Call a network as `call` does, and return its first output in float32. A list of samples is stacked."""
         output = self.call(net, x, *args, return_dict=False, **kwargs)[0]
         return (torch.stack(output) if isinstance(output, list) else output).float()
 
@@ -257,11 +280,11 @@ class Runner(Teacher):
 
     @abstractmethod
     def guided_by(self, net: nn.Module, w: float, x: Tensor, t: Tensor, cond: Any) -> Tensor:
-        """One network's velocity with guidance scale w."""
+        """Return one network's velocity (n, ...) at x (n, ...) and t (n,), with the guidance scale w."""
 
     @torch.no_grad()
     def guided(self, x: Tensor, t: Tensor, cond: Any) -> Tensor:
-        """The teacher's guided velocity. Each sample runs through the expert for its noise level t."""
+        """Return the teacher's guided velocity. Each sample runs through the expert for its noise level t."""
         cond = cond.to(self.device)
         if len(self.experts) == 1:
             return self.guided_by(self.experts[0], self.weights[0], x, t, cond)
@@ -282,8 +305,10 @@ class Runner(Teacher):
         return self.networks([t], lora)[0]
 
     def networks(self, levels: Sequence[float], lora: Lora | None = None) -> list[nn.Module]:
-        """One new trainable network for each noise level. A new adapter replaces the adapters of the same name on all
-        of the teacher's transformers."""
+        """Return a new trainable network for each noise level: a full copy of that level's expert, or an adapter on it.
+
+        A new adapter replaces the adapters of the same name on all of the teacher's transformers.
+        """
         if lora is None:
             return [self._copy(self.owner(t)) for t in levels]
         for net in self.experts:
@@ -291,6 +316,7 @@ class Runner(Teacher):
         return [adapt(self.owner(t), lora, self.adapted_layers) for t in levels]
 
     def _copy(self, net: nn.Module) -> nn.Module:
+        """Return a trainable copy of an expert. The copy of a sharded expert is sharded too."""
         net = sharding.sharded_copy(net, self.device) if sharding.is_sharded(net) else plain(net)
         return self.prepare(net.requires_grad_(True))
 

@@ -1,4 +1,12 @@
-"""Accounts for all tensors in a network's files. diffusers and transformers only log those that they leave out."""
+"""Checks that a loaded network matches its files: no weight is missing, and no stored tensor that matters is left out.
+
+diffusers and transformers only log such mismatches, and pdmd would then run another model than the user meant. So
+reading.py calls `complete_network` for each network of a pipeline, and embeddings.py calls `complete_encoder` for each
+text encoder.
+
+Both functions also apply scales. A quantised file may store a weight together with a scale, and the true weight is
+their product. Throughout this file, `stored` maps the name of each tensor to the file that holds it.
+"""
 
 from __future__ import annotations
 
@@ -25,12 +33,13 @@ from pdmd.teachers.sources.headers import (
 from pdmd.teachers.sources.pipeline_folder import chosen_weights, variant
 from pdmd.teachers.sources.quantised import read_weight
 
-#: Tensors of an adapter or of a quantised layer. A network that leaves them out is another model.
+#: Matches the names of tensors that belong to an adapter or to a quantised layer. A network that leaves such tensors
+#: out is another model.
 CHANGES_WEIGHTS = re.compile(r"lora[._]|lokr_|hada_|absmax|quant_state|qweight|weight_scale|scale_weight|\.SCB$")
 
 
 def load_network(architecture: Any, folder: Path, dtype: torch.dtype = torch.float32) -> Any:
-    """A network of diffusers from its own folder. Raises ValueError as `complete_network` does."""
+    """Load a network of the diffusers class `architecture` from a folder. Raises ValueError like `complete_network`."""
     net = architecture.from_pretrained(folder, **dtype_option("diffusers", dtype), variant=variant(folder))
     complete_network(net, _weight_files(folder))
     return net
@@ -43,8 +52,11 @@ def _weight_files(folder: Path) -> list[Path]:
 
 
 def round_stochastically(net: nn.Module, folder: Path) -> None:
-    """Read the weights that a network has in bfloat16 again from its folder, where a LoRA is merged into them. In
-    loading them, diffusers has rounded most of a small LoRA away."""
+    """Read a network's bfloat16 weights from its folder again, and this time round them stochastically.
+
+    This is for files that have a LoRA merged into their weights. diffusers rounds to the nearest bfloat16 as it loads
+    them, which loses most of a small LoRA.
+    """
     stored = tensor_files(_weight_files(folder))
     for name, p in net.named_parameters():
         if p.dtype == torch.bfloat16:
@@ -90,7 +102,11 @@ def _unused_tensors(net: Any, stored: Mapping[str, Path]) -> set[str]:
 
 
 def complete_encoder(encoder: nn.Module, files: Sequence[Path], loading_info: Mapping[str, Collection[str]]) -> None:
-    """As `complete_network`, for a model that transformers has loaded. It would initialise missing weights randomly."""
+    """Finish loading a model that transformers has read from these files, as `complete_network` does for diffusers.
+
+    `loading_info` is what `from_pretrained` has reported. Missing weights raise a ValueError, because transformers has
+    initialised them randomly.
+    """
     if lacking := sorted(loading_info["missing_keys"]):
         raise ValueError(missing_weights_message(lacking))
     if getattr(encoder.config, "quantization_config", None):
@@ -102,7 +118,7 @@ def complete_encoder(encoder: nn.Module, files: Sequence[Path], loading_info: Ma
 
 
 def _apply_scales(stored: Mapping[str, Path], get_parameter: Callable[[str], nn.Parameter]) -> set[str]:
-    """Give each parameter that is stored with a scale its true value. Returns the names of the scales."""
+    """Give each parameter that is stored with a scale its true value. Return the names of the scales' tensors."""
     scales = scales_in(stored)
     for name in scales:
         p = get_parameter(name)
