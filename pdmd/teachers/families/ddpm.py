@@ -40,9 +40,13 @@ SCHEDULER = "scheduler_config.json"
 SCHEDULE_OPTIONS = (
     "num_train_timesteps", "beta_start", "beta_end", "beta_schedule", "trained_betas", "rescale_betas_zero_snr",
 )  # fmt: skip
-#: The teacher needs its scheduler's clipping if more than this share of its values is OUT_OF_RANGE times beyond the
-#: limit without. That is tried on two images with CLIPPING_STEPS steps.
-MAX_BURNT, OUT_OF_RANGE, CLIPPING_STEPS = 0.05, 1.1, 8
+#: Some schedulers clip the pixels to a limit, which pdmd's steps cannot do. A value is "burnt" if it exceeds that limit
+#: by the factor OUT_OF_RANGE.
+OUT_OF_RANGE = 1.1
+#: A teacher depends on clipping if, without it, more than this share of its values is burnt.
+MAX_BURNT = 0.05
+#: That share is measured on two images, which are sampled with this many steps.
+CLIPPING_STEPS = 8
 #: The configuration of google/ddpm-cifar10-32. It is left out of identities, so that its shipped samples still match.
 UNSTATED_CONFIGURATION = "2216937b285c6d65a3edcdeb4aa23fd8b00b65bb92ed65ac9adeac9c341f376b"
 
@@ -58,8 +62,13 @@ class Ddpm(Teacher):
     shift = 1.0
 
     def __init__(self, unet: Any, schedule: Schedule, source: ModelSource, compute: Compute) -> None:
-        self.unet, self.schedule, self.compute = unet.eval().requires_grad_(False), schedule, compute
-        self.source, self.name, self.folder, self.pin = source, Path(source.spec).name, source.folder, source.pin
+        self.unet = unet.eval().requires_grad_(False)
+        self.schedule = schedule
+        self.compute = compute
+        self.source = source
+        self.name = Path(source.spec).name
+        self.folder = source.folder
+        self.pin = source.pin
         self.device = torch.device(compute.device)
 
     def on_device(self, unet: Any) -> Any:
@@ -97,21 +106,26 @@ class Ddpm(Teacher):
     def differences(self) -> list[str]:
         """A warning if the pipeline's scheduler clips, and the teacher's images leave its range without that."""
         config = scheduler_config(self.folder)
-        known = signature(getattr(diffusers, config.get("_class_name", "DDPMScheduler"))).parameters
-        clipping = [option for option in CLIPPING_OPTIONS if config.get(option) and option in known]
+        scheduler_class = getattr(diffusers, config.get("_class_name", "DDPMScheduler"))
+        supported_options = signature(scheduler_class).parameters
+        clipping = [option for option in CLIPPING_OPTIONS if config.get(option) and option in supported_options]
         if not clipping:
             return []
         limit = 1.0 if "thresholding" in clipping else min(1.0, config.get("clip_sample_range", 1.0))
-        x = torch.randn(2, *self.shape(1), generator=torch.Generator().manual_seed(0)).to(self.device)
-        for t, s in pairwise(self.grid(CLIPPING_STEPS)):
-            x = euler(x, self.guided(x, x.new_full((len(x),), t), None), t, s)
-        burnt = float((x.abs() > OUT_OF_RANGE * limit).float().mean())
+        burnt = self._burnt_share(limit)
         if burnt <= MAX_BURNT:
             return []
         return [
             f"the scheduler of {self.name} has {clipping[-1]}, which pdmd's steps and a student cannot follow, and "
             f"without it {burnt:.0%} of the teacher's values are burnt; train the teacher for longer"
         ]
+
+    def _burnt_share(self, limit: float) -> float:
+        """Sample two images without clipping, and return the share of their values that lie well beyond the limit."""
+        x = torch.randn(2, *self.shape(1), generator=torch.Generator().manual_seed(0)).to(self.device)
+        for t, s in pairwise(self.grid(CLIPPING_STEPS)):
+            x = euler(x, self.guided(x, x.new_full((len(x),), t), None), t, s)
+        return float((x.abs() > OUT_OF_RANGE * limit).float().mean())
 
     def check_student(self, grid: Sequence[float], lora: bool) -> None:
         if lora:
@@ -162,7 +176,8 @@ class Ddpm(Teacher):
     def earlier_identities(self) -> Iterator[dict[str, Any]]:
         """Earlier versions also hashed the variants that are not loaded."""
         first = self.folder / self.source.files.unet_weights[0]
-        yield {"sha256": self._sha256_of(sorted(first.parent.glob(f"diffusion_pytorch_model*{first.suffix}")))}
+        all_variants = sorted(first.parent.glob(f"diffusion_pytorch_model*{first.suffix}"))
+        yield {"sha256": self._sha256_of(all_variants)}
 
     @cached_property
     def _sha256(self) -> str:
@@ -175,10 +190,10 @@ class Ddpm(Teacher):
         return json_sha256([weights, self.schedule.prediction, self.schedule.levels[::100].round(3).tolist()])
 
 
-def _changed_options(kind: Any, config: Mapping[str, Any]) -> dict[str, Any]:
+def _changed_options(configured_class: Any, config: Mapping[str, Any]) -> dict[str, Any]:
     """The options in a configuration that differ from the defaults of its class."""
     changed = {}
-    for name, parameter in signature(kind).parameters.items():
+    for name, parameter in signature(configured_class).parameters.items():
         if json_sha256(config.get(name, parameter.default)) != json_sha256(parameter.default):  # lists equal tuples
             changed[name] = config[name]
     return changed
@@ -228,8 +243,8 @@ def random_unet(folder: Path) -> Any:
     config = read_table(folder / "config.json")
     name = str(config.get("_class_name", UNet2DModel.__name__))
     if name != UNet2DModel.__name__:
-        kind = "takes conditions, such as text" if "Condition" in name else "is no U-Net of images"
-        raise UserError(f"the {name} in {folder} {kind}; without prompts, pdmd distils only a UNet2DModel")
+        problem = "takes conditions, such as text" if "Condition" in name else "is no U-Net of images"
+        raise UserError(f"the {name} in {folder} {problem}; without prompts, pdmd distils only a UNet2DModel")
     with explained(f"cannot build the U-Net in {folder}"), without_logged_warnings(), torch.random.fork_rng(devices=()):
         unet = UNet2DModel.from_config(config)
         check_unet(unet.config, folder)
@@ -252,11 +267,14 @@ def read_unet(folder: Path) -> Any:
 def scheduler_file(folder: Path) -> Path:
     """The scheduler's configuration of a pipeline. diffusers' training script writes none into its checkpoints, so
     a folder without model_index.json is also searched one and two levels up."""
-    above = [] if (folder / "model_index.json").exists() else folder.absolute().parents[:2]
-    files = [part_folder(place, "scheduler") / SCHEDULER for place in (folder, *above)]
-    if above and not any(file.is_file() for file in files):
+    parents = [] if (folder / "model_index.json").exists() else folder.absolute().parents[:2]
+    candidates = [part_folder(place, "scheduler") / SCHEDULER for place in (folder, *parents)]
+    for file in candidates:
+        if file.is_file():
+            return file
+    if parents:
         raise UserError(f"{folder} holds a U-Net without its scheduler; save that there with its save_pretrained")
-    return next((file for file in files if file.is_file()), files[0])
+    return candidates[0]  # the caller reports that it cannot be read
 
 
 def scheduler_config(folder: Path) -> dict[str, Any]:
@@ -279,7 +297,8 @@ def load(source: ModelSource, options: TeacherOptions) -> Ddpm:
     with torch.device("meta"):  # what the small files show is refused before the download
         config = random_unet(_unet_folder(source, options.compute)).config
     schedule = read_schedule(source.folder, max(image_size(config)))
-    return Ddpm(read_unet(part_folder(source.downloaded().folder, "unet")), schedule, source, options.compute)
+    unet = read_unet(part_folder(source.downloaded().folder, "unet"))
+    return Ddpm(unet, schedule, source, options.compute)
 
 
 def blank(source: ModelSource, compute: Compute) -> Ddpm:

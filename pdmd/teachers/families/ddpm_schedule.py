@@ -24,7 +24,8 @@ if TYPE_CHECKING:  # a user's own module needs no diffusers, which takes seconds
 #: The options with which a scheduler clips the network's x0. Euler steps on the velocity cannot follow them.
 CLIPPING_OPTIONS = ("clip_sample", "thresholding")
 #: What a network can predict, in diffusers' names.
-NOISE, SAMPLE, VELOCITY = PREDICTIONS = ("epsilon", "sample", "v_prediction")
+NOISE, SAMPLE, VELOCITY = "epsilon", "sample", "v_prediction"
+PREDICTIONS = (NOISE, SAMPLE, VELOCITY)
 #: Converting predicted noise to x0 multiplies its error by sigma / alpha, which is 157 at the last of DDPM's 1000
 #: timesteps. So a noise-predicting network is evaluated only up to this ratio. It corresponds to timestep 800, where
 #: DDIM's authors start on CIFAR-10.
@@ -70,7 +71,8 @@ class Schedule:
         Raises UserError for an unknown kind of prediction, and for a scheduler of another kind of model."""
         import diffusers
 
-        name, prediction = str(config.get("_class_name", "DDPMScheduler")), config.get("prediction_type", NOISE)
+        name = str(config.get("_class_name", "DDPMScheduler"))
+        prediction = config.get("prediction_type", NOISE)
         check_known(f"the scheduler's prediction_type {prediction!r} is not supported", prediction, PREDICTIONS)
         if not is_variance_preserving(name, config):
             raise UserError(f"this {name} has other noise levels than DDPM; pdmd distils U-Nets that DDPM can sample")
@@ -80,7 +82,8 @@ class Schedule:
     @staticmethod
     def of_betas(betas: Sequence[float], prediction: str, side: int) -> Schedule:
         """The schedule with these betas, multiplied up in float32 as diffusers does."""
-        return Schedule._of_signal(torch.cumprod(1 - torch.tensor(betas, dtype=torch.float32), 0), prediction, side)
+        alphas_cumprod = torch.cumprod(1 - torch.tensor(betas, dtype=torch.float32), 0)
+        return Schedule._of_signal(alphas_cumprod, prediction, side)
 
     @staticmethod
     def _of_signal(alphas_cumprod: Tensor, prediction: str, side: int | None) -> Schedule:
@@ -122,11 +125,14 @@ class Schedule:
         level = t.clamp(max=self.top)
         alpha, sigma = (1 - level) / radius(level), level / radius(level)
         sample = x / radius(t)
-        x0 = {
-            NOISE: lambda: (sample - sigma * output) / alpha,
-            SAMPLE: lambda: output,
-            VELOCITY: lambda: alpha * sample - sigma * output,
-        }[self.prediction]()
+        if self.prediction == NOISE:
+            x0 = (sample - sigma * output) / alpha
+        elif self.prediction == SAMPLE:
+            x0 = output
+        elif self.prediction == VELOCITY:
+            x0 = alpha * sample - sigma * output
+        else:
+            raise KeyError(self.prediction)
         return (x - x0) / t
 
     def first_level(self, s: float) -> float:
@@ -148,11 +154,11 @@ class Schedule:
 
         steps = len(grid) - 1
         spacing = TIMESTEPS // steps
-        rising = [*reversed(grid[1:-1]), self.first_level(grid[1])]
-        levels = np.interp(np.arange(steps * spacing), spacing * np.arange(steps), rising)
+        rising_levels = [*reversed(grid[1:-1]), self.first_level(grid[1])]
+        levels = np.interp(np.arange(steps * spacing), spacing * np.arange(steps), rising_levels)
         signal = ((1 - levels) / radius(levels)) ** 2
-        before = np.concatenate([[1.0], signal[:-1]])
-        betas = 1 - np.divide(signal, before, out=np.ones_like(signal), where=before > 0)
+        previous_signal = np.concatenate([[1.0], signal[:-1]])
+        betas = 1 - np.divide(signal, previous_signal, out=np.ones_like(signal), where=previous_signal > 0)
         return DDIMScheduler(
             num_train_timesteps=len(betas),
             trained_betas=betas.tolist(),

@@ -69,15 +69,16 @@ class Flux2Klein(ImageTeacher):
             return super().shift
         from diffusers.pipelines.flux2.pipeline_flux2_klein import compute_empirical_mu  # not in every diffusers
 
-        return math.exp(compute_empirical_mu(math.prod(side // self.multiple for side in self.size), steps))
+        tokens = math.prod(side // self.multiple for side in self.size)
+        return math.exp(compute_empirical_mu(tokens, steps))
 
     def grid(self, steps: int) -> tuple[float, ...]:
         return time_grid(steps, self._shift(steps))
 
     def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: Tensor) -> Tensor:
         patch_grid = x[:1, :, 0, ::PATCH, ::PATCH]  # positions are the same for all samples
-        ids = self.pipeline._prepare_latent_ids(patch_grid), self.pipeline._prepare_text_ids(cond[:1])
-        image_ids, text_ids = (x.to(self.device) for x in ids)
+        image_ids = self.pipeline._prepare_latent_ids(patch_grid).to(self.device)
+        text_ids = self.pipeline._prepare_text_ids(cond[:1]).to(self.device)
         tokens = self.run(net, pack(x), encoder_hidden_states=cond, timestep=t, img_ids=image_ids, txt_ids=text_ids)
         return unpack(tokens, x.shape)
 

@@ -44,9 +44,12 @@ class ImageTeacher(PipelineTeacher):
         super().__init__(pipeline, name, folder, settings)
         self.multiple = pipeline.vae_scale_factor * PATCH
         check_size(self)
-        z, expected = self.shape(1)[0], pipeline.transformer.config.in_channels / self.packed
-        if z != expected:
-            raise UserError(f"{folder}: the autoencoder has {z} latent channels, the transformer takes {expected:g}")
+        channels = self.shape(1)[0]
+        expected = pipeline.transformer.config.in_channels / self.packed
+        if channels != expected:
+            raise UserError(
+                f"{folder}: the autoencoder has {channels} latent channels, the transformer takes {expected:g}"
+            )
 
     @property
     def shift(self) -> float:
@@ -58,7 +61,8 @@ class ImageTeacher(PipelineTeacher):
         mu = calculate_shift(
             tokens, config.base_image_seq_len, config.max_image_seq_len, config.base_shift, config.max_shift
         )
-        return {"exponential": math.exp(mu), "linear": mu}[config.time_shift_type]
+        shift_by_type = {"exponential": math.exp(mu), "linear": mu}
+        return shift_by_type[config.time_shift_type]
 
     def grid(self, steps: int) -> tuple[float, ...]:
         """The shifted grid, stretched so that its last point before 0 is the scheduler's `shift_terminal`."""

@@ -46,7 +46,9 @@ def lattice(side: int = 4, dim: int = 2) -> tuple[tuple[float, ...], ...]:
     """The side^dim points of a square lattice about 0, of variance one in each coordinate."""
     line = torch.arange(side) - (side - 1) / 2
     line = line / line.pow(2).mean().sqrt().clamp(min=0.5)
-    return tuple(tuple(p) for p in torch.cartesian_prod(*[line] * dim).view(-1, dim).tolist())
+    axes = [line] * dim
+    points = torch.cartesian_prod(*axes).view(-1, dim)
+    return tuple(tuple(point) for point in points.tolist())
 
 
 #: 16 unequal weights, 1 : 4 at the extremes, without order on the lattice.
@@ -90,8 +92,10 @@ class MLP(nn.Module):
     def forward(self, x: Tensor, t: Tensor) -> Tensor:
         t = t.float().view(-1, 1)
         r = ((1 - t) ** 2 + t**2).sqrt()
-        waves = [wave(f * t) for f in self.frequencies for wave in (torch.sin, torch.cos)]
-        out = self.layers(torch.cat([x.float() / r, *waves], 1))
+        time_features = []
+        for frequency in self.frequencies:
+            time_features += [torch.sin(frequency * t), torch.cos(frequency * t)]
+        out = self.layers(torch.cat([x.float() / r, *time_features], 1))
         return (2 * t - 1) * x.float() / r**2 + out / r
 
 
@@ -216,11 +220,11 @@ def _check_compute(compute: Compute) -> None:
 
 
 def _save_student(
-    teacher: Mixture, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], to: Path
+    teacher: Mixture, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], folder: Path
 ) -> None:
     for k, expert in enumerate(experts):
-        save_file(expert.state_dict(), to / f"expert_{k}.safetensors")
-    StudentFile(list(grid), list(steps), teacher.identity()).write(to)
+        save_file(expert.state_dict(), folder / f"expert_{k}.safetensors")
+    StudentFile(list(grid), list(steps), teacher.identity()).write(folder)
 
 
 def _start_student(teacher: Mixture, source: ModelSource, net: nn.Module, level: float) -> None:

@@ -80,7 +80,8 @@ class ModuleTeacher(Teacher):
     negative: Tensor | Conditions | None
 
     def __init__(self, model: FlowModel, compute: Compute, domain: str = OPEN) -> None:
-        self.model, self.name, self.domain, self.device = model, model.name, domain, torch.device(compute.device)
+        self.model, self.name, self.domain = model, model.name, domain
+        self.device = torch.device(compute.device)
         self.guidance, self.steps, self.fps = model.guidance, model.steps, model.fps
         self.caller = Caller(model, compute.dtype)
         self.net = getattr(model.net, "_orig_mod", model.net)
@@ -107,7 +108,8 @@ class ModuleTeacher(Teacher):
     @torch.no_grad()
     def _try_out(self) -> Tensor:
         """Call the module on two samples, so that a mistake shows at once. Returns its last estimate of x0."""
-        (x, cond), call = self._two_samples(), self.caller.in_words
+        x, cond = self._two_samples()
+        call = self.caller.in_words
         hint = "" if self.model.forward else " (for another call, give forward=)"
         for t in TRIED_LEVELS:
             x_t = x.clone()
@@ -130,9 +132,9 @@ class ModuleTeacher(Teacher):
         return [warning for warning in warnings if warning]
 
     def _convention_warning(self) -> str:
-        cond = self.encode(_spread(self.model.prompts, sample_count(self.model))).to(self.device)
+        cond = self.encode(_evenly_spaced(self.model.prompts, sample_count(self.model))).to(self.device)
         try:
-            return convention_warning(self.model, self.caller.dtype, self.experts[0], _tensors(cond), self.device)
+            return convention_warning(self.model, self.caller.dtype, self.experts[0], _unwrapped(cond), self.device)
         except torch.OutOfMemoryError:  # the test's batch may be larger than any that the user asks for
             return f"there is too little memory to test the convention of {self.name}, so look at its samples"
 
@@ -146,12 +148,12 @@ class ModuleTeacher(Teacher):
     def take_fingerprint(self) -> Fingerprint:
         """What the module and its condition compute now."""
         all_prompts = self.model.prompts
-        prompts = _spread(all_prompts, min(len(all_prompts), FINGERPRINT_PROMPTS))
+        prompts = _evenly_spaced(all_prompts, min(len(all_prompts), FINGERPRINT_PROMPTS))
         parts = {"output": self.projected_velocity(self.experts[0])}
         if self.model.condition:
-            parts["condition"] = projections(tree_leaves(_tensors(self.encode(prompts))))
+            parts["condition"] = projections(tree_leaves(_unwrapped(self.encode(prompts))))
         if self.negative is not None:
-            parts[f"condition for {self.negative_prompt!r}"] = projections(tree_leaves(_tensors(self.negative)))
+            parts[f"condition for {self.negative_prompt!r}"] = projections(tree_leaves(_unwrapped(self.negative)))
         return Fingerprint(self.caller.dtype, json_sha256([*prompts, all_prompts[-1]]), parts)
 
     @cached_property
@@ -200,14 +202,14 @@ class ModuleTeacher(Teacher):
         return net
 
     def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: Any) -> Tensor:
-        return self.caller.velocity(net, x, t, _tensors(cond))
+        return self.caller.velocity(net, x, t, _unwrapped(cond))
 
     @torch.no_grad()
     def guided(self, x: Tensor, t: Tensor, cond: Any) -> Tensor:
         v = self.velocity(self.experts[0], x, t, cond)
         if self.negative is None:
             return v
-        negative = self.negative[torch.zeros(len(x), dtype=torch.long)].to(self.device)
+        negative = self.negative[torch.zeros(len(x), dtype=torch.long)].to(self.device)  # its one row, for each sample
         return guide(v, self.velocity(self.experts[0], x, t, negative), self.guidance)
 
     def calls_at(self, t: float) -> int:
@@ -235,12 +237,7 @@ class ModuleTeacher(Teacher):
         if not self.model.condition:
             return torch.zeros(len(prompts))
         prompts = [self._as_trained(prompt) for prompt in prompts]
-        which = f"prompts such as {prompts[0]!r}"
-        if list(prompts) == [self.negative_prompt]:
-            which = f"CFG's negative prompt {prompts[0]!r} (handle it there, or set negative_prompt)"
-        elif prompts[0] not in self.model.prompts:
-            which += " (to measure it on its own prompts, give prompts=teacher.prompts, or --prompts)"
-        with explained(f"{self.name}: its condition fails for {which}"):
+        with explained(f"{self.name}: its condition fails for {self._prompts_in_words(prompts)}"):
             cond = self.model.condition(list(prompts))
         for x in tree_leaves(cond) or [cond]:
             if not isinstance(x, Tensor) or x.shape[:1] != (len(prompts),):
@@ -248,6 +245,15 @@ class ModuleTeacher(Teacher):
                 raise UserError(f"{self.name}: its condition returned {described(x)}, not {wanted}")
         cond = tree_map(_for_training, cond)
         return cond if isinstance(cond, Tensor) else Conditions(cond)
+
+    def _prompts_in_words(self, prompts: Sequence[str]) -> str:
+        """Describe the prompts for the error message if the user's condition fails, with advice where there is any."""
+        if list(prompts) == [self.negative_prompt]:
+            return f"CFG's negative prompt {prompts[0]!r} (handle it there, or set negative_prompt)"
+        words = f"prompts such as {prompts[0]!r}"
+        if prompts[0] not in self.model.prompts:
+            words += " (to measure it on its own prompts, give prompts=teacher.prompts, or --prompts)"
+        return words
 
     def _as_trained(self, prompt: Any) -> Any:
         """Turn a class number into the module's own prompt, since a condition could mistake 0 for the empty prompt."""
@@ -273,16 +279,22 @@ class ModuleTeacher(Teacher):
         return Prompts(list(self.model.prompts))
 
     def identity(self) -> dict[str, Any]:
-        weights = {"kind": "teacher", "family": MODULE, "sha256": self.sha256, "shape": list(self.model.shape)}
-        sampling: dict[str, Any] = {
+        identity: dict[str, Any] = {
+            "kind": "teacher",
+            "family": MODULE,
+            "sha256": self.sha256,
+            "shape": list(self.model.shape),
             "shift": self.shift,
             "guidance": self.guidance,
             "negative_prompt": self.negative_prompt,
         }
         if betas := self.model.betas:
-            some_betas = [float(f"{beta:.3g}") for beta in (*betas[:: max(1, len(betas) // 4)], betas[-1])]
-            sampling |= {"predicts": self.model.predicts, "timesteps": len(betas), "betas": some_betas}
-        return weights | sampling | ({} if self.domain == OPEN else {"domain": self.domain})
+            stride = max(1, len(betas) // 4)
+            some_betas = [float(f"{beta:.3g}") for beta in (*betas[::stride], betas[-1])]
+            identity |= {"predicts": self.model.predicts, "timesteps": len(betas), "betas": some_betas}
+        if self.domain != OPEN:
+            identity["domain"] = self.domain
+        return identity
 
     def earlier_identities(self) -> Iterator[dict[str, Any]]:
         """Version 0.5.0 hashed the names of compiled layers with their prefix."""
@@ -290,12 +302,12 @@ class ModuleTeacher(Teacher):
             yield {"sha256": weights_sha256(self.experts[0], ignored_prefix="")}
 
 
-def _spread(prompts: Sequence[str], count: int) -> list[str]:
+def _evenly_spaced(prompts: Sequence[str], count: int) -> list[str]:
     """`count` prompts, evenly spaced. They repeat if there are fewer."""
     return [prompts[i * len(prompts) // count] for i in range(count)]
 
 
-def _tensors(cond: Any) -> Any:
+def _unwrapped(cond: Any) -> Any:
     """Conditions in the form in which the user's function returned them."""
     return cond.tensors if isinstance(cond, Conditions) else cond
 
@@ -309,7 +321,7 @@ def _for_training(x: Tensor) -> Tensor:
 def _as_clips(pixels: object, count: int, frames: int | None) -> Tensor:
     """`count` images (n, C, H, W) or clips as (n, frames, H, W, 3). The frames of a clip may come before or after its
     channels. Raises ValueError for another shape, and if the number of `frames` is needed but not given."""
-    layouts = []
+    layouts = []  # each way to read the pixels as (n, frames, C, H, W)
     if isinstance(pixels, Tensor) and pixels.ndim in (4, 5) and len(pixels) == count:
         layouts = [pixels[:, None]] if pixels.ndim == 4 else [pixels.transpose(1, 2), pixels]
     fitting = [x for x in layouts if x.shape[2] in CHANNELS and frames in (None, x.shape[1])]
@@ -332,23 +344,25 @@ def _load_teacher(source: ModelSource, options: TeacherOptions) -> ModuleTeacher
 
 
 def _save_student(
-    teacher: ModuleTeacher, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], to: Path
+    teacher: ModuleTeacher, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], folder: Path
 ) -> None:
     for k, expert in enumerate(experts):
         # safetensors takes neither tied weights nor strided ones.
         weights = {name: x.cpu().clone().contiguous() for name, x in expert.state_dict().items()}
-        save_file(weights, to / f"expert_{k}.safetensors")
+        save_file(weights, folder / f"expert_{k}.safetensors")
     record = teacher.identity() | {"name": teacher.name, "network_calls": teacher.network_calls(teacher.steps)}
-    StudentFile(list(grid), list(steps), record | {FINGERPRINT: asdict(teacher.fingerprint)}).write(to)
+    StudentFile(list(grid), list(steps), record | {FINGERPRINT: asdict(teacher.fingerprint)}).write(folder)
     rows = [{"expert": k} | step for k, step in zip(steps, teacher.caller.steps(grid), strict=True)]
-    (to / STEPS_FILE).write_text(json.dumps(rows, indent=1) + "\n")
+    (folder / STEPS_FILE).write_text(json.dumps(rows, indent=1) + "\n")
 
 
 def _load_expert(folder: Path, index: int, net: nn.Module) -> nn.Module:
     path = folder / f"expert_{index}.safetensors"
     with explained(f"cannot load {path}"):
-        own_names = {name.replace(COMPILED, ""): name for name in net.state_dict()}
-        weights = {own_names.get(name.replace(COMPILED, ""), name): x for name, x in load_file(path).items()}
+        # Layers may have been compiled only when the file was saved, or only now. So names are matched without
+        # torch.compile's prefix.
+        name_in_net = {name.replace(COMPILED, ""): name for name in net.state_dict()}
+        weights = {name_in_net.get(name.replace(COMPILED, ""), name): x for name, x in load_file(path).items()}
         copy_weights(weights, net)
     return net
 

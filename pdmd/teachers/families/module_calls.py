@@ -19,7 +19,9 @@ class Caller:
     """Calls networks as a FlowModel says. `schedule` is None unless they were trained on DDPM's timesteps."""
 
     def __init__(self, model: FlowModel, dtype: str) -> None:
-        self.model, self.dtype, self.schedule = model, dtype, None
+        self.model = model
+        self.dtype = dtype
+        self.schedule: Schedule | None = None
         if model.betas is not None:
             side = max(model.shape[-2:]) if len(model.shape) >= 3 else SIDE
             self.schedule = Schedule.of_betas(model.betas, model.predicts, side)
@@ -34,17 +36,20 @@ class Caller:
     def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: Any) -> Tensor:
         """The velocity (n, ...) at x (n, ...) and t (n,), float32. `cond` is what the user's condition returned.
         Raises UserError if the network's output has another shape."""
-        return self._as_velocity(self._output(net, *self._inputs(x, t), cond), x, t)
+        output = self._output(net, *self._inputs(x, t), cond)
+        return self._as_velocity(output, x, t)
 
     def steps(self, grid: Sequence[float]) -> list[dict[str, float]]:
         """The Euler steps over a grid, for a program without pdmd. Each is linear in the network's output:
 
         x = x_weight * x + output_weight * net(input_scale * x, t)
         """
-        one, zero, steps = torch.ones(1, 1), torch.zeros(1, 1), []
+        one, zero = torch.ones(1, 1), torch.zeros(1, 1)
+        steps = []
         for t, s in pairwise(grid):
             level = torch.full((1,), t)
             scale, time = self._inputs(one, level)
+            # Each weight is the result of a step in which its own term is 1 and the other term is 0.
             x_weight = euler(one, self._as_velocity(zero, one, level), t, s)
             output_weight = euler(zero, self._as_velocity(one, zero, level), t, s)
             step = {"t": time, "input_scale": scale, "x_weight": x_weight, "output_weight": output_weight}
@@ -61,25 +66,37 @@ class Caller:
         return output if self.schedule is None else self.schedule.velocity(output, x, _per_sample(t, x))
 
     def _output(self, net: nn.Module, x: Tensor, t: Tensor, cond: Any) -> Tensor:
+        """Call the network, and return its prediction in float32. x and t are in the network's own units."""
         model = self.model
         with torch.autocast(x.device.type, torch.bfloat16, enabled=self.dtype == "bfloat16"):
             if model.forward:
                 output = model.forward(net, x, t, cond if model.condition else None)
+            elif model.condition:
+                output = net(x, t, cond)
             else:
-                output = net(x, t, cond) if model.condition else net(x, t)
+                output = net(x, t)
         output = getattr(output, "sample", output)  # as diffusers' networks return it
-        prediction = _without_variance(output, x)
-        if self.schedule and prediction is not None:
-            output = prediction
-        if not isinstance(output, Tensor) or output.shape != x.shape:
-            wanted = model.predicts if self.schedule else "a velocity"
-            advice = "let forward= pick that from the output"
-            if prediction is not None:
-                advice = 'if that is noise and its variance, give predicts="epsilon" and betas='
-            raise UserError(
-                f"{model.name} returned {described(output)}, not {wanted} in the shape of x, {tuple(x.shape)}; {advice}"
-            )
-        return output.float()
+        return self._prediction_in(output, x).float()
+
+    def _prediction_in(self, output: object, x: Tensor) -> Tensor:
+        """Return the prediction in a network's output. Raises UserError unless it has the shape of x.
+
+        A network that was trained on DDPM's timesteps may also predict a variance, which is dropped.
+        """
+        first_half = _without_variance(output, x)
+        if self.schedule and first_half is not None:
+            output = first_half
+        if isinstance(output, Tensor) and output.shape == x.shape:
+            return output
+
+        wanted = self.model.predicts if self.schedule else "a velocity"
+        advice = "let forward= pick that from the output"
+        if first_half is not None:
+            advice = 'if that is noise and its variance, give predicts="epsilon" and betas='
+        raise UserError(
+            f"{self.model.name} returned {described(output)}, not {wanted} in the shape of x, {tuple(x.shape)}; "
+            f"{advice}"
+        )
 
 
 def _without_variance(output: object, x: Tensor) -> Tensor | None:

@@ -8,7 +8,7 @@ tests too, so the result is only a warning.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from itertools import pairwise
 from typing import Any
@@ -40,10 +40,15 @@ def sample_count(model: FlowModel) -> int:
 
 
 def convention_warning(model: FlowModel, dtype: str, net: nn.Module, cond: Any, device: torch.device) -> str:
-    """A warning that names the likely arguments if `net` fails the test, and otherwise "". The test takes 14 calls, and
-    up to as many for the module's shift and each other convention if it fails."""
+    """Test `net`, and return a warning if it fails, or "" if it passes. `cond` has `sample_count(model)` rows.
+
+    If the network fails, the usual other conventions are tested too, and the warning suggests the arguments of
+    FlowModel that fit best. The test takes 14 calls of the network. A failing network takes up to 14 more for the
+    module's shift, and for each other convention.
+    """
 
     def error_ratio(variant: FlowModel) -> float:
+        """Return the error ratio without a time shift. If that fails, return it with the model's own shift."""
         caller = Caller(variant, dtype)
         ratio = _error_ratio(caller, net, cond, device, 1.0)
         may_have_large_latents = variant.shift > 1 and variant.betas is None
@@ -53,7 +58,8 @@ def convention_warning(model: FlowModel, dtype: str, net: nn.Module, cond: Any, 
 
     if error_ratio(model) <= MAX_ERROR_RATIO:
         return ""
-    fitting = {}
+
+    passing_ratios = {}  # by the arguments that the user would have to write
     for arguments, variant in _other_conventions(model, dtype):
         try:
             ratio = error_ratio(variant)
@@ -62,19 +68,21 @@ def convention_warning(model: FlowModel, dtype: str, net: nn.Module, cond: Any, 
                 raise
             continue
         if ratio <= MAX_ERROR_RATIO:
-            fitting[arguments] = ratio
+            passing_ratios[arguments] = ratio
+
     problem = f"{model.name} does not denoise as a trained network does, so its convention may be wrong"
-    if not fitting:
+    if not passing_ratios:
         return f"{problem}; check forward=, predicts= and betas= (docs/python.md)"
-    likely = min(fitting, key=lambda arguments: fitting[arguments])
-    return f"{problem}; try {likely} (docs/python.md)"
+    best_arguments = min(passing_ratios, key=lambda arguments: passing_ratios[arguments])
+    return f"{problem}; try {best_arguments} (docs/python.md)"
 
 
 @torch.no_grad()
 def _error_ratio(caller: Caller, net: nn.Module, cond: Any, device: torch.device, shift: float) -> float:
     """The network's squared error on its own samples over that of the best multiple of x, at the worst of LEVELS. It is
     infinite if x0 follows the noise, or if a velocity is not finite."""
-    model, schedule, rng = caller.model, caller.schedule, torch.Generator().manual_seed(0)
+    model, schedule = caller.model, caller.schedule
+    rng = torch.Generator().manual_seed(0)
 
     def velocity(x: Tensor, t: float) -> Tensor:
         return caller.velocity(net, x.clone(), x.new_full((len(x),), t), cond)
@@ -82,6 +90,7 @@ def _error_ratio(caller: Caller, net: nn.Module, cond: Any, device: torch.device
     def noise() -> Tensor:
         return torch.randn(sample_count(model), *model.shape, generator=rng).to(device)
 
+    # The first test: at t = 1, the noises z and -z must give about the same estimate of x0.
     z = noise()
     x0_difference = (z - velocity(z, 1.0)) - (-z - velocity(-z, 1.0))
     slope = float((x0_difference * z).sum() / (2 * z * z).sum())
@@ -90,6 +99,7 @@ def _error_ratio(caller: Caller, net: nn.Module, cond: Any, device: torch.device
     if not abs(slope) <= max(MAX_SLOPE, MAX_SLOPE_PER_SHIFT * shift):
         return math.inf
 
+    # The second test: sample with the network, add noise to its samples, and let it predict their velocity.
     x0 = z
     for t, s in pairwise(time_grid(STEPS, shift)):
         x0 = euler(x0, velocity(x0, t), t, s)
@@ -103,21 +113,36 @@ def _error_ratio(caller: Caller, net: nn.Module, cond: Any, device: torch.device
 
 
 def _other_conventions(model: FlowModel, dtype: str) -> Iterator[tuple[str, FlowModel]]:
-    """The usual conventions, each as the arguments to write and as the model with them."""
+    """Yield the usual conventions other than the model's own.
+
+    Each is a pair: the arguments of FlowModel as the warning suggests them, and the model with these arguments.
+    """
     if model.forward:
-        plain = replace(model, forward=None)
-        yield "no forward=", plain
-        for arguments, variant in _other_conventions(plain, dtype):
+        without_forward = replace(model, forward=None)
+        yield "no forward=", without_forward
+        for arguments, variant in _other_conventions(without_forward, dtype):
             yield f"{arguments}, in place of your forward", variant
-    betas = torch.linspace(1e-4, 0.02, 1000).tolist() if model.betas is None else model.betas
+    yield from _other_predictions(model)
+    if model.predicts == VELOCITY:
+        yield from _other_times_and_signs(model, dtype)
+    else:
+        yield "neither predicts= nor betas=", replace(model, predicts=VELOCITY, betas=None)
+
+
+def _other_predictions(model: FlowModel) -> Iterator[tuple[str, FlowModel]]:
+    """Yield the conventions in which the network was trained as in DDPM, and predicts something else than stated."""
+    if model.betas is None:
+        betas: Sequence[float] = torch.linspace(1e-4, 0.02, 1000).tolist()
+        betas_advice = f" and your betas, such as betas={USUAL_BETAS}"
+    else:
+        betas, betas_advice = model.betas, ""
     for prediction in PREDICTIONS:
         if prediction != model.predicts:
-            with_betas = f" and your betas, such as betas={USUAL_BETAS}" if model.betas is None else ""
-            yield f'predicts="{prediction}"{with_betas}', replace(model, predicts=prediction, betas=betas)
-    if model.predicts != VELOCITY:
-        yield "neither predicts= nor betas=", replace(model, predicts=VELOCITY, betas=None)
-        return
+            yield f'predicts="{prediction}"{betas_advice}', replace(model, predicts=prediction, betas=betas)
 
+
+def _other_times_and_signs(model: FlowModel, dtype: str) -> Iterator[tuple[str, FlowModel]]:
+    """Yield the conventions in which a flow's time is reversed or scaled, or its velocity has the opposite sign."""
     caller = Caller(model, dtype)
     times: dict[str, Callable[[Tensor], Tensor]] = {
         "t": lambda t: t,
@@ -125,15 +150,16 @@ def _other_conventions(model: FlowModel, dtype: str) -> Iterator[tuple[str, Flow
         "1000 * t": lambda t: 1000 * t,
         "1000 * (1 - t)": lambda t: 1000 * (1 - t),
     }
+    cond_argument = ", cond" if model.condition else ""
     for time, time_of in times.items():
-        for sign in "", "-":
-            if (sign, time) == ("", "t"):
+        for sign, factor in ("", 1.0), ("-", -1.0):
+            if sign == "" and time == "t":  # the model's own convention
                 continue
             if model.forward:
                 arguments = f"{sign}forward(net, x, {time}, cond) in place of your forward"
             else:
-                arguments = f"forward=lambda net, x, t, cond: {sign}net(x, {time}{', cond' if model.condition else ''})"
-            yield arguments, replace(model, forward=_changed_call(caller, time_of, -1.0 if sign else 1.0))
+                arguments = f"forward=lambda net, x, t, cond: {sign}net(x, {time}{cond_argument})"
+            yield arguments, replace(model, forward=_changed_call(caller, time_of, factor))
 
 
 def _changed_call(caller: Caller, time_of: Callable[[Tensor], Tensor], factor: float) -> Callable[..., Tensor]:

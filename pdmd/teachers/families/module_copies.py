@@ -33,48 +33,40 @@ def copy_of(net: nn.Module) -> nn.Module:
 def check_gradient(
     name: str, original: nn.Module, copied: nn.Module, output_of: Callable[[nn.Module], Tensor]
 ) -> list[str]:
-    """Run one backward pass through `output_of(copied)`. Returns warnings about the trainable parameters that it
-    reaches in the `original` or in other networks, and leaves their gradients as they were.
+    """Check that a backward pass through `output_of(copied)` gives gradients to the copy. `name` is for messages.
+
+    Return warnings if the pass also reaches trainable parameters of the `original` or of other networks, because a
+    student would not train those. Their gradients are left as they were.
 
     Raises UserError if the pass fails, or if it does not reach the copy.
     """
     output = output_of(copied)
-    of_copy, of_original = set(copied.parameters()), set(original.parameters())
-    outside = (_parameters_behind(output) - of_copy) | of_original
-    gradients = {parameter: parameter.grad for parameter in outside}
-    try:
-        for parameter in outside:
-            parameter.grad = None
-        if output.requires_grad:
-            hint = "turn off any gradient checkpointing of its own, or train in float32"
-            with explained(f"{name} fails in the backward pass ({hint})"):
-                output.square().mean().backward()
-        reached = {parameter for parameter in outside | of_copy if parameter.grad is not None}
-    finally:
-        for parameter, gradient in gradients.items():
-            parameter.grad = gradient
+    copy_parameters, original_parameters = set(copied.parameters()), set(original.parameters())
+    outside_copy = (_parameters_behind(output) - copy_parameters) | original_parameters
+    reached = _reached_by_backward(name, output, copy_parameters, outside_copy)
+    shared_names = [key for key, parameter in original.named_parameters() if parameter in reached]
 
-    shared = [key for key, parameter in original.named_parameters() if parameter in reached]
-    advice = "let forward use self or the net that it is given, and no global variable, closure or replaced method"
-    if shared and reached <= outside:
-        raise UserError(f"a copy of {name} still calls the original's layers, so the student would not learn; {advice}")
-    if reached and not reached & of_copy:
-        raise UserError(
-            f"{name} calls a network that is not part of it, so pdmd cannot copy and train it; give that network to "
-            "FlowModel, and call it in forward=lambda net, x, t, cond: ..."
-        )
     if not reached:
         raise UserError(
             f"{name} has nothing to train, because frozen parameters stay frozen; call net.requires_grad_(), "
             "and remove any torch.no_grad from its forward"
         )
-    warnings = []
-    if shared:
-        warnings.append(
-            f"a copy of {name} still uses {len(shared)} parameter(s) of the original, such as {shared[0]}, so its "
-            f"student does not train them there; {advice}"
+    advice = "let forward use self or the net that it is given, and no global variable, closure or replaced method"
+    if shared_names and reached.issubset(outside_copy):
+        raise UserError(f"a copy of {name} still calls the original's layers, so the student would not learn; {advice}")
+    if reached.isdisjoint(copy_parameters):
+        raise UserError(
+            f"{name} calls a network that is not part of it, so pdmd cannot copy and train it; give that network to "
+            "FlowModel, and call it in forward=lambda net, x, t, cond: ..."
         )
-    if foreign := reached - of_copy - of_original:
+
+    warnings = []
+    if shared_names:
+        warnings.append(
+            f"a copy of {name} still uses {len(shared_names)} parameter(s) of the original, such as {shared_names[0]}, "
+            f"so its student does not train them there; {advice}"
+        )
+    if foreign := reached - copy_parameters - original_parameters:
         warnings.append(
             f"{name} uses {len(foreign)} trainable parameter(s) that are not part of it, so its student does not "
             "train them; store their network in the module, or freeze it"
@@ -82,9 +74,31 @@ def check_gradient(
     return warnings
 
 
+def _reached_by_backward(
+    name: str, output: Tensor, copy_parameters: set[nn.Parameter], outside_copy: set[nn.Parameter]
+) -> set[nn.Parameter]:
+    """Run a backward pass from `output`, and return the parameters of both sets that get a gradient.
+
+    The parameters outside the copy belong to the user, so their gradients are restored afterwards.
+    """
+    earlier_gradients = {parameter: parameter.grad for parameter in outside_copy}
+    try:
+        for parameter in outside_copy:
+            parameter.grad = None
+        if output.requires_grad:
+            hint = "turn off any gradient checkpointing of its own, or train in float32"
+            with explained(f"{name} fails in the backward pass ({hint})"):
+                output.square().mean().backward()
+        return {parameter for parameter in outside_copy | copy_parameters if parameter.grad is not None}
+    finally:
+        for parameter, gradient in earlier_gradients.items():
+            parameter.grad = gradient
+
+
 def _parameters_behind(output: Tensor) -> set[nn.Parameter]:
     """The parameters in the autograd graph of a tensor."""
-    parameters, seen, nodes = set(), set(), [output.grad_fn]
+    parameters, seen = set(), set()
+    nodes = [output.grad_fn]
     while nodes:
         node = nodes.pop()
         if node is None or node in seen:

@@ -43,7 +43,8 @@ def _plain_tensors(value: object) -> Iterator[Tensor]:
     """The dense tensors in an entry of a state dict, which may be quantised, sparse, or a subclass that wraps some."""
     for x in tree_leaves(value):
         if hasattr(x, "__tensor_flatten__"):
-            yield from _plain_tensors([getattr(x, name) for name in x.__tensor_flatten__()[0]])
+            inner_names = x.__tensor_flatten__()[0]
+            yield from _plain_tensors([getattr(x, name) for name in inner_names])
         elif isinstance(x, Tensor):
             yield x.dequantize() if x.is_quantized else x.to_dense()
 
@@ -54,16 +55,27 @@ def projections(tensors: Iterable[Tensor]) -> list[float]:
     parts = []
     for x in tensors:
         values = x.detach().cpu().double().flatten().numpy()
-        parts.append(np.nan_to_num(values, posinf=0, neginf=0) if x.is_floating_point() else np.cos(2.4 * values))
+        if x.is_floating_point():
+            parts.append(np.nan_to_num(values, posinf=0, neginf=0))
+        else:
+            parts.append(np.cos(2.4 * values))
     values = np.concatenate(parts)
     rng = np.random.RandomState(0)  # numpy never changes this generator's numbers
-    sums = [values @ (2.0 * rng.randint(2, size=len(values), dtype=np.int8) - 1) for _ in range(PROJECTIONS)]
-    return [float(f"{total:.6g}") for total in sums]
+    sums = []
+    for _ in range(PROJECTIONS):
+        signs = 2.0 * rng.randint(2, size=len(values), dtype=np.int8) - 1
+        sums.append(values @ signs)
+    return _rounded(sums, digits=6)
+
+
+def _rounded(numbers: Iterable[float], digits: int) -> list[float]:
+    """Round each number to this many significant digits."""
+    return [float(f"{number:.{digits}g}") for number in numbers]
 
 
 def coarse_sha256(parts: Iterable[list[float]]) -> str:
     """A checksum of projections, rounded so that their last digits seldom change it."""
-    return json_sha256([[float(f"{total:.3g}") for total in part] for part in parts])
+    return json_sha256([_rounded(part, digits=3) for part in parts])
 
 
 @dataclass(frozen=True)

@@ -34,10 +34,11 @@ from pdmd.teachers.sources.model_source import ModelSource, find_planned
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.published import shift_for_size, with_overrides
 
-#: Limits on the pixels that are decoded in one batch. Over all frames, the limit is one clip of 81 frames of 480 x 832.
-#: Over one frame of each clip, it is one image of 1024 x 1024, since an autoencoder works on a few frames of every clip
-#: at a time.
-PIXELS_AT_ONCE, FRAME_AT_ONCE = 2**25, 2**20
+#: The most pixels that are decoded in one batch, counted over all frames. This is one clip of 81 frames of 480 x 832.
+PIXELS_AT_ONCE = 2**25
+#: The most pixels in one batch, counted over a single frame of each clip. This is one image of 1024 x 1024. The second
+#: limit is needed because an autoencoder works on a few frames of every clip at a time.
+FRAME_AT_ONCE = 2**20
 #: The most tokens of a prompt: the default of the stock pipelines, and what Wan was trained with.
 LONGEST_PROMPT = 512
 #: The prefix that DiffSynth-Studio strips from layer names.
@@ -180,26 +181,31 @@ class PipelineTeacher(Runner):
 
     def resize(self, size: Mapping[str, int]) -> None:
         self.resized |= {key: value for key, value in size.items() if value != getattr(self.settings, key)}
-        settings = self.settings = replace(self.settings, **self.resized)  # type: ignore[arg-type]
-        self.size, self.frames, self.fps = (settings.height, settings.width), settings.frames, settings.fps
+        self.settings = replace(self.settings, **self.resized)  # type: ignore[arg-type]
+        self.size = (self.settings.height, self.settings.width)
+        self.frames, self.fps = self.settings.frames, self.settings.fps
         if hasattr(self, "multiple"):  # a stock teacher asks its pipeline
             check_size(self)
         self.set_shift_for(*self.size)
 
     def set_shift_for(self, height: int, width: int) -> None:
         """Take the makers' shift for this size, unless the model is a student or its settings state a shift."""
-        if not (self.source.student or "shift" in {**self.source.settings, **self.overrides}):
-            self.settings = replace(self.settings, shift=shift_for_size(self.defaults(self.pipeline), height, width))
+        if self.source.student or "shift" in self.source.settings or "shift" in self.overrides:
+            return
+        shift = shift_for_size(self.defaults(self.pipeline), height, width)
+        self.settings = replace(self.settings, shift=shift)
 
     def at_size(self, height: int, width: int) -> PipelineTeacher:
         resized = copy.copy(self)
-        resized.size, resized.settings = (height, width), replace(self.settings, height=height, width=width)
+        resized.size = (height, width)
+        resized.settings = replace(self.settings, height=height, width=width)
         check_size(resized)
         return resized
 
     def run_as(self, compute: Compute) -> None:
         """Run the teacher's networks, and all networks that `network` returns from now on, as `compute` says."""
-        self.compute, self.device = compute, torch.empty(0, device=compute.device).device
+        self.device = torch.empty(0, device=compute.device).device  # with its index, such as cuda:0 for "cuda"
+        self.compute = compute
         self.pipeline.vae.to(self.device)
         for net in self.experts:
             self.prepare(net)
@@ -225,11 +231,14 @@ class PipelineTeacher(Runner):
         """The shape of one latent, from the autoencoder's configuration alone: memory is estimated before anything is
         loaded. Raises KeyError if the configuration lacks a value."""
         if "latent_channels" in vae:  # an autoencoder of images
-            z, side = vae["latent_channels"], 2 ** (len(vae["block_out_channels"]) - 1)
+            channels = vae["latent_channels"]
+            spatial_factor = 2 ** (len(vae["block_out_channels"]) - 1)
         else:
-            z, side = vae["z_dim"], vae.get("scale_factor_spatial") or 2 ** len(vae["temperal_downsample"])
-        frames = 1 + (settings.frames - 1) // (vae.get("scale_factor_temporal") or 4)
-        return (z, frames, settings.height // side, settings.width // side)
+            channels = vae["z_dim"]
+            spatial_factor = vae.get("scale_factor_spatial") or 2 ** len(vae["temperal_downsample"])
+        temporal_factor = vae.get("scale_factor_temporal") or 4
+        frames = 1 + (settings.frames - 1) // temporal_factor
+        return (channels, frames, settings.height // spatial_factor, settings.width // spatial_factor)
 
     @property
     def comfyui(self) -> ComfyUI | None:
@@ -240,8 +249,10 @@ class PipelineTeacher(Runner):
     def lora_formats(self) -> dict[str, str]:
         """The further files that a LoRA student has for other programs: the end of a file's name -> the prefix of its
         layers. For all families, DiffSynth-Studio's names are ComfyUI's."""
-        diffsynth = {} if self.comfyui_prefix == DIFFSYNTH_PREFIX else {"_diffsynth": DIFFSYNTH_PREFIX}
-        return {"_comfyui": self.comfyui_prefix} | diffsynth
+        formats = {"_comfyui": self.comfyui_prefix}
+        if self.comfyui_prefix != DIFFSYNTH_PREFIX:
+            formats["_diffsynth"] = DIFFSYNTH_PREFIX
+        return formats
 
     @property
     def in_lightx2v(self) -> bool:
@@ -266,20 +277,20 @@ class PipelineTeacher(Runner):
         """One network's velocity with classifier-free guidance: v_uncond + w (v_cond - v_uncond)."""
         if w == 1:
             return self.velocity(net, x, t, cond)
-        return guide(self.velocity(net, x, t, cond), self.velocity(net, x, t, self.unprompted(len(x))), w)
+        v_cond = self.velocity(net, x, t, cond)
+        v_uncond = self.velocity(net, x, t, self.unprompted(len(x)))
+        return guide(v_cond, v_uncond, w)
 
     def turn_guidance_off(self) -> None:
         self.guidance, self.weights = 1.0, [1.0] * len(self.weights)
 
     def differences(self) -> list[str]:
         """Names the settings that were changed and have no effect."""
-        defaults, sentences = self.defaults(self.pipeline), []
+        defaults = self.defaults(self.pipeline)
+        sentences = []
         is_guided = any(weight != 1 for weight in self.weights)
-        if (
-            not is_guided
-            and self.negative_prompt_text.strip()
-            and self.negative_prompt_text != defaults.negative_prompt
-        ):
+        negative_prompt = self.negative_prompt_text
+        if not is_guided and negative_prompt.strip() and negative_prompt != defaults.negative_prompt:
             sentences.append("negative_prompt has no effect without guidance; set guidance above 1")
         if defaults.frames == 1 and self.fps != defaults.fps:
             sentences.append("fps has no effect, because it makes images")
@@ -307,7 +318,8 @@ class PipelineTeacher(Runner):
             return False
         changes = self.embeddings_tag + self.tuned_encoders_sha256
         self.embeddings.add([*prompts, self.negative_prompt_text], self._embed_alone, self.device, progress, changes)
-        self._check_width(*self.embeddings.rows([self.negative_prompt_text], self._embed_alone, self.device, changes))
+        (negative,) = self.embeddings.rows([self.negative_prompt_text], self._embed_alone, self.device, changes)
+        self._check_width(negative)
         return True
 
     @torch.no_grad()
@@ -316,11 +328,11 @@ class PipelineTeacher(Runner):
         memory, and encodes every batch that `encode_ahead` has not encoded."""
         if self.embeddings is not None:
             changes = self.embeddings_tag + self.tuned_encoders_sha256
-            rows = self.embeddings.rows([*prompts, self.negative_prompt_text], self._embed_alone, self.device, changes)[
-                :-1
-            ]
-        elif encoded := self.encoded.get(tuple(prompts)):
-            rows = encoded
+            # The negative prompt is cached along with the others, so that the encoder need not be loaded again for it.
+            with_negative = [*prompts, self.negative_prompt_text]
+            rows = self.embeddings.rows(with_negative, self._embed_alone, self.device, changes)[:-1]
+        elif encoded_ahead := self.encoded.get(tuple(prompts)):
+            rows = encoded_ahead
         else:
             (rows,) = self.retry_offloaded(partial(self._embed_batches, [prompts]))
         self._check_width(rows[0])
@@ -336,10 +348,14 @@ class PipelineTeacher(Runner):
     @torch.no_grad()
     def encode_ahead(self, batches: Iterable[Sequence[str]]) -> None:
         self.encoded = {}
-        unique = list(dict.fromkeys(map(tuple, batches))) if self.embeddings is None else []
-        if unique:
-            unique.append((self.negative_prompt_text,))
-            self.encoded = dict(zip(unique, self.retry_offloaded(partial(self._embed_batches, unique)), strict=True))
+        if self.embeddings is not None:  # `encode` will read from the disk cache
+            return
+        distinct_batches = list(dict.fromkeys(tuple(batch) for batch in batches))
+        if not distinct_batches:
+            return
+        distinct_batches.append((self.negative_prompt_text,))
+        embedded = self.retry_offloaded(partial(self._embed_batches, distinct_batches))
+        self.encoded = dict(zip(distinct_batches, embedded, strict=True))
 
     @contextmanager
     def encoders_on_device(self) -> Iterator[None]:
@@ -368,11 +384,12 @@ class PipelineTeacher(Runner):
     def _embed_batches(self, batches: Sequence[Sequence[str]]) -> list[list[Rows]]:
         """The embeddings of batches of prompts, on the CPU."""
         with self.encoders_on_device():
-            return [[*self._embed_in_chunks(batch)] for batch in batches]
+            return [list(self._embed_in_chunks(batch)) for batch in batches]
 
     def _embed_in_chunks(self, prompts: Sequence[str]) -> Iterator[Rows]:
         for i in range(0, len(prompts), self.prompts_at_once):
-            yield from map(on_cpu, self.embed(list(prompts[i : i + self.prompts_at_once])))
+            chunk = list(prompts[i : i + self.prompts_at_once])
+            yield from map(on_cpu, self.embed(chunk))
 
     def _embed_alone(self, prompts: Sequence[str]) -> Iterator[Rows]:
         """Load the text encoders, and yield the embedding of each prompt on the CPU."""
@@ -411,7 +428,8 @@ class PipelineTeacher(Runner):
     def denormalised(self, x: Tensor) -> Tensor:
         """Latents as the autoencoder takes them."""
         config = self.pipeline.vae.config
-        mean, std = (torch.tensor(y, device=x.device) for y in (config.latents_mean, config.latents_std))
+        mean = torch.tensor(config.latents_mean, device=x.device)
+        std = torch.tensor(config.latents_std, device=x.device)
         return x * std.view(-1, 1, 1, 1) + mean.view(-1, 1, 1, 1)
 
     def training_prompts(self, n: int, seed: int, image: bool) -> Prompts:
@@ -447,15 +465,17 @@ class PipelineTeacher(Runner):
 
     def earlier_identities(self) -> Iterator[dict[str, Any]]:
         files = self.source.files
-        configuration = self._configuration(files.earlier_configuration_sha256)
-        yield configuration
-        if self.fine_tune and "own_copies" not in self.fine_tune:  # earlier versions added up such experts
+        keys = self._configuration(files.earlier_configuration_sha256)
+        yield keys
+        # With "own_copies", each LoRA has its own copy of the transformer. Earlier versions added such LoRAs up, which
+        # is another model.
+        if self.fine_tune and "own_copies" not in self.fine_tune:
             # Of LoRA files with one name, only the last was recorded, and no configuration of PEFT.
             by_name = {Path(name).name: checksum for name, checksum in self.fine_tune["files"].items()}
-            configuration = configuration | {"fine_tune": {"strength": self.fine_tune["strength"], "files": by_name}}
-            yield configuration
+            keys = keys | {"fine_tune": {"strength": self.fine_tune["strength"], "files": by_name}}
+            yield keys
         for sha256 in files.earlier_sha256s():
-            yield configuration | {"sha256": sha256}
+            yield keys | {"sha256": sha256}
 
     def _configuration(self, options_sha256: str) -> dict[str, Any]:
         """The identity's key for the options of the parts and the size. Those of a built-in teacher never change."""
@@ -498,7 +518,8 @@ class PipelineTeacher(Runner):
     def expert_names(self, count: int) -> list[str]:
         """The folders of a student's experts."""
         second = "transformer_2" if self.denoiser == "transformer" else "expert_2"
-        return [self.denoiser, second, *(f"expert_{k}" for k in range(3, count + 1))][:count]
+        further = [f"expert_{k}" for k in range(3, count + 1)]
+        return [self.denoiser, second, *further][:count]
 
 
 def check_size(teacher: PipelineTeacher) -> None:

@@ -44,12 +44,13 @@ class QwenImage(ImageTeacher):
 
     def __init__(self, pipeline: Any, name: str, folder: Path, settings: Settings) -> None:
         super().__init__(pipeline, name, folder, settings)
-        z, net = pipeline.vae.config.z_dim, pipeline.transformer.config
-        if z != net.out_channels:
+        channels = pipeline.vae.config.z_dim
+        config = pipeline.transformer.config
+        if channels != config.out_channels:
             raise UserError(
-                f"{folder}: the autoencoder has {z} latent channels, the transformer makes {net.out_channels}"
+                f"{folder}: the autoencoder has {channels} latent channels, the transformer makes {config.out_channels}"
             )
-        if net.guidance_embeds:
+        if config.guidance_embeds:
             raise UserError(f"{folder}: a transformer that takes its guidance as an input is not supported")
 
     @staticmethod
@@ -65,14 +66,16 @@ class QwenImage(ImageTeacher):
 
     def _tokens(self, net: nn.Module, x: Tensor, t: Tensor, cond: Text) -> Tensor:
         """The velocity as the network gives it, packed, float32."""
-        patches, length = (1, x.shape[-2] // PATCH, x.shape[-1] // PATCH), cond.embeds.shape[1]
+        patch_grid = (1, x.shape[-2] // PATCH, x.shape[-1] // PATCH)  # frames, height and width, counted in patches
+        positions = torch.arange(cond.embeds.shape[1], device=x.device)
+        is_prompt_token = positions < cond.lengths.to(x.device)[:, None]  # False for padding
         return self.run(
             net,
             pack(x),
             timestep=t,
             encoder_hidden_states=cond.embeds,
-            encoder_hidden_states_mask=torch.arange(length, device=x.device) < cond.lengths.to(x.device)[:, None],
-            img_shapes=[[patches]] * len(x),
+            encoder_hidden_states_mask=is_prompt_token,
+            img_shapes=[[patch_grid]] * len(x),
         )
 
     def guided_by(self, net: nn.Module, w: float, x: Tensor, t: Tensor, cond: Text) -> Tensor:
@@ -83,5 +86,8 @@ class QwenImage(ImageTeacher):
         return unpack(v, x.shape)
 
     def embed(self, prompts: list[str]) -> list[Rows]:
-        embeds, masks = self.pipeline._get_qwen_prompt_embeds(prompts, device=self.pipeline.text_encoder.device)
-        return [{"embeds": e[m][: self.length].float()} for e, m in zip(embeds, masks.bool(), strict=True)]
+        padded, masks = self.pipeline._get_qwen_prompt_embeds(prompts, device=self.pipeline.text_encoder.device)
+        rows = []
+        for embeds, mask in zip(padded, masks.bool(), strict=True):
+            rows.append({"embeds": embeds[mask][: self.length].float()})
+        return rows

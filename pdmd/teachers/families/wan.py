@@ -33,24 +33,51 @@ def scheduler_shift(pipeline: Any) -> float:
 
 
 def settings_of(pipeline: Any, names: Sequence[str]) -> Settings:
-    """The default settings for a Wan pipeline, taken from the published model among `names` that it matches.
+    """Return the default settings for a Wan pipeline: those of the published model among `names` that it matches.
 
-    A pipeline of another size gets the settings of the first model with the same structure, without Wan's negative
-    prompt. If its scheduler has another shift than Wan's folders do, the scheduler's shift is used.
+    Models are matched by their signature, which consists of the boundary between the experts, whether each token has
+    its own timestep, and the number of attention heads. A pipeline that matches no model, such as one of another size,
+    gets the settings of the first model with the same structure, without Wan's negative prompt.
+
+    A shift of 0 in the result stands for the shift of the pipeline's scheduler. That shift is used if no model matches,
+    and if the scheduler has another shift than Wan's own folders have.
     """
-    net = {"num_attention_heads": pipeline.transformer.config.num_attention_heads}
-    signature = Blueprint("", dict(pipeline.config), net, {}, {}, {}).signature
-    models = {PUBLISHED[name].blueprint.signature: PUBLISHED[name].settings for name in names}
-    if signature in models:
-        settings = models[signature]
+    heads = {"num_attention_heads": pipeline.transformer.config.num_attention_heads}
+    signature = Blueprint("", dict(pipeline.config), heads, {}, {}, {}).signature
+    by_signature = {PUBLISHED[name].blueprint.signature: PUBLISHED[name].settings for name in names}
+    if signature in by_signature:
+        settings = by_signature[signature]
         return settings if scheduler_shift(pipeline) == FOLDER_SHIFT else replace(settings, shift=0.0)
-    boundary, per_token, _ = signature
-    similar = [
-        settings
-        for (other_boundary, other_per_token, _), settings in models.items()
-        if (other_boundary is None) == (boundary is None) and other_per_token == per_token
+
+    same_structure = [
+        settings for other, settings in by_signature.items() if _structure(other) == _structure(signature)
     ]
-    return replace((similar or [*models.values()])[0], shift=0.0, negative_prompt="")
+    candidates = same_structure or list(by_signature.values())
+    return replace(candidates[0], shift=0.0, negative_prompt="")
+
+
+def _structure(signature: tuple[Any, ...]) -> tuple[bool, bool]:
+    """Return whether a model with this signature has two experts, and whether each token has its own timestep."""
+    boundary, has_timestep_per_token, _ = signature
+    return boundary is not None, has_timestep_per_token
+
+
+def _check_experts(pipeline: Any, experts: Sequence[Any], conditioning_channels: int, folder: Path) -> None:
+    """Raise UserError unless each transformer fits the autoencoder, and all take prompt embeddings of one width."""
+    latent_channels = pipeline.vae.config.z_dim
+    text_dim = pipeline.transformer.config.text_dim
+    needed_in = latent_channels + conditioning_channels
+    for expert in experts:
+        config = expert.config
+        actual_in = config.in_channels
+        actual_out = config.out_channels or config.in_channels
+        if actual_in != needed_in or actual_out != latent_channels:
+            raise UserError(
+                f"{folder}: the autoencoder has {latent_channels} latent channels, the transformer takes {actual_in} "
+                f"and makes {actual_out}, not {needed_in} and {latent_channels}"
+            )
+        if config.text_dim != text_dim:
+            raise UserError(f"{folder}: its transformers take prompts {text_dim} and {config.text_dim} wide")
 
 
 class Wan(PipelineTeacher):
@@ -77,23 +104,16 @@ class Wan(PipelineTeacher):
     }  # fmt: skip
 
     def __init__(self, pipeline: Any, name: str, folder: Path, settings: Settings) -> None:
+        """Raises UserError if the pipeline's parts do not fit together, or do not fit the size in the settings."""
         boundary = pipeline.config.boundary_ratio
-        if pipeline.transformer is None or (pipeline.transformer_2 is None) != (boundary is None):
+        has_boundary = boundary is not None
+        if pipeline.transformer is None or (pipeline.transformer_2 is not None) != has_boundary:
             raise UserError(f"{folder}: needs a transformer, and transformer_2 together with boundary_ratio or neither")
         experts = [net for net in (pipeline.transformer, pipeline.transformer_2) if net is not None]
-        super().__init__(pipeline, name, folder, settings, experts, [] if boundary is None else [boundary])
-        vae, net = pipeline.vae.config, pipeline.transformer.config
-        needed = (vae.z_dim + self.conditioning_channels, vae.z_dim)
-        for config in (expert.config for expert in experts):
-            actual = (config.in_channels, config.out_channels or config.in_channels)
-            if actual != needed:
-                raise UserError(
-                    f"{folder}: the autoencoder has {vae.z_dim} latent channels, the transformer takes {actual[0]} and "
-                    f"makes {actual[1]}, not {needed[0]} and {needed[1]}"
-                )
-            if config.text_dim != net.text_dim:
-                raise UserError(f"{folder}: its transformers take prompts {net.text_dim} and {config.text_dim} wide")
-        self.multiple = vae.scale_factor_spatial * net.patch_size[1]
+        bounds = [boundary] if has_boundary else []
+        super().__init__(pipeline, name, folder, settings, experts, bounds)
+        _check_experts(pipeline, experts, self.conditioning_channels, folder)
+        self.multiple = pipeline.vae.config.scale_factor_spatial * pipeline.transformer.config.patch_size[1]
         check_size(self)
 
     @staticmethod
@@ -151,7 +171,8 @@ class Wan(PipelineTeacher):
         """One network's velocity with classifier-free guidance. Both branches are computed in one batch."""
         if w == 1:
             return self.velocity(net, x, t, cond)
-        both = self.velocity(net, x.repeat(2, *[1] * (x.ndim - 1)), t.repeat(2), self.with_negative_prompt(cond))
+        double_batch = [2] + [1] * (x.ndim - 1)
+        both = self.velocity(net, x.repeat(*double_batch), t.repeat(2), self.with_negative_prompt(cond))
         v_cond, v_uncond = both.chunk(2)
         return guide(v_cond, v_uncond, w)
 
@@ -164,7 +185,11 @@ class Wan(PipelineTeacher):
         device = self.pipeline.text_encoder.device
         padded = self.pipeline._get_t5_prompt_embeds(prompts, max_sequence_length=self.length, device=device)
         # The pipeline pads with zeros, and the encoder's output for a real token is never all zero.
-        return [{"embeds": row[: int(row.any(-1).sum())].float()} for row in padded]
+        rows = []
+        for embeds in padded:
+            length = int(embeds.any(-1).sum())
+            rows.append({"embeds": embeds[:length].float()})
+        return rows
 
     def collate(self, rows: Sequence[Rows]) -> Tensor:
         """Embeddings (n, length, dim), padded with zeros as WanPipeline pads them."""
@@ -172,11 +197,11 @@ class Wan(PipelineTeacher):
 
     def student_parts(self, experts: Sequence[nn.Module], bounds: Sequence[float]) -> dict[str, Any]:
         """A WanPipeline holds one or two experts, with the boundary between them."""
-        two = len(experts) == 2
+        has_two_experts = len(experts) == 2
         return {
             "transformer": experts[0],
-            "transformer_2": experts[1] if two else None,
-            "boundary_ratio": bounds[0] if two else None,
+            "transformer_2": experts[1] if has_two_experts else None,
+            "boundary_ratio": bounds[0] if has_two_experts else None,
             "expand_timesteps": self.is_5b,
         }
 
@@ -197,11 +222,10 @@ def stretched_scheduler(grid: Sequence[float]) -> Any:
     n = len(grid) - 1
     if n == 1:
         return FlowMatchEulerDiscreteScheduler(shift=1.0)
-    last = TIMESTEP_SCALE - 1
-    ratio = (1 - 1 / shift_of(grid)) * (n - 1) / n
-    root = (last * (1 - ratio)) ** 2 - 4 * last * ratio
-    if root < 0:
+    last_timestep = TIMESTEP_SCALE - 1  # 999
+    ratio = (1 - 1 / shift_of(grid)) * (n - 1) / n  # R
+    discriminant = (last_timestep * (1 - ratio)) ** 2 - 4 * last_timestep * ratio
+    if discriminant < 0:
         raise UserError(f"no scheduler of diffusers gives {n} steps of shift {shift_of(grid):.3g}: lower shift")
-    return FlowMatchEulerDiscreteScheduler(
-        shift=2 * last / (last * (1 - ratio) + math.sqrt(root)), shift_terminal=grid[-2]
-    )
+    smaller_root = 2 * last_timestep / (last_timestep * (1 - ratio) + math.sqrt(discriminant))
+    return FlowMatchEulerDiscreteScheduler(shift=smaller_root, shift_terminal=grid[-2])

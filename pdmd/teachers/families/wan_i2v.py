@@ -55,7 +55,7 @@ class FirstFrames:
         return FirstFrames(self.embeds[index], self.given[rows])
 
 
-def masked(latent: Tensor, stride: int) -> Tensor:
+def _with_mask(latent: Tensor, stride: int) -> Tensor:
     """The conditioning channels for normalised first-frame latents (n, z, t, h, w): a mask, followed by the latents.
     The mask has `stride` channels, one for each frame in a latent time step, and is 1 for the first frame."""
     mask = latent.new_zeros(len(latent), stride, *latent.shape[2:])
@@ -110,14 +110,16 @@ class WanI2V(Wan):
         if self.embeddings is None:
             rows = list(self._first_frames(images, range(len(images))))
         else:
-            rows = self._frame_cache.rows(*self._by_key(images), self.device)
+            keys, encode_missing = self._by_key(images)
+            rows = self._frame_cache.rows(keys, encode_missing, self.device)
         return FirstFrames(super().encode(prompts), torch.stack([row["given"] for row in rows]))
 
     @torch.no_grad()
     def store(self, prompts: Sequence[str], images: Images, progress: Update | None) -> bool:
         """Cache the encoded first frames as well as the prompts, since the autoencoder takes seconds for each frame."""
         if self.embeddings is not None and images is not None:
-            self._frame_cache.add(*self._by_key(images), self.device, progress)
+            keys, encode_missing = self._by_key(images)
+            self._frame_cache.add(keys, encode_missing, self.device, progress)
         return super().store(prompts, images, progress)
 
     @cached_property
@@ -130,8 +132,12 @@ class WanI2V(Wan):
         """The cache key of each first frame, and a function that encodes the frames with given keys."""
         geometry = f"{self.frames} {self.size} {self.is_5b}"
         keys = [f"{geometry} {x.shape} {hashlib.sha256(x.tobytes()).hexdigest()}" for x in map(self._array, images)]
-        indices = {key: i for i, key in enumerate(keys)}
-        return keys, lambda missing: self._first_frames(images, [indices[key] for key in missing])
+        index_of_key = {key: i for i, key in enumerate(keys)}
+
+        def encode_missing(missing_keys: list[str]) -> Iterator[Rows]:
+            return self._first_frames(images, [index_of_key[key] for key in missing_keys])
+
+        return keys, encode_missing
 
     def _first_frames(self, images: Sequence[References], indices: Sequence[int]) -> Iterator[Rows]:
         """Encode the images at these indices, in batches if they are small. `images` may load each image lazily,
@@ -148,14 +154,16 @@ class WanI2V(Wan):
     def _encode_frames(self, images: Sequence[np.ndarray]) -> Tensor:
         """Encode first frames as WanImageToVideoPipeline does. Each is uint8 (H, W, 3) of any size, and the result is
         on the CPU."""
-        vae, (height, width), processor = self.pipeline.vae, self.size, self.pipeline.video_processor
+        vae, processor = self.pipeline.vae, self.pipeline.video_processor
+        height, width = self.size
         first = torch.cat([processor.preprocess(Image.fromarray(x), height=height, width=width) for x in images])
         grey_frames = 0 if self.is_5b else self.frames - 1
         clip = torch.cat([first[:, :, None], first.new_zeros(len(first), 3, grey_frames, height, width)], dim=2)
         latent = vae.encode(clip.to(self.device, vae.dtype)).latent_dist.mode().float().cpu()
-        mean, std = (torch.tensor(x).view(1, -1, 1, 1, 1) for x in (vae.config.latents_mean, vae.config.latents_std))
+        mean = torch.tensor(vae.config.latents_mean).view(1, -1, 1, 1, 1)
+        std = torch.tensor(vae.config.latents_std).view(1, -1, 1, 1, 1)
         latent = (latent - mean) / std
-        return latent if self.is_5b else masked(latent, vae.config.scale_factor_temporal)
+        return latent if self.is_5b else _with_mask(latent, vae.config.scale_factor_temporal)
 
     @cached_property
     def _negative_cond(self) -> Tensor:
@@ -166,6 +174,8 @@ class WanI2V(Wan):
         given = cond.given.to(x)
         if not self.is_5b:
             return self.run(net, torch.cat([x, given], dim=1), TIMESTEP_SCALE * t, cond.embeds)
+
+        # TI2V-5B gets the given latent in place of the first noisy frame, with noise level 0 for that frame's tokens.
         frames = x.shape[2]
         levels = t[:, None].repeat(1, frames)  # of each latent frame
         levels[:, 0] = 0
