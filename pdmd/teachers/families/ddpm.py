@@ -1,6 +1,10 @@
-"""Unconditional U-Nets in the diffusers format, such as google/ddpm-cifar10-32. They work on pixels, without prompts.
+"""The teacher for unconditional U-Nets in the diffusers format, such as google/ddpm-cifar10-32.
 
-ddpm_schedule.py converts their predictions to velocities, and ../students/ddpm_students.py saves and loads their
+These models work on pixels, and take no prompts. The class `Ddpm` runs such a U-Net, and interface.py explains its
+methods that have no docstring here. The functions below the class find, check and read the model's files, and `load`
+puts them together.
+
+ddpm_schedule.py converts the U-Net's predictions to velocities, and ../students/ddpm_students.py saves and loads the
 students.
 """
 
@@ -82,11 +86,12 @@ class Ddpm(Teacher):
         return unet.to(self.device)
 
     def frozen(self, unet: Any) -> Any:
-        """A U-Net that is not trained, on the device and in the run's precision."""
+        """Prepare a U-Net that is not trained: cast it to the run's precision, and move it to the device."""
         return self.on_device(nn.Module.to(unet, getattr(torch, self.compute.dtype)))
 
     @cached_property
     def _frozen(self) -> Any:
+        """The copy of the U-Net that computes the teacher's velocity."""
         return self.frozen(copy.deepcopy(self.unet))  # students start from the float32 weights
 
     def shape(self, frames: int) -> tuple[int, ...]:
@@ -98,13 +103,14 @@ class Ddpm(Teacher):
         return self.schedule.timesteps(t)
 
     def from_noise(self, z: Tensor, t: float) -> Tensor:
+        """Convert standard normal noise, which is DDPM's first sample, to the flow's units at noise level t."""
         return radius(t) * z
 
     def student_grid(self, wanted: Sequence[float]) -> tuple[float, ...]:
         return self.schedule.student_grid(wanted)
 
     def differences(self) -> list[str]:
-        """A warning if the pipeline's scheduler clips, and the teacher's images leave its range without that."""
+        """Return a warning if the pipeline's scheduler clips the pixels, and the teacher's images depend on that."""
         config = scheduler_config(self.folder)
         scheduler_class = getattr(diffusers, config.get("_class_name", "DDPMScheduler"))
         supported_options = signature(scheduler_class).parameters
@@ -146,7 +152,7 @@ class Ddpm(Teacher):
 
     @torch.no_grad()
     def guided(self, x: Tensor, t: Tensor, cond: Any) -> Tensor:
-        """The teacher's own velocity. There are no prompts, so there is no guidance."""
+        """Return the teacher's own velocity. There are no prompts, so there is no guidance."""
         return self.velocity(self._frozen, x, t, cond)
 
     def encode(self, prompts: Sequence[str], images: Images = None) -> Tensor:
@@ -160,6 +166,7 @@ class Ddpm(Teacher):
         return Prompts([""])
 
     def identity(self) -> dict[str, Any]:
+        """Return what runs and results record to recognise this model: hashes of its weights and of its options."""
         identity = {"kind": "teacher", "family": "ddpm", "path": str(self.folder), "sha256": self._sha256}
         if self._configuration != UNSTATED_CONFIGURATION:
             identity[CONFIGURATION] = self._configuration
@@ -167,14 +174,17 @@ class Ddpm(Teacher):
 
     @cached_property
     def _configuration(self) -> str:
-        """A hash of the options of the U-Net and of its schedule. Defaults are left out, because a newer diffusers
-        has more of them."""
+        """A hash of the options of the U-Net and of its schedule.
+
+        Options that have their default value are left out, because a newer diffusers has more options.
+        """
         schedule = {key: value for key, value in scheduler_config(self.folder).items() if key in SCHEDULE_OPTIONS}
         options = [_changed_options(UNet2DModel, self.unet.config), _changed_options(DDPMScheduler, schedule)]
         return json_sha256(options, sort_keys=True)
 
     def earlier_identities(self) -> Iterator[dict[str, Any]]:
-        """Earlier versions also hashed the variants that are not loaded."""
+        """Yield the hash that earlier versions recorded. It also covered the variants of the weights that are not
+        loaded."""
         first = self.folder / self.source.files.unet_weights[0]
         all_variants = sorted(first.parent.glob(f"diffusion_pytorch_model*{first.suffix}"))
         yield {"sha256": self._sha256_of(all_variants)}
@@ -185,13 +195,14 @@ class Ddpm(Teacher):
         return self._sha256_of([self.folder / file for file in weights])
 
     def _sha256_of(self, files: Sequence[Path]) -> str:
-        """One hash over the weights and the schedule. Levels are rounded because CPUs differ in their last digits."""
+        """Return one hash over these files and the schedule. Levels are rounded, as CPUs differ in their last
+        digits."""
         weights = [cached_sha256(file) for file in files]
         return json_sha256([weights, self.schedule.prediction, self.schedule.levels[::100].round(3).tolist()])
 
 
 def _changed_options(configured_class: Any, config: Mapping[str, Any]) -> dict[str, Any]:
-    """The options in a configuration that differ from the defaults of its class."""
+    """Return the options in a configuration that differ from the defaults of its class."""
     changed = {}
     for name, parameter in signature(configured_class).parameters.items():
         if json_sha256(config.get(name, parameter.default)) != json_sha256(parameter.default):  # lists equal tuples
@@ -200,28 +211,31 @@ def _changed_options(configured_class: Any, config: Mapping[str, Any]) -> dict[s
 
 
 def image_size(config: Any) -> tuple[int, int]:
-    """The height and width of a U-Net's images."""
+    """Return the height and width of a U-Net's images."""
     size = config.sample_size
     return (size, size) if isinstance(size, int) else (size[0], size[1])
 
 
 def part_folder(folder: Path, part: str) -> Path:
-    """The folder of a pipeline's part. Early pipelines, google/ddpm-cifar10-32 among them, have no subfolders. In a
-    checkpoint of diffusers' training script, the U-Net that counts is the EMA."""
+    """Return the folder of a pipeline's "unet" or "scheduler", which is usually the subfolder of that name.
+
+    Early pipelines, such as google/ddpm-cifar10-32, have no subfolders. For a checkpoint of diffusers' training script,
+    the U-Net's EMA is used.
+    """
     if part == "unet" and (folder / "unet_ema").is_dir() and not (folder / "model_index.json").exists():
         return folder / "unet_ema"
     return folder / part if (folder / part).is_dir() else folder
 
 
 def check_compute(name: str, compute: Compute) -> None:
-    """Raises UserError if the device is not available, and for settings that only transformers have."""
+    """Raise UserError if the device is not available, and for settings that only transformers have."""
     check_device(compute.device)
     if compute.offload or compute.attention != Compute.attention:
         raise UserError(f"{name} is a U-Net: leave out offload and attention")
 
 
 def check_unet(config: Any, where: object) -> None:
-    """Raises UserError unless the U-Net makes grey or RGB images of a stated size from noise and a timestep alone."""
+    """Raise UserError unless the U-Net makes grey or RGB images of a stated size from noise and a timestep alone."""
     multiple = 2 ** (len(config.block_out_channels) - 1)
     if config.sample_size is None:
         problem = "states no sample_size; add the side of its images to its config.json"
@@ -239,7 +253,7 @@ def check_unet(config: Any, where: object) -> None:
 
 
 def random_unet(folder: Path) -> Any:
-    """The U-Net that a folder describes, with random weights. Raises UserError unless pdmd can distil it."""
+    """Build the U-Net that a folder describes, with random weights. Raises UserError unless pdmd can distil it."""
     config = read_table(folder / "config.json")
     name = str(config.get("_class_name", UNet2DModel.__name__))
     if name != UNet2DModel.__name__:
@@ -252,7 +266,7 @@ def random_unet(folder: Path) -> Any:
 
 
 def read_unet(folder: Path) -> Any:
-    """The U-Net in a folder, in float32. Raises UserError if its files are missing or damaged."""
+    """Load the U-Net in a folder, in float32. Raises UserError if its files are missing or damaged."""
     files = unet_weights(file.name for file in folder.glob("*"))
     if not files:
         raise UserError(f"{folder} has no weights of a U-Net (diffusion_pytorch_model.safetensors)")
@@ -265,8 +279,11 @@ def read_unet(folder: Path) -> Any:
 
 
 def scheduler_file(folder: Path) -> Path:
-    """The scheduler's configuration of a pipeline. diffusers' training script writes none into its checkpoints, so
-    a folder without model_index.json is also searched one and two levels up."""
+    """Return the path of a pipeline's scheduler_config.json.
+
+    diffusers' training script writes no such file into its checkpoints. So for a folder without model_index.json, the
+    folders one and two levels up are searched too. Raises UserError if that search finds nothing.
+    """
     parents = [] if (folder / "model_index.json").exists() else folder.absolute().parents[:2]
     candidates = [part_folder(place, "scheduler") / SCHEDULER for place in (folder, *parents)]
     for file in candidates:
@@ -282,8 +299,10 @@ def scheduler_config(folder: Path) -> dict[str, Any]:
 
 
 def read_schedule(folder: Path, side: int | None) -> Schedule:
-    """The noise schedule of the pipeline in a folder. `side` is the longer side of a teacher's images, and None for a
-    student. Raises UserError if the schedule cannot be read."""
+    """Return the noise schedule of the pipeline in a folder. Raises UserError if it cannot be read.
+
+    `side` is the longer side of a teacher's images, and None for a student.
+    """
     path = scheduler_file(folder)
     try:
         return Schedule.read(scheduler_config(folder), side)
@@ -292,9 +311,9 @@ def read_schedule(folder: Path, side: int | None) -> Schedule:
 
 
 def load(source: ModelSource, options: TeacherOptions) -> Ddpm:
-    """The teacher in a folder or on the hub. Raises UserError if it cannot be loaded, and for a student."""
+    """Load the teacher from a folder or from the hub. Raises UserError if it cannot be loaded, or is a student."""
     options.refuse_conditions(source.name)
-    with torch.device("meta"):  # what the small files show is refused before the download
+    with torch.device("meta"):  # check the configuration before the weights are downloaded
         config = random_unet(_unet_folder(source, options.compute)).config
     schedule = read_schedule(source.folder, max(image_size(config)))
     unet = read_unet(part_folder(source.downloaded().folder, "unet"))
@@ -302,13 +321,13 @@ def load(source: ModelSource, options: TeacherOptions) -> Ddpm:
 
 
 def blank(source: ModelSource, compute: Compute) -> Ddpm:
-    """A teacher of the same size with random weights, to measure time and memory."""
+    """Return a teacher of the same size with random weights, to measure time and memory."""
     unet = random_unet(_unet_folder(source, compute))
     return Ddpm(unet, read_schedule(source.folder, max(image_size(unet.config))), source, compute)
 
 
 def _unet_folder(source: ModelSource, compute: Compute) -> Path:
-    """The folder of a teacher's U-Net. Raises UserError for a student, and if it cannot run as `compute` says."""
+    """Return the folder of a teacher's U-Net. Raises UserError for a student, or if it cannot run as `compute` says."""
     if (source.alias_of or source).student:
         raise UserError(
             f"{source.name} is a student and only works at its own steps; to train it further, name its teacher and "

@@ -1,8 +1,13 @@
-"""A variance-preserving model (DDPM) as a rectified flow, and a student's steps as a scheduler of diffusers.
+"""Converts between a variance-preserving model (DDPM) and pdmd's rectified flow.
 
-DDPM's sample is alpha x0 + sigma eps with alpha^2 + sigma^2 = 1. The flow's sample x_t = (1 - t) x0 + t eps is the same
-one in other units: t = sigma / (alpha + sigma), and DDPM's sample is x_t / radius(t). An Euler step of the flow is
-then a step of DDIM (arXiv 2010.02502).
+DDPM's sample is alpha x0 + sigma eps, with alpha^2 + sigma^2 = 1. The flow's sample x_t = (1 - t) x0 + t eps is the
+same sample in other units: the noise level is t = sigma / (alpha + sigma), and DDPM's sample is x_t / radius(t). An
+Euler step of the flow is then a step of DDIM (arXiv 2010.02502).
+
+`Schedule` turns noise levels into a network's timesteps, and the network's output into a velocity. In the other
+direction, it turns a student's grid, which is the list of its steps' noise levels, into a scheduler of diffusers. It
+serves unconditional U-Nets (ddpm.py), users' modules (module_calls.py) and models such as Stable Diffusion
+(stock/noise_levels.py).
 """
 
 from __future__ import annotations
@@ -42,7 +47,7 @@ TIMESTEPS = 1000
 
 
 def radius(t: Any) -> Any:
-    """The standard deviation of x_t if x0 has unit variance."""
+    """Return the standard deviation of x_t if x0 has unit variance. t is a number, an array or a tensor."""
     return ((1 - t) ** 2 + t**2) ** 0.5
 
 
@@ -65,10 +70,13 @@ class Schedule:
 
     @staticmethod
     def read(config: Mapping[str, Any], side: int | None) -> Schedule:
-        """The schedule in a scheduler's configuration. `side` is the longer side of the images; it is None for a
-        student, which has learned the highest noise level of its scheduler.
+        """Return the schedule in a scheduler's configuration.
 
-        Raises UserError for an unknown kind of prediction, and for a scheduler of another kind of model."""
+        `side` is the longer side of the images, which limits `top`. It is None for a student, which has learned the
+        highest noise level of its scheduler, and so needs no such limit.
+
+        Raises UserError for an unknown kind of prediction, and for a scheduler of another kind of model.
+        """
         import diffusers
 
         name = str(config.get("_class_name", "DDPMScheduler"))
@@ -81,16 +89,18 @@ class Schedule:
 
     @staticmethod
     def of_betas(betas: Sequence[float], prediction: str, side: int) -> Schedule:
-        """The schedule with these betas, multiplied up in float32 as diffusers does."""
+        """Return the schedule with these betas. Their product is taken in float32, as in diffusers."""
         alphas_cumprod = torch.cumprod(1 - torch.tensor(betas, dtype=torch.float32), 0)
         return Schedule._of_signal(alphas_cumprod, prediction, side)
 
     @staticmethod
     def _of_signal(alphas_cumprod: Tensor, prediction: str, side: int | None) -> Schedule:
+        """Return the schedule that has this alpha^2 at each timestep. Only a network that predicts noise has top <
+        1."""
         signal = alphas_cumprod.double().numpy()
         alpha, sigma = np.sqrt(signal), np.sqrt(1 - signal)
         levels = sigma / (alpha + sigma)
-        levels = levels[: levels.argmax() + 1]
+        levels = levels[: levels.argmax() + 1]  # drop any timesteps after the highest level is reached
         if prediction != NOISE:
             return Schedule(levels, prediction, 1.0)
         if side is None:
@@ -99,13 +109,16 @@ class Schedule:
         return Schedule(levels, prediction, min(float(levels[-1]), ratio / (1 + ratio)))
 
     def student_grid(self, wanted: Sequence[float]) -> tuple[float, ...]:
-        """The wanted noise levels, unless a short schedule ends below the second. They are then scaled down to it."""
+        """Return the noise levels at which a student takes its steps. These are usually the `wanted` levels.
+
+        A short schedule may end below the second wanted level. All levels after the first are then multiplied by `top`.
+        """
         if self.is_short and wanted[1] >= self.top:
             return (wanted[0], *(self.top * t for t in wanted[1:]))
         return tuple(wanted)
 
     def check_grid(self, grid: Sequence[float], name: str) -> None:
-        """Raises UserError if the network `name` would get the same timestep in a student's first two steps."""
+        """Raise UserError if the network `name` would get the same timestep in a student's first two steps."""
         if grid[1] >= self.top:
             raise UserError(
                 f"the student's second step starts at noise level {grid[1]:.3f}, but {name} cannot tell levels "
@@ -113,7 +126,7 @@ class Schedule:
             )
 
     def timesteps(self, t: Tensor) -> Tensor:
-        """The network's timesteps (n,) for the noise levels t (n,). They need not be integers."""
+        """Return the network's timesteps (n,) for the noise levels t (n,). They need not be integers."""
         levels = t.detach().cpu().double().clamp(max=self.top).numpy()
         exact = np.interp(levels, self.levels, np.arange(len(self.levels)))
         rounded = exact.round()
@@ -121,7 +134,8 @@ class Schedule:
         return torch.from_numpy(timesteps).float().to(t.device)
 
     def velocity(self, output: Tensor, x: Tensor, t: Tensor) -> Tensor:
-        """The flow's velocity (n, ...) from the network's output for x / radius(t). t is (n, 1, ..., 1)."""
+        """Return the flow's velocity (n, ...) at x, from the network's output for x / radius(t). t is (n, 1, ...,
+        1)."""
         level = t.clamp(max=self.top)
         alpha, sigma = (1 - level) / radius(level), level / radius(level)
         sample = x / radius(t)
@@ -136,10 +150,10 @@ class Schedule:
         return (x - x0) / t
 
     def first_level(self, s: float) -> float:
-        """The noise level from which a step of DDIM to s equals the flow's Euler step from 1 to s.
+        """Return the noise level from which a step of DDIM to s equals the flow's Euler step from 1 to s.
 
-        For a network that predicts noise this lies a little above `top`. The two steps then weigh the network's output
-        equally, and the initial noise within 0.002.
+        For a network that predicts noise, this level lies a little above `top`. The two steps then give the same weight
+        to the network's output, and their weights of the initial noise differ by at most 0.002.
         """
         if self.prediction != NOISE:
             return 1.0
@@ -147,9 +161,10 @@ class Schedule:
         return ratio / (1 + ratio)
 
     def scheduler_for(self, grid: Sequence[float]) -> DDIMScheduler:
-        """A DDIM scheduler whose N steps follow a student's noise levels 1 = t_0 > ... > t_N = 0.
+        """Return a DDIM scheduler whose N steps follow a student's noise levels 1 = t_0 > ... > t_N = 0.
 
-        DDIM spaces its timesteps evenly, so the betas are chosen to put the student's noise levels on them."""
+        DDIM spaces its timesteps evenly, so the betas are chosen to put the student's noise levels on these timesteps.
+        """
         from diffusers import DDIMScheduler
 
         steps = len(grid) - 1

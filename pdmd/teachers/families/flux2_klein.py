@@ -1,4 +1,8 @@
-"""FLUX.2-klein-base: text to image, 4B and 9B."""
+"""The model family of FLUX.2-klein-base, a text-to-image model with 4B or 9B parameters.
+
+pipeline.py and images.py explain the members that it overrides. Unlike in the other families, the time shift depends on
+the number of steps as well as on the size of the image.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,7 @@ from pdmd.teachers.sources.published import PUBLISHED
 
 
 class Flux2Klein(ImageTeacher):
-    """A FLUX.2-klein teacher. Its time shift depends on the number of steps."""
+    """A FLUX.2-klein teacher. Its condition is a plain tensor (n, length, width) of prompt embeddings."""
 
     family = "flux2-klein"
     pipeline_class = pipeline_or_placeholder("Flux2KleinPipeline")
@@ -33,7 +37,7 @@ class Flux2Klein(ImageTeacher):
     comfyui_prefix = "transformer."
     template_tokens = 12
     embeddings_tag = "flux2-klein "  # Z-Image has the same text encoder, and reads another layer
-    noise_order = AS_PIXELS
+    noise_order = AS_PIXELS  # a seed's noise fills the unpacked latent, which is another order than the pipeline's
     stock_dtype = "torch.bfloat16"  # the stock pipeline does not convert latents for its autoencoder
 
     @property
@@ -53,6 +57,7 @@ class Flux2Klein(ImageTeacher):
 
     @staticmethod
     def defaults(pipeline: Any) -> Settings:
+        """Return the base model's settings. A pipeline that is already distilled takes four steps without guidance."""
         base = PUBLISHED["flux.2-klein-base-4b"].settings
         return replace(base, guidance=1.0, steps=4) if pipeline.config.get("is_distilled") else base
 
@@ -65,6 +70,7 @@ class Flux2Klein(ImageTeacher):
         return self._shift(self.steps)
 
     def _shift(self, steps: int) -> float:
+        """Return the time shift for this many steps, as the stock pipeline computes it, unless a fixed shift is set."""
         if self.settings.shift or not self.pipeline.scheduler.config.use_dynamic_shifting:
             return super().shift
         from diffusers.pipelines.flux2.pipeline_flux2_klein import compute_empirical_mu  # not in every diffusers
@@ -89,9 +95,11 @@ class Flux2Klein(ImageTeacher):
         return [{"embeds": embeds.float()} for embeds in batch]
 
     def collate(self, rows: Sequence[Rows]) -> Tensor:
+        """Stack the embeddings. The pipeline has padded them all to the same length."""
         return torch.stack([row["embeds"] for row in rows])
 
     def denormalised(self, x: Tensor) -> Tensor:
+        """Return latents as the autoencoder takes them. Its batch norm has its statistics for the packed channels."""
         vae = self.pipeline.vae
         std = (vae.bn.running_var + vae.config.batch_norm_eps).sqrt()
         return unpack(pack(x) * std + vae.bn.running_mean, x.shape)[:, :, 0]

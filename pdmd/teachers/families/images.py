@@ -1,4 +1,9 @@
-"""The base class of the text-to-image families: image size, time shift, and packing of latents into tokens."""
+"""The base class of the text-to-image families: Qwen-Image, Z-Image and FLUX.2-klein.
+
+It adds to `PipelineTeacher` what these models share. A sample is a single frame, the time shift may depend on the size
+of the image, and the transformer reads the latent in patches of 2 x 2. `pack` and `unpack` convert between latents and
+such tokens.
+"""
 
 from __future__ import annotations
 
@@ -20,14 +25,14 @@ PATCH = 2
 
 
 def pack(x: Tensor) -> Tensor:
-    """Latents (n, z, 1, h, w) as tokens (n, h/2 w/2, 4 z), each a patch of 2 x 2."""
+    """Turn latents (n, z, 1, h, w) into tokens (n, h/2 * w/2, 4 z). Each token is a patch of 2 x 2."""
     n, z, _, h, w = x.shape
     patches = x.view(n, z, h // PATCH, PATCH, w // PATCH, PATCH).permute(0, 2, 4, 1, 3, 5)
     return patches.reshape(n, h // PATCH * (w // PATCH), z * PATCH**2)
 
 
 def unpack(tokens: Tensor, shape: Sequence[int]) -> Tensor:
-    """Tokens (n, h/2 w/2, 4 z) as latents of shape (n, z, 1, h, w)."""
+    """Turn tokens (n, h/2 * w/2, 4 z) back into latents of the `shape` (n, z, 1, h, w)."""
     n, z, _, h, w = shape
     patches = tokens.view(n, h // PATCH, w // PATCH, z, PATCH, PATCH).permute(0, 3, 1, 4, 2, 5)
     return patches.reshape(n, z, 1, h, w)
@@ -65,7 +70,11 @@ class ImageTeacher(PipelineTeacher):
         return shift_by_type[config.time_shift_type]
 
     def grid(self, steps: int) -> tuple[float, ...]:
-        """The shifted grid, stretched so that its last point before 0 is the scheduler's `shift_terminal`."""
+        """Return the noise levels of the teacher's own steps, as its scheduler computes them.
+
+        If the scheduler has a `shift_terminal`, the shifted levels are stretched so that the last level before 0 equals
+        it. A shift in the settings replaces the scheduler's whole schedule, so nothing is stretched then.
+        """
         times = time_grid(steps, self.shift)
         terminal = self.pipeline.scheduler.config.shift_terminal
         if not terminal or steps == 1 or self.settings.shift:

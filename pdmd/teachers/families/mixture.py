@@ -1,7 +1,11 @@
-"""A teacher with a known ground truth: a Gaussian mixture with its exact velocity. Its students are small MLPs.
+"""The built-in teacher `mixture`: a Gaussian mixture, whose velocity is known exactly. Its students are small MLPs.
 
 It trains in seconds and has no conditions. What a distillation lost can be measured exactly: modes, their weights, and
 the spread within a mode. The tests of the method therefore use it.
+
+The teacher is a formula, so there is no network for a student to copy. Students start instead from an MLP that `fit`
+has regressed on the exact velocity. `FAMILY` holds the functions with which load.py loads this teacher, and saves,
+loads and starts its students. interface.py explains the teacher's methods that have no docstring here.
 """
 
 from __future__ import annotations
@@ -43,7 +47,7 @@ FITTED = Path(__file__).with_name("mixture.safetensors")
 
 
 def lattice(side: int = 4, dim: int = 2) -> tuple[tuple[float, ...], ...]:
-    """The side^dim points of a square lattice about 0, of variance one in each coordinate."""
+    """Return the side^dim points of a square lattice that is centred on 0, and has variance 1 in each coordinate."""
     line = torch.arange(side) - (side - 1) / 2
     line = line / line.pow(2).mean().sqrt().clamp(min=0.5)
     axes = [line] * dim
@@ -51,7 +55,7 @@ def lattice(side: int = 4, dim: int = 2) -> tuple[tuple[float, ...], ...]:
     return tuple(tuple(point) for point in points.tolist())
 
 
-#: 16 unequal weights, 1 : 4 at the extremes, without order on the lattice.
+#: The weights of the 16 default modes. The largest is four times the smallest, and they are scattered over the lattice.
 WEIGHTS = tuple((5 + (7 * k) % 16) / 200 for k in range(16))
 
 
@@ -72,9 +76,15 @@ class Modes:
 
 
 class MLP(nn.Module):
-    """Velocity (n, d) of x_t (n, d) and t (n,): v = (t - alpha) x / r^2 + net(x / r, t) / r with
-    r^2 = alpha_t^2 + t^2, so that a net of unit output fits data of unit variance (EDM's
-    preconditioning, arXiv 2206.00364, for this flow). The first weights come from `rng`."""
+    """The network of a student or critic. It computes the velocity (n, d) from x_t (n, d) and t (n,).
+
+    It uses EDM's preconditioning (arXiv 2206.00364), adapted to this flow, so that layers whose output has unit
+    variance fit data of unit variance. With alpha = 1 - t and r^2 = alpha^2 + t^2:
+
+        v = (t - alpha) x / r^2 + layers(x / r, t) / r
+
+    The initial weights are drawn from `rng`.
+    """
 
     def __init__(self, dim: int, rng: torch.Generator, width: int = 128, hidden: int = 3) -> None:
         super().__init__()
@@ -82,7 +92,8 @@ class MLP(nn.Module):
         sizes = [dim + 2 * len(self.frequencies), *[width] * hidden, dim]
         layers: list[nn.Module] = []
         for fan_in, fan_out in pairwise(sizes):
-            with torch.random.fork_rng(devices=()):  # skip_init draws nothing, but takes half a second to import
+            # Leave the global generator as it was. skip_init would do that too, but takes half a second to import.
+            with torch.random.fork_rng(devices=()):
                 layer = nn.Linear(fan_in, fan_out)
             nn.init.kaiming_uniform_(layer.weight, nonlinearity="relu", generator=rng)
             nn.init.zeros_(layer.bias)
@@ -101,8 +112,11 @@ class MLP(nn.Module):
 
 @dataclass(frozen=True)
 class Mixture(Teacher):
-    """sum_k weights_k N(means_k, std^2 I) in d dimensions; by default 16 modes on a 4 x 4 lattice, overall
-    standard deviation about one. Latents (n, d), conditions (n, 1, 1)."""
+    """The distribution sum_k weights_k N(means_k, std^2 I) in d dimensions, as a teacher.
+
+    By default it has 16 modes on a 4 x 4 lattice, and an overall standard deviation of about 1. Latents are points (n,
+    d). Conditions are zeros (n, 1, 1), which nothing reads.
+    """
 
     means: tuple[tuple[float, ...], ...] = lattice()
     weights: tuple[float, ...] = WEIGHTS
@@ -125,16 +139,18 @@ class Mixture(Teacher):
             raise ValueError("weights must be positive and std must not be negative")
 
     def _modes(self, x: Tensor) -> tuple[Tensor, Tensor]:
-        """The means (K, d) and normalised weights (K,), in float32 on the device of x."""
+        """Return the means (K, d) and the normalised weights (K,), in float32 on the device of x."""
         w = torch.tensor(self.weights, dtype=torch.float32, device=x.device)
         return torch.tensor(self.means, dtype=torch.float32, device=x.device), w / w.sum()
 
     def exact_velocity(self, x: Tensor, t: Tensor) -> Tensor:
-        """E[eps - x0 | x_t = x] in closed form, (n, d), for x (n, d) and t (n,).
+        """Return the velocity E[eps - x0 | x_t = x], (n, d), in closed form, for x (n, d) and t (n,).
 
-        x_t given mode k is N(alpha_t mu_k, c) with c = alpha_t^2 std^2 + t^2, where
-        E[eps - x0 | x_t, k] = (t - alpha_t std^2) / c (x_t - alpha_t mu_k) - mu_k; the modes are averaged
-        by their posterior.
+        Given the mode k, x_t is N(alpha_t mu_k, c) with c = alpha_t^2 std^2 + t^2. So the velocity for that mode is
+
+            E[eps - x0 | x_t, k] = (t - alpha_t std^2) / c (x_t - alpha_t mu_k) - mu_k
+
+        These velocities are averaged with the posterior probabilities of the modes.
         """
         means, w = self._modes(x)
         t = t.float().view(-1, 1, 1)
@@ -145,13 +161,13 @@ class Mixture(Teacher):
         return (posterior[..., None] * v).sum(1)
 
     def sample(self, n: int, rng: torch.Generator) -> Tensor:
-        """True samples x0 (n, d), on the device of `rng`."""
+        """Draw true samples x0 (n, d), on the device of `rng`."""
         eps = torch.randn(n, len(self.means[0]), generator=rng, device=rng.device)
         means, w = self._modes(eps)
         return means[torch.multinomial(w, n, replacement=True, generator=rng)] + self.std * eps
 
     def measure(self, samples: Tensor) -> Modes:
-        """How well samples (n, d) match the mixture. Requires std > 0."""
+        """Measure how well samples (n, d) match the mixture. Requires std > 0."""
         means, w = self._modes(samples)
         offsets = samples.float()[:, None] - means
         mode = offsets.pow(2).sum(-1).argmin(-1)
@@ -180,14 +196,17 @@ class Mixture(Teacher):
 
     @torch.no_grad()
     def guided(self, x: Tensor, t: Tensor, cond: Tensor) -> Tensor:
-        """The exact velocity. There are no conditions, so there is no guidance."""
+        """Return the exact velocity. There are no conditions, so there is no guidance."""
         return self.exact_velocity(x, t)
 
     def encode(self, prompts: Sequence[str], images: Images = None) -> Tensor:
         return torch.zeros(len(prompts), 1, 1)
 
     def decode(self, x: Tensor) -> np.ndarray:
-        """Each point (its first two coordinates) as a dark dot on white, x right and y up, uint8 (n, 1, 64, 64, 3)."""
+        """Draw each point as a dark dot on a white image, and return uint8 (n, 1, 64, 64, 3).
+
+        The first coordinate runs to the right, and the second runs up. Further coordinates are not shown.
+        """
         points = x.detach().float().cpu().numpy()[:, :2]
         points = np.pad(points, ((0, 0), (0, 2 - points.shape[1])))
         centre = (points * [1, -1] / EXTENT + 1) / 2 * (PIXELS - 1)
@@ -222,12 +241,14 @@ def _check_compute(compute: Compute) -> None:
 def _save_student(
     teacher: Mixture, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], folder: Path
 ) -> None:
+    """Write a file for each of a student's networks, and its student.json. `steps` has the expert of each step."""
     for k, expert in enumerate(experts):
         save_file(expert.state_dict(), folder / f"expert_{k}.safetensors")
     StudentFile(list(grid), list(steps), teacher.identity()).write(folder)
 
 
 def _start_student(teacher: Mixture, source: ModelSource, net: nn.Module, level: float) -> None:
+    """Give the new network `net` the weights of the expert that the student `source` uses at this noise level."""
     if not source.student:
         raise ValueError("it is not a student of such a teacher")
     _, experts, _ = _load_student(source, Compute())
@@ -235,6 +256,7 @@ def _start_student(teacher: Mixture, source: ModelSource, net: nn.Module, level:
 
 
 def _load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
+    """Return a student's teacher, its experts and its identity. The teacher is rebuilt from student.json."""
     _check_compute(compute)
     folder, student = source.folder, source.student
     assert student
@@ -261,8 +283,11 @@ FAMILY = Family(_load_teacher, _load_student, _save_student, _start_student)
 
 @functools.cache
 def _initial_network(mixture: Mixture) -> nn.Module:
-    """The network that students start from. The default mixture's comes with the package, because fitting takes
-    seconds. Raises UserError if that file is damaged."""
+    """Return the network that students start from.
+
+    For the default mixture it comes with the package, because fitting takes seconds. Raises UserError if that file is
+    damaged.
+    """
     if mixture != Mixture():
         return fit(mixture)
     check_sums(FITTED.with_suffix(".sha256"))
@@ -272,8 +297,8 @@ def _initial_network(mixture: Mixture) -> nn.Module:
 
 
 def fit(mixture: Mixture) -> nn.Module:
-    """An MLP fitted to the mixture's exact velocity, from a fixed seed. FITTED holds the result for the
-    default mixture."""
+    """Fit an MLP to the mixture's exact velocity, from a fixed seed. FITTED holds the result for the default
+    mixture."""
     rng = torch.Generator().manual_seed(FIT_SEED)
     net = MLP(len(mixture.means[0]), rng)
     optimizer = torch.optim.Adam(net.parameters(), FIT_LR, betas=(0.9, 0.99))

@@ -1,6 +1,13 @@
-"""The user's own module as a teacher, as a `FlowModel` describes it.
+"""The teacher for a user's own nn.Module, and the saving and loading of its students.
 
-A student's folder has the state dict of each expert, and no code. So only a caller who has the module can load it.
+The user describes the module in a `FlowModel` (pdmd/flow_model.py), whose `condition` turns prompts into the network's
+input and whose `to_pixels` turns samples into images. pdmd does not know this code, so `ModuleTeacher` tries it out at
+once, and explains what is wrong with it. interface.py explains the teacher's methods that have no docstring here.
+`FAMILY`, at the end, holds the functions that load.py calls.
+
+A student's folder has the state dict of each of its networks (its experts), and no code. So only a caller who has the
+module can load the student. The folder also records a fingerprint, which is a summary of what the module computes for
+fixed inputs, and shows whether the user's code has changed since.
 """
 
 from __future__ import annotations
@@ -56,7 +63,7 @@ STEPS_FILE = "steps.json"
 
 @dataclass(frozen=True)
 class Conditions:
-    """A tuple or a dict of tensors with a row for each sample, as a `Cond`."""
+    """Wraps a tuple or a dict of tensors, each with a row per sample, so that it can be indexed like one tensor."""
 
     tensors: Any
 
@@ -71,8 +78,11 @@ class Conditions:
 
 
 class ModuleTeacher(Teacher):
-    """Runs copies of a module. They are in evaluation mode, because in training mode a conditional network often drops
-    its condition at random. Raises UserError if the module or one of its functions does not do what FlowModel says."""
+    """A teacher that runs copies of a user's module.
+
+    The copies are in evaluation mode, because in training mode a conditional network often drops its condition at
+    random. Creating the teacher raises UserError if the module or one of its functions does not do what FlowModel says.
+    """
 
     kind = MODULE
     guidance: float
@@ -84,15 +94,17 @@ class ModuleTeacher(Teacher):
         self.device = torch.device(compute.device)
         self.guidance, self.steps, self.fps = model.guidance, model.steps, model.fps
         self.caller = Caller(model, compute.dtype)
-        self.net = getattr(model.net, "_orig_mod", model.net)
+        self.net = getattr(model.net, "_orig_mod", model.net)  # without the wrapper of torch.compile
         self.frozen_parameters = {
             name for name, parameter in self.net.named_parameters() if not parameter.requires_grad
         }
         self.experts = [self.network().requires_grad_(False)]
         self.sha256 = weights_sha256(self.experts[0])
-        #: Warnings about parameters that a student would not train, once `check_student` has looked.
+        #: Warnings about parameters that a student would not train. `check_student` fills this list.
         self.gradient_warnings: list[str] = []
         self.set_negative_prompt(model.negative_prompt)
+
+        # Try the module and its to_pixels. The pixels also show the size of the samples.
         x0 = self._try_out()
         self.frames, self.pixels_sha256 = 1, ""
         if model.has_pixels:
@@ -101,13 +113,13 @@ class ModuleTeacher(Teacher):
             self.pixels_sha256 = hashlib.sha256(pixels.tobytes()).hexdigest()
 
     def _two_samples(self) -> tuple[Tensor, Tensor | Conditions]:
-        """Fixed noise (2, ...), and the conditions of the first and the last prompt."""
+        """Return fixed noise (2, ...), and the conditions of the first and the last prompt."""
         x = torch.randn(2, *self.model.shape, generator=torch.Generator().manual_seed(0)).to(self.device)
         return x, self.encode([self.model.prompts[0], self.model.prompts[-1]]).to(self.device)
 
     @torch.no_grad()
     def _try_out(self) -> Tensor:
-        """Call the module on two samples, so that a mistake shows at once. Returns its last estimate of x0."""
+        """Call the module on two samples, so that a mistake shows at once. Return its last estimate of x0."""
         x, cond = self._two_samples()
         call = self.caller.in_words
         hint = "" if self.model.forward else " (for another call, give forward=)"
@@ -125,13 +137,14 @@ class ModuleTeacher(Teacher):
         return x0_from_velocity(x, v, t)
 
     def differences(self) -> list[str]:
-        """Warnings about a module that may give a poor student. A built-in module is known to be right."""
+        """Return warnings about a module that may give a poor student. A built-in module is known to be right."""
         if self.domain != OPEN:
             return []
         warnings = [self._convention_warning(), *self.gradient_warnings]
         return [warning for warning in warnings if warning]
 
     def _convention_warning(self) -> str:
+        """Return a warning if the module seems to have another time or prediction than FlowModel says, and else ""."""
         cond = self.encode(_evenly_spaced(self.model.prompts, sample_count(self.model))).to(self.device)
         try:
             return convention_warning(self.model, self.caller.dtype, self.experts[0], _unwrapped(cond), self.device)
@@ -140,13 +153,13 @@ class ModuleTeacher(Teacher):
 
     @torch.no_grad()
     def projected_velocity(self, net: nn.Module) -> list[float]:
-        """The projections of a network's velocity for two fixed samples."""
+        """Return a few numbers that summarise a network's velocity for two fixed samples: its random projections."""
         x, cond = self._two_samples()
         return projections([self.velocity(net, x, x.new_tensor(FINGERPRINT_LEVELS), cond)])
 
     @ordinary_modes(keep_autocast=True)
     def take_fingerprint(self) -> Fingerprint:
-        """What the module and its condition compute now."""
+        """Return a new fingerprint of what the module and the user's condition function compute now."""
         all_prompts = self.model.prompts
         prompts = _evenly_spaced(all_prompts, min(len(all_prompts), FINGERPRINT_PROMPTS))
         parts = {"output": self.projected_velocity(self.experts[0])}
@@ -162,6 +175,7 @@ class ModuleTeacher(Teacher):
 
     @cached_property
     def first_sample(self) -> str:  # type: ignore[override]
+        """A checksum of what the user's code computes. Unlike the hash of the weights, it changes with that code."""
         return json_sha256([self.pixels_sha256, coarse_sha256(self.fingerprint.parts.values())])
 
     @property
@@ -181,7 +195,10 @@ class ModuleTeacher(Teacher):
         return self.caller.schedule.student_grid(wanted) if self.caller.schedule else tuple(wanted)
 
     def check_student(self, grid: Sequence[float], lora: bool) -> None:
-        """It also shows, by one backward pass, that a copy of the module learns."""
+        """Raise UserError if no student can be trained with these noise levels, or with a LoRA.
+
+        One backward pass also checks that a copy of the module can learn.
+        """
         if lora:
             raise UserError(f"{self.name} is a module and takes no LoRA: leave student and fake at full")
         if self.caller.schedule:
@@ -196,9 +213,10 @@ class ModuleTeacher(Teacher):
         self.fingerprint = self.take_fingerprint()  # now, because a run is about to shard the teacher
 
     def network(self, t: float = 1.0, lora: Lora | None = None) -> nn.Module:
+        """Return a new copy of the module, in float32 on the device."""
         with explained(f"{self.name} cannot be copied by copy.deepcopy"):
             net: Any = copy_of(self.net).to(self.device).float().eval()
-        net.shards_as_one = True  # a list of modules need not hold blocks that are called
+        net.shards_as_one = True  # not block by block: the modules in a user's list may never be called
         return net
 
     def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: Any) -> Tensor:
@@ -234,6 +252,10 @@ class ModuleTeacher(Teacher):
 
     @torch.no_grad()
     def encode(self, prompts: Sequence[str], images: Images = None) -> Tensor | Conditions:
+        """Return the user's condition for the prompts, in host memory. A module without a condition gets zeros (n,).
+
+        Raises UserError if the user's function fails, or does not return a row for each prompt.
+        """
         if not self.model.condition:
             return torch.zeros(len(prompts))
         prompts = [self._as_trained(prompt) for prompt in prompts]
@@ -256,12 +278,19 @@ class ModuleTeacher(Teacher):
         return words
 
     def _as_trained(self, prompt: Any) -> Any:
-        """Turn a class number into the module's own prompt, since a condition could mistake 0 for the empty prompt."""
+        """Turn a class number into the string that the module's prompts have for it, such as 0 into "0".
+
+        The user's condition could otherwise mistake 0 for the empty prompt.
+        """
         return str(prompt) if isinstance(prompt, int) and str(prompt) in self.model.prompts else prompt
 
     @torch.no_grad()
     def decode(self, x: Tensor, check_range: bool = False) -> np.ndarray:
-        """Without `check_range`, pixels are clamped, so that a student that overshoots does not end its run."""
+        """Return the pixels of samples, uint8 (n, frames, H, W, 3). Raises UserError if the samples are not images.
+
+        Pixels are clamped to their range, so that a student that overshoots does not end its run. With `check_range`
+        they are not clamped, so that a `to_pixels` with a wrong range is refused.
+        """
         if not self.model.has_pixels:
             raise UserError(
                 f"the samples of {self.name} have the shape {self.model.shape}, which is not an image; call "
@@ -279,6 +308,7 @@ class ModuleTeacher(Teacher):
         return Prompts(list(self.model.prompts))
 
     def identity(self) -> dict[str, Any]:
+        """Return what runs and results record to recognise this model: its weights' hash, and how it is sampled."""
         identity: dict[str, Any] = {
             "kind": "teacher",
             "family": MODULE,
@@ -297,30 +327,36 @@ class ModuleTeacher(Teacher):
         return identity
 
     def earlier_identities(self) -> Iterator[dict[str, Any]]:
-        """Version 0.5.0 hashed the names of compiled layers with their prefix."""
+        """Yield the hash that version 0.5.0 recorded. It included torch.compile's prefix in the names of layers."""
         if any(COMPILED in name for name in self.net.state_dict()):
             yield {"sha256": weights_sha256(self.experts[0], ignored_prefix="")}
 
 
 def _evenly_spaced(prompts: Sequence[str], count: int) -> list[str]:
-    """`count` prompts, evenly spaced. They repeat if there are fewer."""
+    """Return `count` prompts that are evenly spaced in the list. They repeat if the list is shorter."""
     return [prompts[i * len(prompts) // count] for i in range(count)]
 
 
 def _unwrapped(cond: Any) -> Any:
-    """Conditions in the form in which the user's function returned them."""
+    """Return conditions in the form in which the user's function returned them."""
     return cond.tensors if isinstance(cond, Conditions) else cond
 
 
 def _for_training(x: Tensor) -> Tensor:
-    """A condition in host memory and in the dtype of the weights. Autograd refuses tensors from inference mode."""
+    """Return a tensor of a condition in host memory, without a gradient, and in float32 if it holds floats.
+
+    A tensor from inference mode is cloned, because autograd refuses such tensors.
+    """
     x = x.cpu().float() if x.is_floating_point() else x.cpu()
     return x.clone() if x.is_inference() else x.detach()
 
 
 def _as_clips(pixels: object, count: int, frames: int | None) -> Tensor:
-    """`count` images (n, C, H, W) or clips as (n, frames, H, W, 3). The frames of a clip may come before or after its
-    channels. Raises ValueError for another shape, and if the number of `frames` is needed but not given."""
+    """Convert `count` images (n, C, H, W) or clips to (n, frames, H, W, 3). Grey pixels are repeated as RGB.
+
+    A clip may be (n, C, frames, H, W) or (n, frames, C, H, W). If both readings fit its shape, `frames` must say how
+    many frames it has. Raises ValueError if it does not, and for any other shape.
+    """
     layouts = []  # each way to read the pixels as (n, frames, C, H, W)
     if isinstance(pixels, Tensor) and pixels.ndim in (4, 5) and len(pixels) == count:
         layouts = [pixels[:, None]] if pixels.ndim == 4 else [pixels.transpose(1, 2), pixels]
@@ -346,6 +382,7 @@ def _load_teacher(source: ModelSource, options: TeacherOptions) -> ModuleTeacher
 def _save_student(
     teacher: ModuleTeacher, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], folder: Path
 ) -> None:
+    """Write a file for each expert, student.json and STEPS_FILE. `steps` has the expert of each step."""
     for k, expert in enumerate(experts):
         # safetensors takes neither tied weights nor strided ones.
         weights = {name: x.cpu().clone().contiguous() for name, x in expert.state_dict().items()}
@@ -357,6 +394,7 @@ def _save_student(
 
 
 def _load_expert(folder: Path, index: int, net: nn.Module) -> nn.Module:
+    """Load the weights of a student's expert into `net`, and return `net`."""
     path = folder / f"expert_{index}.safetensors"
     with explained(f"cannot load {path}"):
         # Layers may have been compiled only when the file was saved, or only now. So names are matched without
@@ -368,11 +406,13 @@ def _load_expert(folder: Path, index: int, net: nn.Module) -> nn.Module:
 
 
 def _start_student(teacher: ModuleTeacher, source: ModelSource, net: nn.Module, level: float) -> None:
+    """Give the new network `net` the weights of the expert that the student `source` uses at this noise level."""
     assert source.student
     _load_expert(source.folder, expert_at(level, source.student.bounds), net)
 
 
 def _load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
+    """Return a student's teacher, its experts and its identity. Raises UserError if its teacher had other weights."""
     assert source.student
     teacher = _load_teacher(source, TeacherOptions(compute))
     checksums = [teacher.sha256, *(keys["sha256"] for keys in teacher.earlier_identities())]
@@ -388,7 +428,7 @@ def _warn_of_changed_code(teacher: ModuleTeacher, source: ModelSource) -> None:
     """Warn if a student is about to run with another forward or condition than it was trained with."""
     assert source.student
     file, record = source.folder / STUDENT_FILE, source.student.teacher
-    if source.checkpoint:  # its folder was written just now, with this teacher
+    if source.checkpoint:  # its folder was written just now, with this teacher, so only the run has the old record
         file = run_of_checkpoint(source.checkpoint) / "config.json"
         record = read_table(file)
     if change := teacher.fingerprint.change_since(record.get(FINGERPRINT), file):

@@ -1,4 +1,10 @@
-"""How a user's network is called, and how its output becomes a velocity in pdmd's convention."""
+"""Calls a user's network, and converts its output to a velocity in pdmd's convention.
+
+The user states in a `FlowModel` how the network is called and what it predicts. Usually it takes pdmd's own x and t,
+and returns the velocity, so there is nothing to convert. If the FlowModel has `betas`, the network was trained as in
+DDPM, and both its inputs and its output are converted with a `Schedule`. The teacher in module.py uses a `Caller` for
+the module and for all of its copies.
+"""
 
 from __future__ import annotations
 
@@ -28,21 +34,26 @@ class Caller:
 
     @property
     def in_words(self) -> str:
-        """The call, for messages."""
+        """The call as error messages show it, such as "net(x, t, cond)"."""
         if self.model.forward:
             return "forward(net, x, t, cond)"
         return "net(x, t, cond)" if self.model.condition else "net(x, t)"
 
     def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: Any) -> Tensor:
-        """The velocity (n, ...) at x (n, ...) and t (n,), float32. `cond` is what the user's condition returned.
-        Raises UserError if the network's output has another shape."""
+        """Return the network's velocity (n, ...) at x (n, ...) and t (n,), in float32.
+
+        `cond` is what the user's condition returned. Raises UserError if the network's output has another shape than x.
+        """
         output = self._output(net, *self._inputs(x, t), cond)
         return self._as_velocity(output, x, t)
 
     def steps(self, grid: Sequence[float]) -> list[dict[str, float]]:
-        """The Euler steps over a grid, for a program without pdmd. Each is linear in the network's output:
+        """Return the coefficients of the Euler steps over the noise levels `grid`, so that a program can do without
+        pdmd.
 
-        x = x_weight * x + output_weight * net(input_scale * x, t)
+        Each step is linear in x and in the network's output. Its dict has the four numbers of this update:
+
+            x = x_weight * x + output_weight * net(input_scale * x, t)
         """
         one, zero = torch.ones(1, 1), torch.zeros(1, 1)
         steps = []
@@ -57,7 +68,7 @@ class Caller:
         return steps
 
     def _inputs(self, x: Tensor, t: Tensor) -> tuple[Tensor, Tensor]:
-        """The sample and the time in the network's own units."""
+        """Return the sample and the time in the network's own units."""
         if self.schedule is None:
             return x, t
         return x / radius(_per_sample(t, x)), self.schedule.timesteps(t)
@@ -100,7 +111,10 @@ class Caller:
 
 
 def _without_variance(output: object, x: Tensor) -> Tensor | None:
-    """The first half of an output with twice the channels of x, or else None. DiT's second half is a variance."""
+    """Return the first half of an output that has twice the channels of x, and None for any other output.
+
+    The channels may be on any axis but the batch. In models such as DiT, the second half is a predicted variance.
+    """
     for axis in range(1, x.ndim):
         doubled = (*x.shape[:axis], 2 * x.shape[axis], *x.shape[axis + 1 :])
         if isinstance(output, Tensor) and output.shape == doubled:
@@ -109,8 +123,10 @@ def _without_variance(output: object, x: Tensor) -> Tensor | None:
 
 
 def described(value: object) -> str:
+    """Describe an unexpected value for an error message, as in "the shape (2, 3)" or "a tuple"."""
     return f"the shape {tuple(value.shape)}" if isinstance(value, Tensor) else f"a {type(value).__name__}"
 
 
 def _per_sample(t: Tensor, x: Tensor) -> Tensor:
+    """Reshape t (n,) to (n, 1, ..., 1), so that it broadcasts against x."""
     return t.float().view(-1, *[1] * (x.ndim - 1))

@@ -1,8 +1,14 @@
-"""Notices, without any data, that a network does not follow the convention that its FlowModel states.
+"""Tests, without any data, whether a user's network follows the convention that its FlowModel states.
 
-A trained velocity is a conditional mean, and that has two consequences. At t = 1 its estimate of x0 does not depend on
-the noise. And on its own samples it errs no more than the best multiple of x does. An untrained network fails both
-tests too, so the result is only a warning.
+A convention says what the network predicts, how its time runs, and which sign its velocity has. A wrong convention
+raises no error, and only gives a poor student. So the teacher in module.py calls `convention_warning`.
+
+A trained velocity is a conditional mean, which gives two tests:
+
+1. At t = 1, the network's estimate of x0 does not depend on the noise.
+2. On noisy versions of its own samples, the network predicts the velocity no worse than the best multiple of x does.
+
+An untrained network fails both tests too, so the result is only a warning.
 """
 
 from __future__ import annotations
@@ -22,9 +28,11 @@ from pdmd.flow_model import VELOCITY, FlowModel
 from pdmd.teachers.families.ddpm_schedule import NOISE, PREDICTIONS
 from pdmd.teachers.families.module_calls import Caller
 
-#: The largest slope of the estimated x0 on the noise at t = 1, and the largest ratio of the two errors.
+#: The limits of the two tests: the largest slope of the estimated x0 against the noise at t = 1, and the largest ratio
+#: of the network's error to the error of the best multiple of x.
 MAX_SLOPE, MAX_ERROR_RATIO = 0.5, 1.15
-#: The slope grows with the size of the latents, and so does the shift that suits them.
+#: The slope grows with the size of the latents, and so does the time shift that suits them. So the slope may also be as
+#: large as this factor times the shift.
 MAX_SLOPE_PER_SHIFT = 0.1
 #: The Euler steps that make the network's own samples, and the noise levels at which it then denoises them.
 STEPS, LEVELS = 8, (0.8, 0.6, 0.4, 0.2)
@@ -35,7 +43,7 @@ USUAL_BETAS = "torch.linspace(1e-4, 0.02, 1000)"
 
 
 def sample_count(model: FlowModel) -> int:
-    """How many samples the test needs conditions for."""
+    """Return the batch size of the test, for which the caller must supply conditions."""
     return min(max(BATCH_ELEMENTS // math.prod(model.shape), 2), MAX_SAMPLES)
 
 
@@ -79,8 +87,11 @@ def convention_warning(model: FlowModel, dtype: str, net: nn.Module, cond: Any, 
 
 @torch.no_grad()
 def _error_ratio(caller: Caller, net: nn.Module, cond: Any, device: torch.device, shift: float) -> float:
-    """The network's squared error on its own samples over that of the best multiple of x, at the worst of LEVELS. It is
-    infinite if x0 follows the noise, or if a velocity is not finite."""
+    """Run both tests, and return the ratio of the network's squared error to that of the best multiple of x.
+
+    The ratio is the worst over LEVELS, after the time `shift`. It is infinite if the first test fails, or if a velocity
+    is not finite.
+    """
     model, schedule = caller.model, caller.schedule
     rng = torch.Generator().manual_seed(0)
 
@@ -163,4 +174,5 @@ def _other_times_and_signs(model: FlowModel, dtype: str) -> Iterator[tuple[str, 
 
 
 def _changed_call(caller: Caller, time_of: Callable[[Tensor], Tensor], factor: float) -> Callable[..., Tensor]:
+    """Return a `forward` that calls the network at the time time_of(t), and multiplies its velocity by `factor`."""
     return lambda net, x, t, cond: factor * caller.velocity(net, x, time_of(t), cond)

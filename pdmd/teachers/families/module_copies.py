@@ -1,4 +1,9 @@
-"""Copies of a user's module, and the proof that training a copy changes what it computes."""
+"""Copies a user's module, and checks that a copy can be trained.
+
+The student and the critic are copies of the teacher's module (module.py). A copy can silently stay tied to the
+original, for example if its `forward` uses a global variable in place of `self`. Training would then change nothing, so
+`check_gradient` finds out where the gradients of one backward pass arrive.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +18,9 @@ from pdmd.errors import UserError, explained
 
 
 def copy_of(net: nn.Module) -> nn.Module:
-    """A deep copy, also of a module that copy.deepcopy alone refuses or leaves tied to the original."""
+    """Return a deep copy of a module, also if copy.deepcopy alone would refuse it or leave it tied to the original."""
+    # deepcopy refuses tensors that are not leaves, so they are copied beforehand. `copies` is deepcopy's memo: it maps
+    # the id of each original object to its copy.
     copies: dict[int, Any] = {}
     for module in net.modules():
         for value in vars(module).values():
@@ -96,7 +103,7 @@ def _reached_by_backward(
 
 
 def _parameters_behind(output: Tensor) -> set[nn.Parameter]:
-    """The parameters in the autograd graph of a tensor."""
+    """Return the parameters in the autograd graph of a tensor."""
     parameters, seen = set(), set()
     nodes = [output.grad_fn]
     while nodes:

@@ -1,7 +1,12 @@
-"""Recognises a module by its weights, and by what it computes: weights do not show that their code has changed.
+"""Recognises a user's module, both by its weights and by what it computes.
 
-A checksum of results would change with the rounding of another machine. So a fingerprint holds a few random
-projections of each result, and two fingerprints are as far apart as their results, roughly.
+A run is resumed, and a student is loaded, with whatever code the user has at that time. A hash of the weights does not
+show that this code has changed. So the teacher in module.py also records a fingerprint of the module's results for
+fixed inputs.
+
+A checksum of these results would change with the rounding of another machine. A fingerprint therefore holds a few
+random projections of each result. The distance between two fingerprints is roughly the distance between their results,
+so rounding can be told from a real change.
 """
 
 from __future__ import annotations
@@ -21,6 +26,7 @@ from pdmd.io.checksums import json_sha256
 
 #: The key of a teacher's fingerprint in a run's config.json, and under `teacher` in student.json.
 FINGERPRINT = "fingerprint"
+#: How many projections a fingerprint has of each result.
 PROJECTIONS = 16
 #: The relative difference that rounding explains, by dtype. GPUs round the input of float32 convolutions to 10 bits.
 ROUNDING = {"float32": 0.005, "bfloat16": 0.05}
@@ -31,6 +37,7 @@ COMPILED = "_orig_mod."
 
 
 def weights_sha256(net: nn.Module, ignored_prefix: str = COMPILED) -> str:
+    """Return a hash of the names and values in a state dict. `ignored_prefix` is removed from the names first."""
     digest = hashlib.sha256()
     for name, value in net.state_dict().items():
         digest.update(name.replace(ignored_prefix, "").encode())
@@ -40,7 +47,10 @@ def weights_sha256(net: nn.Module, ignored_prefix: str = COMPILED) -> str:
 
 
 def _plain_tensors(value: object) -> Iterator[Tensor]:
-    """The dense tensors in an entry of a state dict, which may be quantised, sparse, or a subclass that wraps some."""
+    """Yield the dense tensors in an entry of a state dict.
+
+    The entry may be quantised or sparse, or it may be a subclass of Tensor that wraps other tensors.
+    """
     for x in tree_leaves(value):
         if hasattr(x, "__tensor_flatten__"):
             inner_names = x.__tensor_flatten__()[0]
@@ -50,8 +60,11 @@ def _plain_tensors(value: object) -> Iterator[Tensor]:
 
 
 def projections(tensors: Iterable[Tensor]) -> list[float]:
-    """PROJECTIONS sums of the tensors' values, with fixed random signs. Integers, such as labels, are scattered first,
-    so that neighbours lie as far apart as any others."""
+    """Return PROJECTIONS sums over all values of the tensors. Each sum has its own fixed, random signs.
+
+    Integers, such as class labels, are first scattered by a cosine, so that neighbouring labels lie as far apart as any
+    others.
+    """
     parts = []
     for x in tensors:
         values = x.detach().cpu().double().flatten().numpy()
@@ -74,7 +87,7 @@ def _rounded(numbers: Iterable[float], digits: int) -> list[float]:
 
 
 def coarse_sha256(parts: Iterable[list[float]]) -> str:
-    """A checksum of projections, rounded so that their last digits seldom change it."""
+    """Return a checksum of lists of projections. They are rounded first, so that their last digits seldom change it."""
     return json_sha256([_rounded(part, digits=3) for part in parts])
 
 
@@ -91,16 +104,24 @@ class FingerprintChange:
 
 @dataclass(frozen=True)
 class Fingerprint:
-    """What a module computed in the precision `dtype`, for the prompts with the checksum `prompts`. `parts` has the
-    projections of each result, by a name for messages."""
+    """A summary of what a module computed.
+
+    dtype    the precision in which it ran
+    prompts  a checksum of the prompts that it got
+    parts    the projections of each result, by a name for messages, such as "output" or "condition"
+    """
 
     dtype: str
     prompts: str
     parts: Mapping[str, list[float]]
 
     def change_since(self, recorded: Any, where: object) -> FingerprintChange | None:
-        """What differs from a `recorded` fingerprint by more than rounding. None if nothing does, and if there is
-        nothing to compare: versions up to 0.5.0 recorded no fingerprint. Raises UserError if it is damaged."""
+        """Return the part that differs most from a recorded fingerprint, or None if none differs by more than rounding.
+
+        `recorded` is a fingerprint as a dict, read from the file `where`. The result is also None if there is nothing
+        to compare: versions up to 0.5.0 recorded no fingerprint, and fingerprints for different prompts are not
+        comparable. Raises UserError if the record is damaged.
+        """
         if recorded is None:
             return None
         try:
@@ -115,5 +136,6 @@ class Fingerprint:
 
 
 def _distance(now: list[float], earlier: list[float]) -> float:
+    """Return the distance between two lists of projections, relative to the larger of their norms."""
     scale = max(np.linalg.norm(now), np.linalg.norm(earlier))
     return float(np.linalg.norm(np.subtract(now, earlier)) / scale) if scale else 0.0

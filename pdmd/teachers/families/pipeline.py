@@ -1,4 +1,14 @@
-"""The base class of teachers in the diffusers format: prompt encoding, decoding to pixels, and identity."""
+"""The base class of the teachers that are diffusers pipelines with prompts, such as Wan and Qwen-Image.
+
+`PipelineTeacher` does what all these model families have in common: it holds the settings, encodes prompts, applies
+guidance, decodes latents to pixels, and describes the pipeline of a student. Its base class `Runner` calls the
+networks. load_pipeline.py creates the teachers, and interface.py explains the methods that have no docstring here.
+
+A teacher's identity is a dict that says which model it is. Runs and results record it, so that pdmd notices when the
+model has changed. An expert is a network for one range of noise levels. A "stock" pipeline is diffusers' own pipeline,
+unmodified, with which users sample a finished student. A grid is the list of noise levels of a sampler's steps, down to
+0.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +49,7 @@ PIXELS_AT_ONCE = 2**25
 #: The most pixels in one batch, counted over a single frame of each clip. This is one image of 1024 x 1024. The second
 #: limit is needed because an autoencoder works on a few frames of every clip at a time.
 FRAME_AT_ONCE = 2**20
-#: The most tokens of a prompt: the default of the stock pipelines, and what Wan was trained with.
+#: The most tokens that a prompt can have. It is the default of the stock pipelines, and what Wan was trained with.
 LONGEST_PROMPT = 512
 #: The prefix that DiffSynth-Studio strips from layer names.
 DIFFSYNTH_PREFIX = "diffusion_model."
@@ -47,8 +57,14 @@ DIFFSYNTH_PREFIX = "diffusion_model."
 
 @dataclass(frozen=True)
 class ComfyUI:
-    """A model in ComfyUI: the files of its text encoder and autoencoder, named as in ComfyUI's templates, and the nodes
-    that create latents and apply the time shift."""
+    """What a ComfyUI workflow needs to know about a model. Files are named as in ComfyUI's templates.
+
+    text       the file of the text encoder
+    text_type  the type under which ComfyUI loads that encoder
+    vae        the file of the autoencoder
+    latent     the node that creates the latents
+    shift      the node that applies the time shift
+    """
 
     text: str
     text_type: str
@@ -58,14 +74,16 @@ class ComfyUI:
 
 
 class PipelineTeacher(Runner):
-    """A teacher that diffusers loads.
+    """A teacher that diffusers loads. Latents are normalised, as they are inside the pipeline.
 
-    Each family is one subclass in a file of its own; docs/extend.md has an example. `family` is its name in identities,
-    and `pipeline_class` is its diffusers pipeline. Latents are normalised, as they are inside the pipeline.
+    Each model family is a subclass in a file of its own, and docs/extend.md has an example. A subclass sets the class
+    attributes that have no default, and implements `defaults`, `embed` and `velocity`.
     """
 
     tunable = True
+    #: The family's name in identities.
     family: ClassVar[str]
+    #: Its pipeline class in diffusers.
     pipeline_class: ClassVar[Any]
     #: The name of the pipeline's U-Net or transformer.
     denoiser: ClassVar[str] = "transformer"
@@ -90,7 +108,7 @@ class PipelineTeacher(Runner):
     template_tokens: ClassVar[int] = 0
     #: The text encoder's batch size.
     prompts_at_once: ClassVar[int] = 256
-    #: The negative prompt that is left out of identities: the default of the versions that did not record one.
+    #: The negative prompt that is left out of identities. It was the default in the versions that recorded none.
     unstated_prompt: ClassVar[str] = ""
     #: The licence of the family's published weights. Students inherit it unless a model card states another licence.
     licence: ClassVar[str] = "apache-2.0"
@@ -108,8 +126,10 @@ class PipelineTeacher(Runner):
         experts: Sequence[nn.Module] = (),
         bounds: Sequence[float] = (),
     ) -> None:
-        """`experts` and `bounds` are for a pipeline with several transformers. Raises UserError if the settings do not
-        fit."""
+        """Wrap a loaded pipeline, and freeze its networks. Raises UserError if the settings do not fit.
+
+        A pipeline with several transformers passes them as `experts`, and the noise levels between them as `bounds`.
+        """
         self.pipeline, self.name, self.folder, self.settings = pipeline, name, folder, settings
         #: The name that `load_teacher` takes for this teacher.
         self.spec = str(folder)
@@ -140,7 +160,7 @@ class PipelineTeacher(Runner):
 
     @cached_property
     def source(self) -> ModelSource:
-        """The model that it was loaded from. Loaders set it with `set_source`."""
+        """The model that the teacher was loaded from. Loaders set it with `set_source`."""
         return find_planned(str(self.folder))
 
     def set_source(self, source: ModelSource) -> None:
@@ -148,13 +168,16 @@ class PipelineTeacher(Runner):
 
     @cached_property
     def pipeline_files(self) -> PipelineFolder:
-        """The folder that its pipeline was loaded from. For a LoRA student, that is its base's."""
+        """The folder that the pipeline was loaded from. For a LoRA student, that is the folder of its base model."""
         return self.source.pipeline.unpacked().files
 
     @property
     def students_licence(self) -> Licence:
-        """The licence that its students inherit. A fine-tune may allow less than the family's published weights, so a
-        model card that states another licence counts first."""
+        """The licence that the teacher's students inherit.
+
+        A fine-tune may allow less than the family's published weights. So a model card that states another licence than
+        the family's takes precedence.
+        """
         for licence in map(licence_in, self.card_folders):
             if licence.stated_in and licence.identifier != self.licence:
                 return licence
@@ -177,25 +200,30 @@ class PipelineTeacher(Runner):
 
     def set_negative_prompt(self, prompt: str) -> None:
         self.settings = replace(self.settings, negative_prompt=prompt)
-        self.__dict__.pop("_negative_cond", None)
+        self.__dict__.pop("_negative_cond", None)  # forget the cached condition of the previous negative prompt
 
     def resize(self, size: Mapping[str, int]) -> None:
+        """Change the `height`, `width`, `frames` or `fps` of the samples. Raises UserError if the size does not fit."""
         self.resized |= {key: value for key, value in size.items() if value != getattr(self.settings, key)}
         self.settings = replace(self.settings, **self.resized)  # type: ignore[arg-type]
         self.size = (self.settings.height, self.settings.width)
         self.frames, self.fps = self.settings.frames, self.settings.fps
-        if hasattr(self, "multiple"):  # a stock teacher asks its pipeline
+        if hasattr(self, "multiple"):  # the generic teacher in stock/ has none, and lets its pipeline check the size
             check_size(self)
         self.set_shift_for(*self.size)
 
     def set_shift_for(self, height: int, width: int) -> None:
-        """Take the makers' shift for this size, unless the model is a student or its settings state a shift."""
+        """Use the time shift that the model's makers recommend for this size.
+
+        A student keeps its shift, and so does a model whose settings state a shift.
+        """
         if self.source.student or "shift" in self.source.settings or "shift" in self.overrides:
             return
         shift = shift_for_size(self.defaults(self.pipeline), height, width)
         self.settings = replace(self.settings, shift=shift)
 
     def at_size(self, height: int, width: int) -> PipelineTeacher:
+        """Return a teacher that shares this teacher's networks, and makes samples of another size in pixels."""
         resized = copy.copy(self)
         resized.size = (height, width)
         resized.settings = replace(self.settings, height=height, width=width)
@@ -214,22 +242,25 @@ class PipelineTeacher(Runner):
     @staticmethod
     @abstractmethod
     def defaults(pipeline: Any) -> Settings:
-        """The family's default settings for a pipeline."""
+        """Return the family's default settings for a pipeline."""
 
     @classmethod
     def settings_for(cls, pipeline: Any, overrides: Mapping[str, Any]) -> Settings:
-        """The defaults with the keys of a pdmd.json."""
+        """Return the default settings, changed by `overrides`, which has the keys of a pdmd.json."""
         return with_overrides(cls.defaults(pipeline), overrides)
 
     @staticmethod
     def absent_encoder(files: PipelineFolder, part: str) -> nn.Module | None:
-        """What the pipeline has in place of an encoder that is not loaded."""
+        """Return what the pipeline holds in place of a text encoder that is not loaded."""
         return None
 
     @staticmethod
     def latent(vae: Mapping[str, Any], settings: Settings) -> tuple[int, ...]:
-        """The shape of one latent, from the autoencoder's configuration alone: memory is estimated before anything is
-        loaded. Raises KeyError if the configuration lacks a value."""
+        """Return the shape (channels, frames, height, width) of one latent.
+
+        It is computed from the autoencoder's configuration `vae` alone, because memory is estimated before anything is
+        loaded. Raises KeyError if the configuration lacks a value.
+        """
         if "latent_channels" in vae:  # an autoencoder of images
             channels = vae["latent_channels"]
             spatial_factor = 2 ** (len(vae["block_out_channels"]) - 1)
@@ -247,8 +278,11 @@ class PipelineTeacher(Runner):
 
     @property
     def lora_formats(self) -> dict[str, str]:
-        """The further files that a LoRA student has for other programs: the end of a file's name -> the prefix of its
-        layers. For all families, DiffSynth-Studio's names are ComfyUI's."""
+        """The extra files that a LoRA student gets for other programs: the end of each file's name -> its layer prefix.
+
+        In all families, DiffSynth-Studio names the layers as ComfyUI does. So it needs a file of its own only if the
+        prefix differs.
+        """
         formats = {"_comfyui": self.comfyui_prefix}
         if self.comfyui_prefix != DIFFSYNTH_PREFIX:
             formats["_diffsynth"] = DIFFSYNTH_PREFIX
@@ -261,12 +295,16 @@ class PipelineTeacher(Runner):
 
     @property
     def shift(self) -> float:
+        """The time shift in the settings. If that is 0, the shift of the pipeline's scheduler."""
         config = self.pipeline.scheduler.config
         return self.settings.shift or config.get("shift", config.get("flow_shift", 1.0))
 
     @property
     def stock_arguments(self) -> dict[str, Any]:
-        """Arguments for a call of the stock pipeline, besides prompt and steps: the size, and no guidance."""
+        """The arguments with which the stock pipeline samples a student, besides prompt and steps.
+
+        They state the size, and turn guidance off.
+        """
         length = {"num_frames": self.frames} if self.frames > 1 else {}
         return {"height": self.size[0], "width": self.size[1], **length, "guidance_scale": 1.0}
 
@@ -274,7 +312,7 @@ class PipelineTeacher(Runner):
         return self.latent(self.pipeline.vae.config, replace(self.settings, frames=frames))
 
     def guided_by(self, net: nn.Module, w: float, x: Tensor, t: Tensor, cond: Any) -> Tensor:
-        """One network's velocity with classifier-free guidance: v_uncond + w (v_cond - v_uncond)."""
+        """Return one network's velocity with classifier-free guidance: v_uncond + w (v_cond - v_uncond)."""
         if w == 1:
             return self.velocity(net, x, t, cond)
         v_cond = self.velocity(net, x, t, cond)
@@ -285,7 +323,7 @@ class PipelineTeacher(Runner):
         self.guidance, self.weights = 1.0, [1.0] * len(self.weights)
 
     def differences(self) -> list[str]:
-        """Names the settings that were changed and have no effect."""
+        """Return a warning for each setting that the user has changed, but that has no effect."""
         defaults = self.defaults(self.pipeline)
         sentences = []
         is_guided = any(weight != 1 for weight in self.weights)
@@ -297,12 +335,12 @@ class PipelineTeacher(Runner):
         return [f"teacher {self.name}: {sentence}" for sentence in sentences]
 
     def unprompted(self, n: int) -> Any:
-        """The negative prompt's condition, repeated for n samples."""
+        """Return the negative prompt's condition, repeated for n samples."""
         return self._negative_cond[torch.zeros(n, dtype=torch.long)]
 
     @abstractmethod
     def embed(self, prompts: list[str]) -> list[Rows]:
-        """The text encoder's output for each prompt, without padding."""
+        """Run the text encoder. Return {"embeds": tensor (tokens, width)} for each prompt, without padding."""
 
     def collate(self, rows: Sequence[Rows]) -> Any:
         """Batch the results of `embed` into a `Cond`. By default they are padded to the longest prompt."""
@@ -314,6 +352,7 @@ class PipelineTeacher(Runner):
 
     @torch.no_grad()
     def store(self, prompts: Sequence[str], images: Images, progress: Update | None) -> bool:
+        """Add the missing prompts and the negative prompt to the disk cache. Return False if there is no such cache."""
         if self.embeddings is None:
             return False
         changes = self.embeddings_tag + self.tuned_encoders_sha256
@@ -324,8 +363,11 @@ class PipelineTeacher(Runner):
 
     @torch.no_grad()
     def encode(self, prompts: Sequence[str], images: Images = None) -> Any:
-        """The conditions of the prompts, read from the disk cache if there is one. Otherwise the text encoder stays in
-        memory, and encodes every batch that `encode_ahead` has not encoded."""
+        """Return the conditions of the prompts, as `collate` batches them.
+
+        They are read from the disk cache if there is one. Otherwise the text encoder stays in memory, and encodes every
+        batch that `encode_ahead` has not encoded.
+        """
         if self.embeddings is not None:
             changes = self.embeddings_tag + self.tuned_encoders_sha256
             # The negative prompt is cached along with the others, so that the encoder need not be loaded again for it.
@@ -347,6 +389,8 @@ class PipelineTeacher(Runner):
 
     @torch.no_grad()
     def encode_ahead(self, batches: Iterable[Sequence[str]]) -> None:
+        """Encode batches of prompts in one go, and keep them for later calls of `encode`. Earlier batches are
+        dropped."""
         self.encoded = {}
         if self.embeddings is not None:  # `encode` will read from the disk cache
             return
@@ -359,8 +403,11 @@ class PipelineTeacher(Runner):
 
     @contextmanager
     def encoders_on_device(self) -> Iterator[None]:
-        """Have the text encoders on the device for this block. With a disk cache they are loaded for it. An encoder can
-        be as large as a transformer, so the transformers are then offloaded."""
+        """Keep the text encoders on the device for this block.
+
+        Without a disk cache they are in memory already, and are only moved. With a disk cache they are loaded for this
+        block. The transformers are then offloaded, because an encoder can be as large as a transformer.
+        """
         with ExitStack() as stack:
             if self.embeddings is None:
                 for name in self.encoders:
@@ -373,7 +420,10 @@ class PipelineTeacher(Runner):
             yield
 
     def change_encoders(self, changes: Mapping[str, FineTune]) -> None:
-        """Merge changes into the text encoders: now, or whenever they are loaded."""
+        """Merge LoRA changes into the text encoders, which `changes` names.
+
+        An encoder that is in memory is changed now. Otherwise `encoders_on_device` changes it each time it is loaded.
+        """
         for name, change in changes.items():
             self.tuned_encoders.append((name, change))
             self.tuned_encoders_sha256 = changes_sha256(self.tuned_encoders)
@@ -382,7 +432,7 @@ class PipelineTeacher(Runner):
                 change_encoder(encoder, change)
 
     def _embed_batches(self, batches: Sequence[Sequence[str]]) -> list[list[Rows]]:
-        """The embeddings of batches of prompts, on the CPU."""
+        """Return the embeddings of each batch of prompts, on the CPU."""
         with self.encoders_on_device():
             return [list(self._embed_in_chunks(batch)) for batch in batches]
 
@@ -392,7 +442,10 @@ class PipelineTeacher(Runner):
             yield from map(on_cpu, self.embed(chunk))
 
     def _embed_alone(self, prompts: Sequence[str]) -> Iterator[Rows]:
-        """Load the text encoders, and yield the embedding of each prompt on the CPU."""
+        """Load the text encoders, and yield the embedding of each prompt on the CPU.
+
+        This fills the disk cache. Each prompt is encoded alone, so that its embedding does not depend on its batch.
+        """
         with self.encoders_on_device():
             for prompt in prompts:
                 yield self._check_width(on_cpu(self.embed([prompt])[0]))
@@ -404,12 +457,14 @@ class PipelineTeacher(Runner):
 
     @torch.no_grad()
     def decode(self, x: Tensor) -> np.ndarray:
+        """Return the pixels of latents, uint8 (n, frames, H, W, 3). They are decoded in batches of limited size."""
         frame_pixels = math.prod(self.size)
         batch_size = max(1, min(FRAME_AT_ONCE // frame_pixels, PIXELS_AT_ONCE // (self.frames * frame_pixels)))
         return np.concatenate([self.retry_offloaded(partial(self._decode, part)) for part in x.split(batch_size)])
 
     def run_decoder(self, x: Tensor) -> Tensor:
-        """The autoencoder's pixels for latents, between -1 and 1: (n, 3, frames, H, W), or (n, 3, H, W) for images."""
+        """Return the autoencoder's pixels for latents, from -1 to 1: (n, 3, frames, H, W), or (n, 3, H, W) for
+        images."""
         vae = self.pipeline.vae
         frames: Tensor = vae.decode(self.denormalised(x).to(vae.dtype), return_dict=False)[0]
         return frames
@@ -421,19 +476,24 @@ class PipelineTeacher(Runner):
         return pixels.reshape(len(x), 3, -1, *self.size).permute(0, 2, 3, 4, 1).cpu().numpy()
 
     def check_pixels(self, frames: Tensor) -> None:
-        """Raises UserError if a pixel is not finite."""
+        """Raise UserError if a pixel is not finite."""
         if not bool(torch.isfinite(frames).all()):
             raise UserError(f"teacher {self.name}: its autoencoder made pixels that are not finite (NaN or infinite)")
 
     def denormalised(self, x: Tensor) -> Tensor:
-        """Latents as the autoencoder takes them."""
+        """Undo the normalisation of latents, and return them as the autoencoder takes them."""
         config = self.pipeline.vae.config
         mean = torch.tensor(config.latents_mean, device=x.device)
         std = torch.tensor(config.latents_std, device=x.device)
         return x * std.view(-1, 1, 1, 1) + mean.view(-1, 1, 1, 1)
 
     def training_prompts(self, n: int, seed: int, image: bool) -> Prompts:
-        """If the prompts need images, only a test world has any: it renders what each prompt describes."""
+        """Return n default prompts for training. With `image`, they are prompts for single images.
+
+        They come from the teacher's domain, which is either the open world or one of pdmd's synthetic test worlds. If
+        the prompts need images, only a test world can supply them, by rendering what each prompt describes. For any
+        other domain this raises UserError.
+        """
         domain = domain_of(self.domain)
         if not self.first_frames:
             limits = self.token_limits()
@@ -452,6 +512,7 @@ class PipelineTeacher(Runner):
         return Prompts([text for text, _ in pairs], [frame for _, frame in pairs])
 
     def identity(self) -> dict[str, Any]:
+        """Return what identifies this model: its weights and configuration, and whatever the user has changed."""
         identity: dict[str, Any] = {"kind": "teacher", "family": self.family, "path": str(self.folder)}
         identity["sha256"] = self.source.files.sha256
         if self.fine_tune:
@@ -464,6 +525,7 @@ class PipelineTeacher(Runner):
         return identity
 
     def earlier_identities(self) -> Iterator[dict[str, Any]]:
+        """Yield the keys of `identity` that earlier versions computed differently, with the values that they had."""
         files = self.source.files
         keys = self._configuration(files.earlier_configuration_sha256)
         yield keys
@@ -478,29 +540,35 @@ class PipelineTeacher(Runner):
             yield keys | {"sha256": sha256}
 
     def _configuration(self, options_sha256: str) -> dict[str, Any]:
-        """The identity's key for the options of the parts and the size. Those of a built-in teacher never change."""
+        """Return the identity's entry for the configuration: one hash of the parts' options and the samples' size.
+
+        A built-in teacher needs no such entry, because its configuration never changes.
+        """
         if self.folder in SHIPPED.values():
             return {}
         return {CONFIGURATION: json_sha256([options_sha256, *self.size, self.frames])}
 
     def scheduler(self, grid: Sequence[float]) -> Any:
-        """A scheduler with which the stock pipeline samples at these noise levels. The default suits pipelines that
-        pass the levels 1, (N - 1) / N, ..., 1 / N to their scheduler."""
+        """Return a scheduler with which the stock pipeline samples at these noise levels.
+
+        This default suits pipelines that pass the levels 1, (N - 1) / N, ..., 1 / N to their scheduler.
+        """
         return FlowMatchEulerDiscreteScheduler(shift=shift_of(grid))
 
     def check_student(self, grid: Sequence[float], lora: bool) -> None:
+        """Raise UserError if no scheduler gives these noise levels, because the student could then not be saved."""
         self.scheduler(grid)
 
     def student_parts(self, experts: Sequence[nn.Module], bounds: Sequence[float]) -> dict[str, Any]:
-        """The components of a stock pipeline for a student: as many of its experts as the pipeline has slots for."""
+        """Return the components that make a stock pipeline a student: as many experts as the pipeline has slots for."""
         return {self.denoiser: experts[0]}
 
     def student_settings(self, grid: Sequence[float]) -> Settings:
-        """The settings of a student, which needs no guidance and has its own steps."""
+        """Return the settings of a student, which needs no guidance and has its own steps."""
         return replace(self.settings, guidance=1.0, steps=len(grid) - 1, shift=shift_of(grid))
 
     def as_student(self, source: ModelSource, overrides: Mapping[str, Any]) -> PipelineTeacher:
-        """A teacher on the same pipeline, with the settings of the LoRA student `source`."""
+        """Return a teacher on the same pipeline, with the settings of the LoRA student `source` and the `overrides`."""
         assert source.student
         settings = replace(self.student_settings(source.student.grid), **overrides)
         teacher = type(self)(self.pipeline, Path(source.name).name, source.folder, settings)
@@ -513,17 +581,17 @@ class PipelineTeacher(Runner):
         """Write a LoRA student's scheduler into its folder, if `restore_from_student` needs it."""
 
     def restore_from_student(self, student: StudentFile, folder: Path) -> None:
-        """Take from a stored student what `check_parity` would find out, so that its files can be written again."""
+        """Read from a stored student what `check_parity` would find out, so that its files can be written again."""
 
     def expert_names(self, count: int) -> list[str]:
-        """The folders of a student's experts."""
+        """Return the folder names of a student's experts, such as ["transformer", "transformer_2", "expert_3"]."""
         second = "transformer_2" if self.denoiser == "transformer" else "expert_2"
         further = [f"expert_{k}" for k in range(3, count + 1)]
         return [self.denoiser, second, *further][:count]
 
 
 def check_size(teacher: PipelineTeacher) -> None:
-    """Raises UserError unless height and width are multiples of a token's size."""
+    """Raise UserError unless the height and width of the teacher's samples are multiples of a token's size."""
     if any(side < teacher.multiple or side % teacher.multiple for side in teacher.size):
         height, width = teacher.size
         raise OptionError(f"teacher {teacher.name}: {height} x {width} pixels are not multiples of {teacher.multiple}")

@@ -1,4 +1,8 @@
-"""Qwen-Image: text to image, with guidance that preserves the norm of the conditional prediction."""
+"""The model family of Qwen-Image, a text-to-image model. pipeline.py and images.py explain the members that it
+overrides.
+
+Its guidance differs from the usual formula: the guided velocity is rescaled to the norm of the conditional prediction.
+"""
 
 from __future__ import annotations
 
@@ -19,8 +23,10 @@ from pdmd.teachers.sources.published import PUBLISHED
 
 
 def guide_rescaled(v_cond: Tensor, v_uncond: Tensor, w: float) -> Tensor:
-    """Classifier-free guidance, with each token (..., channels) rescaled to the norm of the conditional prediction.
-    This is `true_cfg_scale` in diffusers' QwenImagePipeline."""
+    """Apply classifier-free guidance, and rescale each token (..., channels) to the norm of the conditional prediction.
+
+    This is what `true_cfg_scale` does in diffusers' QwenImagePipeline.
+    """
     v = guide(v_cond, v_uncond, w)
     return v * (v_cond.norm(dim=-1, keepdim=True) / v.norm(dim=-1, keepdim=True))
 
@@ -65,7 +71,7 @@ class QwenImage(ImageTeacher):
         return unpack(self._tokens(net, x, t, cond), x.shape)
 
     def _tokens(self, net: nn.Module, x: Tensor, t: Tensor, cond: Text) -> Tensor:
-        """The velocity as the network gives it, packed, float32."""
+        """Return the velocity as the network gives it: packed into tokens, in float32."""
         patch_grid = (1, x.shape[-2] // PATCH, x.shape[-1] // PATCH)  # frames, height and width, counted in patches
         positions = torch.arange(cond.embeds.shape[1], device=x.device)
         is_prompt_token = positions < cond.lengths.to(x.device)[:, None]  # False for padding
@@ -79,6 +85,7 @@ class QwenImage(ImageTeacher):
         )
 
     def guided_by(self, net: nn.Module, w: float, x: Tensor, t: Tensor, cond: Text) -> Tensor:
+        """Return one network's guided velocity. The norm is taken per token, so guidance comes before unpacking."""
         if w == 1:
             return self.velocity(net, x, t, cond)
         v_uncond = self._tokens(net, x, t, self.unprompted(len(x)))

@@ -1,4 +1,9 @@
-"""Wan text-to-video pipelines: Wan2.1, Wan2.2 with its two experts, Wan2.2-TI2V-5B, and `sprites`."""
+"""The model family of Wan's text-to-video pipelines: Wan2.1, Wan2.2-A14B and Wan2.2-TI2V-5B.
+
+The built-in teacher `sprites` is a tiny Wan pipeline, and runs through this code too. load_pipeline.py picks `Wan` for
+every WanPipeline. The base class in pipeline.py explains the class attributes, and the methods that have no docstring
+here. Wan2.2-A14B has two experts, which are transformers for high and for low noise levels.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +32,7 @@ FOLDER_SHIFT = 3.0
 
 
 def scheduler_shift(pipeline: Any) -> float:
-    """The time shift that a Wan pipeline's scheduler has: Euler's `shift`, or UniPC's `flow_shift`."""
+    """Return the time shift of a Wan pipeline's scheduler: Euler's `shift`, or UniPC's `flow_shift`."""
     config = pipeline.scheduler.config
     return float(config.get("shift") or config.get("flow_shift", 1.0))
 
@@ -81,11 +86,13 @@ def _check_experts(pipeline: Any, experts: Sequence[Any], conditioning_channels:
 
 
 class Wan(PipelineTeacher):
-    """A Wan text-to-video teacher. Latents are (z, 1 + (frames - 1) / 4, height / 8, width / 8), or with
-    TI2V-5B's autoencoder a sixteenth of height and width.
+    """A Wan text-to-video teacher.
 
-    With two experts, `transformer` makes the velocity at t >= boundary and `transformer_2` below it,
-    each with its own guidance weight.
+    Latents are (channels, 1 + (frames - 1) / 4, height / 8, width / 8). TI2V-5B's autoencoder divides height and width
+    by 16 instead.
+
+    With two experts, `transformer` computes the velocity at t >= boundary, and `transformer_2` below the boundary. Each
+    expert has its own guidance scale.
     """
 
     family = "wan"
@@ -129,8 +136,11 @@ class Wan(PipelineTeacher):
 
     @property
     def is_5b(self) -> bool:
-        """Whether the model is built like Wan2.2-TI2V-5B. That model has its own autoencoder, and its first frame
-        replaces the first noisy latent frame, whereas other models take it as extra channels."""
+        """Whether the model is built like Wan2.2-TI2V-5B.
+
+        That model has its own autoencoder. It also takes an input image in place of the first noisy latent frame,
+        whereas other models take the image as extra channels.
+        """
         return bool(self.pipeline.config.expand_timesteps)
 
     @property
@@ -155,7 +165,7 @@ class Wan(PipelineTeacher):
         return self.settings.shift or scheduler_shift(self.pipeline)
 
     def shape(self, frames: int) -> tuple[int, ...]:
-        """(channels, frames, height, width) of the latent of a clip with 1 + 4 k frames."""
+        """Return (channels, frames, height, width) of a clip's latent. Raises UserError unless `frames` is 1 + 4 k."""
         vae = self.pipeline.vae.config
         if frames < 1 or (frames - 1) % vae.scale_factor_temporal:
             raise UserError(f"frames {frames}: teacher {self.name} makes 1 + {vae.scale_factor_temporal} k frames")
@@ -168,7 +178,7 @@ class Wan(PipelineTeacher):
         return self.run(net, x, TIMESTEP_SCALE * t, cond)
 
     def guided_by(self, net: nn.Module, w: float, x: Tensor, t: Tensor, cond: Any) -> Tensor:
-        """One network's velocity with classifier-free guidance. Both branches are computed in one batch."""
+        """Return one network's velocity with classifier-free guidance. Both branches are computed in one batch."""
         if w == 1:
             return self.velocity(net, x, t, cond)
         double_batch = [2] + [1] * (x.ndim - 1)
@@ -177,11 +187,11 @@ class Wan(PipelineTeacher):
         return guide(v_cond, v_uncond, w)
 
     def with_negative_prompt(self, cond: Any) -> Any:
-        """A batch of twice the size: the conditions, followed by as many copies of the negative prompt's."""
+        """Return a batch of twice the size: the conditions, followed by as many copies of the negative prompt's."""
         return torch.cat([cond, self._negative_cond.expand(len(cond), -1, -1)])
 
     def embed(self, prompts: list[str]) -> list[Rows]:
-        """The embedding (length, dim) of each prompt, up to its end-of-sequence token."""
+        """Return the embedding (length, dim) of each prompt, up to its end-of-sequence token."""
         device = self.pipeline.text_encoder.device
         padded = self.pipeline._get_t5_prompt_embeds(prompts, max_sequence_length=self.length, device=device)
         # The pipeline pads with zeros, and the encoder's output for a real token is never all zero.
@@ -192,11 +202,11 @@ class Wan(PipelineTeacher):
         return rows
 
     def collate(self, rows: Sequence[Rows]) -> Tensor:
-        """Embeddings (n, length, dim), padded with zeros as WanPipeline pads them."""
+        """Stack the embeddings into a tensor (n, length, dim), padded with zeros as WanPipeline pads them."""
         return torch.stack([pad(row["embeds"], (0, 0, 0, self.length - len(row["embeds"]))) for row in rows])
 
     def student_parts(self, experts: Sequence[nn.Module], bounds: Sequence[float]) -> dict[str, Any]:
-        """A WanPipeline holds one or two experts, with the boundary between them."""
+        """Return the components of a student's WanPipeline, which holds one expert, or two with their boundary."""
         has_two_experts = len(experts) == 2
         return {
             "transformer": experts[0],
@@ -210,14 +220,19 @@ class Wan(PipelineTeacher):
 
 
 def stretched_scheduler(grid: Sequence[float]) -> Any:
-    """A scheduler for a student's noise levels in a pipeline that passes it no levels, such as Wan's. It has a shift k'
-    and a terminal.
+    """Return a scheduler that gives a student's noise levels in a pipeline that passes it no levels, such as Wan's.
 
-    It shifts u_j = 1 - j (1 - s) / (N - 1), where s = k' / (999 + k') is the shifted 1 / 1000, and stretches the
-    result linearly, so that its last is the terminal; with r = N (1 - s) / (N - 1), 1 - t_j is proportional to
-    (j / N) / (1 - (1 - 1 / k') r j / N). The grid of shift k has 1 - 1 / k in place of (1 - 1 / k') r: k' is the
-    smaller root of 999 (k' - 1) = R k' (999 + k'), R = (1 - 1 / k) (N - 1) / N. Raises UserError where none is
-    real: a shift beyond any in use.
+    `grid` has N steps with the time shift k. A scheduler that gets no levels starts from other points than j / N, so it
+    cannot simply be given the shift k. It gets another shift k', and a `shift_terminal` that pins its last level before
+    0 to the grid's. k' is derived as follows:
+
+    1. The scheduler starts from u_j = 1 - j (1 - s) / (N - 1), where s = k' / (999 + k') is the shifted 1 / 1000.
+    2. It shifts these levels by k', and stretches the result linearly, so that the last level is the terminal.
+    3. So 1 - t_j is proportional to (j / N) / (1 - (1 - 1 / k') r j / N), with r = N (1 - s) / (N - 1).
+    4. The grid has the same form, with 1 - 1 / k in place of (1 - 1 / k') r.
+    5. Equating the two gives 999 (k' - 1) = R k' (999 + k'), with R = (1 - 1 / k) (N - 1) / N. k' is the smaller root.
+
+    Raises UserError if there is no real root, which happens only for a shift beyond any in use.
     """
     n = len(grid) - 1
     if n == 1:

@@ -1,4 +1,9 @@
-"""Wan image-to-video pipelines without an image encoder: Wan2.2-I2V-A14B, and Wan2.2-TI2V-5B from an image."""
+"""The model family of Wan's image-to-video pipelines: Wan2.2-I2V-A14B, and Wan2.2-TI2V-5B when it starts from an image.
+
+It adds one thing to the text-to-video family in wan.py: each prompt comes with an image, which becomes the clip's first
+frame. The autoencoder encodes that image, and the result is a part of the condition (`FirstFrames`). Wan2.1's
+image-to-video models also need an image encoder, so they run through the generic teacher in stock/ instead.
+"""
 
 from __future__ import annotations
 
@@ -56,8 +61,10 @@ class FirstFrames:
 
 
 def _with_mask(latent: Tensor, stride: int) -> Tensor:
-    """The conditioning channels for normalised first-frame latents (n, z, t, h, w): a mask, followed by the latents.
-    The mask has `stride` channels, one for each frame in a latent time step, and is 1 for the first frame."""
+    """Return A14B's conditioning channels: a mask, followed by the normalised first-frame latents (n, z, t, h, w).
+
+    The mask has `stride` channels, one for each frame in a latent time step, and is 1 for the first frame.
+    """
     mask = latent.new_zeros(len(latent), stride, *latent.shape[2:])
     mask[:, :, 0] = 1
     return torch.cat([mask, latent], dim=1)
@@ -78,7 +85,8 @@ class WanI2V(Wan):
 
     @staticmethod
     def defaults(pipeline: Any) -> Settings:
-        """They also cover Wan2.1, which has an image encoder and runs as a stock teacher."""
+        """Return the default settings. They also cover Wan2.1, because the generic teacher takes its defaults from
+        here."""
         net = pipeline.transformer.config
         if net.image_dim is None:
             return settings_of(pipeline, ("wan2.2-i2v-a14b", "wan2.2-ti2v-5b-i2v"))
@@ -102,7 +110,10 @@ class WanI2V(Wan):
 
     @torch.no_grad()
     def encode(self, prompts: Sequence[str], images: Images = None) -> FirstFrames:
-        """Raises UserError unless there is an image for each prompt."""
+        """Return the conditions of the prompts and their first frames. Raises UserError if a prompt has no image.
+
+        Programs for version 0.1.0 pass no `images`, but prompts of the class `Pictured`, which carry their image.
+        """
         if images is None:
             images = [prompt.image for prompt in prompts if isinstance(prompt, Pictured)]
         if len(images) != len(prompts):
@@ -129,7 +140,7 @@ class WanI2V(Wan):
         return self.embeddings.for_part("vae")
 
     def _by_key(self, images: Sequence[References]) -> tuple[list[str], Callable[[list[str]], Iterator[Rows]]]:
-        """The cache key of each first frame, and a function that encodes the frames with given keys."""
+        """Return what the cache needs: the key of each first frame, and a function that encodes the missing frames."""
         geometry = f"{self.frames} {self.size} {self.is_5b}"
         keys = [f"{geometry} {x.shape} {hashlib.sha256(x.tobytes()).hexdigest()}" for x in map(self._array, images)]
         index_of_key = {key: i for i, key in enumerate(keys)}
@@ -140,20 +151,24 @@ class WanI2V(Wan):
         return keys, encode_missing
 
     def _first_frames(self, images: Sequence[References], indices: Sequence[int]) -> Iterator[Rows]:
-        """Encode the images at these indices, in batches if they are small. `images` may load each image lazily,
-        because all of them together would fill the memory."""
+        """Encode the images at these indices, in batches if they are small, and yield {"given": latent} for each.
+
+        `images` may load each image lazily, because all of them together would fill the memory.
+        """
         batch_size = max(1, PIXELS_AT_ONCE // (self.frames * math.prod(self.size)))
         for i in range(0, len(indices), batch_size):
             batch = [self._array(images[index]) for index in indices[i : i + batch_size]]
             yield from ({"given": x} for x in self.retry_offloaded(partial(self._encode_frames, batch)))
 
     def _array(self, image: References) -> np.ndarray:
-        """A prompt's first frame. PIL images are accepted too. Raises UserError if the prompt has several images."""
+        """Return a prompt's first frame as an array, also for a PIL image. Raises UserError if there are several."""
         return np.asarray(only_image(image, self.name))
 
     def _encode_frames(self, images: Sequence[np.ndarray]) -> Tensor:
-        """Encode first frames as WanImageToVideoPipeline does. Each is uint8 (H, W, 3) of any size, and the result is
-        on the CPU."""
+        """Encode first frames as WanImageToVideoPipeline does, and return `FirstFrames.given` for them, on the CPU.
+
+        Each image is uint8 (H, W, 3) of any size.
+        """
         vae, processor = self.pipeline.vae, self.pipeline.video_processor
         height, width = self.size
         first = torch.cat([processor.preprocess(Image.fromarray(x), height=height, width=width) for x in images])
@@ -167,10 +182,11 @@ class WanI2V(Wan):
 
     @cached_property
     def _negative_cond(self) -> Tensor:
-        """The embedding of the negative prompt. A sample keeps its own first frame."""
+        """The embedding of the negative prompt. It has no image, because each sample keeps its own first frame."""
         return super().encode([self.negative_prompt_text]).to(self.device)
 
     def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: FirstFrames) -> Tensor:
+        """Return a network's velocity. A14B, the usual case, gets the encoded first frame as extra channels."""
         given = cond.given.to(x)
         if not self.is_5b:
             return self.run(net, torch.cat([x, given], dim=1), TIMESTEP_SCALE * t, cond.embeds)
@@ -186,5 +202,5 @@ class WanI2V(Wan):
         return torch.cat([velocity_from_x0(x[:, :, :1], given, t), v[:, :, 1:]], dim=2)
 
     def with_negative_prompt(self, cond: FirstFrames) -> FirstFrames:
-        """The doubled batch for guidance. Both halves keep each sample's first frame."""
+        """Return the doubled batch for guidance. Both halves keep each sample's first frame."""
         return FirstFrames(super().with_negative_prompt(cond.embeds), cond.given.repeat(2, 1, 1, 1, 1))

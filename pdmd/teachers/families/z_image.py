@@ -1,4 +1,8 @@
-"""Z-Image: text to image. Its network's time and velocity run from noise to image, the reverse of pdmd's."""
+"""The model family of Z-Image, a text-to-image model. pipeline.py and images.py explain the members that it overrides.
+
+Z-Image's time runs from noise at 0 to the image at 1, which is the reverse of pdmd's noise level t. So its network gets
+1 - t, and the sign of its velocity is flipped.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ class ZImage(ImageTeacher):
     family = "z-image"
     pipeline_class = pipeline_or_placeholder("ZImagePipeline")
     text_width = "cap_feat_dim"
-    packed = 1
+    packed = 1  # the transformer cuts the latent into patches itself
     template_tokens = 8
     comfyui = ComfyUI("qwen_3_4b.safetensors", "lumina2", "ae.safetensors", "EmptySD3LatentImage")
     adapted_layers = r"(layers|noise_refiner|context_refiner)\.\d+\.(attention\.to_(q|k|v|out\.0)|feed_forward\.w[123])"
@@ -29,9 +33,10 @@ class ZImage(ImageTeacher):
 
     @property
     def stock_arguments(self) -> dict[str, Any]:
-        return super().stock_arguments | {"guidance_scale": 0.0}
+        return super().stock_arguments | {"guidance_scale": 0.0}  # this pipeline still guides at 1
 
     def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: Text) -> Tensor:
+        """Return a network's velocity. The network takes a list of latents, and a list of prompts without padding."""
         prompts = [embeds[:n] for embeds, n in zip(cond.embeds, cond.lengths.tolist(), strict=True)]
         return -self.run(net, list(x), 1 - t, prompts)
 
@@ -41,5 +46,6 @@ class ZImage(ImageTeacher):
         return [{"embeds": embeds.float()} for embeds in batch]
 
     def denormalised(self, x: Tensor) -> Tensor:
+        """Return latents (n, z, 1, h, w) as the autoencoder takes them: (n, z, h, w), scaled and shifted."""
         config = self.pipeline.vae.config
         return x[:, :, 0] / config.scaling_factor + config.shift_factor
