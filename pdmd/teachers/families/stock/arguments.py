@@ -44,18 +44,21 @@ def default_settings(pipeline: Any) -> Settings:
     for family in Wan, WanI2V:
         if isinstance(pipeline, family.pipeline_class):
             return replace(family.defaults(pipeline), image=family.first_frames, call={})
-    kind = type(pipeline)
-    parameters = call_parameters(kind)
+    pipeline_class = type(pipeline)
+    parameters = call_parameters(pipeline_class)
     image = parameters.get("image")
+    needs_image = False
+    if image is not None:
+        needs_image = image.default is image.empty or bool(TAKES_IMAGE.search(pipeline_class.__name__))
     settings = Settings(
         domain="open",
         frames=0,
-        fps=_default_fps(kind),
+        fps=_default_fps(pipeline_class),
         height=0,
         width=0,
         guidance=_default_guidance(pipeline),
-        steps=default(kind, "num_inference_steps") or 50,
-        image=bool(image and (image.default is image.empty or TAKES_IMAGE.search(kind.__name__))),
+        steps=default(pipeline_class, "num_inference_steps") or 50,
+        image=needs_image,
         call={},
     )
     for image_family in Flux2Klein, QwenImage, ZImage:
@@ -65,119 +68,145 @@ def default_settings(pipeline: Any) -> Settings:
     return settings
 
 
-def default(kind: Any, name: str | None) -> Any:
+def default(pipeline_class: Any, name: str | None) -> Any:
     """The default of an argument of the stock call; None if it has none."""
-    parameter = call_parameters(kind).get(name or "")
+    parameter = call_parameters(pipeline_class).get(name or "")
     return None if parameter is None or parameter.default is parameter.empty else parameter.default
 
 
-def _default_fps(kind: Any) -> int:
-    if not length_argument(kind):
+def _default_fps(pipeline_class: Any) -> int:
+    """Return the default frame rate in the stock call, or else the rate in its docstring's example. Images have 1."""
+    if not length_argument(pipeline_class):
         return 1
-    example = re.search(r"fps=(\d+)", kind.__call__.__doc__ or "")
-    return int(default(kind, "frame_rate") or default(kind, "fps") or (example[1] if example else DEFAULT_FPS))
+    if fps := default(pipeline_class, "frame_rate") or default(pipeline_class, "fps"):
+        return int(fps)
+    example = re.search(r"fps=(\d+)", pipeline_class.__call__.__doc__ or "")
+    return int(example[1]) if example else DEFAULT_FPS
 
 
 def _default_guidance(pipeline: Any) -> float:
+    """Return the guidance scale that a pipeline uses by default, or 1 if it has none."""
     if guider := getattr(pipeline, "guider", None):
-        return float(guider.config.get("guidance_scale", 1.0)) if guider.config.get("enabled", True) else 1.0
+        if not guider.config.get("enabled", True):
+            return 1.0
+        return float(guider.config.get("guidance_scale", 1.0))
     weight = default(type(pipeline), guidance_argument(type(pipeline)))
     return 1.0 if weight is None else float(weight)
 
 
-def noise_order_of(kind: Any) -> str:
+def noise_order_of(pipeline_class: Any) -> str:
     """The order of a stock teacher's noise. It is drawn in the shape that the scheduler gets, so it differs from the
     pipeline's own noise if that is packed into tokens, or is not the first that the pipeline draws."""
-    return AS_TOKENS if hasattr(kind, "_pack_latents") or DRAWS_FOR_IMAGE_FIRST.match(kind.__name__) else AS_PIPELINE
+    if hasattr(pipeline_class, "_pack_latents") or DRAWS_FOR_IMAGE_FIRST.match(pipeline_class.__name__):
+        return AS_TOKENS
+    return AS_PIPELINE
 
 
-def guidance_argument(kind: Any) -> str | None:
+def guidance_argument(pipeline_class: Any) -> str | None:
     """The argument that the setting `guidance` stands for; None if the pipeline has none."""
-    parameters = call_parameters(kind)
-    return next((name for name in GUIDANCE_ARGUMENTS if name in parameters), None)
+    parameters = call_parameters(pipeline_class)
+    for name in GUIDANCE_ARGUMENTS:
+        if name in parameters:
+            return name
+    return None
 
 
-def guidance_offset(kind: Any) -> float:
+def guidance_offset(pipeline_class: Any) -> float:
     """The setting `guidance` less the pipeline's argument. It is 1 for Z-Image, to match that model's family."""
-    return float(issubclass(kind, ZImage.pipeline_class))
+    return 1.0 if issubclass(pipeline_class, ZImage.pipeline_class) else 0.0
 
 
-def _guidance_value(kind: Any, guidance: float) -> float:
+def _guidance_value(pipeline_class: Any, guidance: float) -> float:
     """The value of the pipeline's argument for the setting `guidance`."""
-    if guidance in GUIDANCE_OFF and OFF_AT_ZERO.match(kind.__name__):
+    if guidance in GUIDANCE_OFF and OFF_AT_ZERO.match(pipeline_class.__name__):
         return 0.0
-    return guidance - guidance_offset(kind)
+    return guidance - guidance_offset(pipeline_class)
 
 
-def argument_names(kind: Any) -> dict[str, str]:
+def argument_names(pipeline_class: Any) -> dict[str, str]:
     """The argument for each setting that the pipeline has one for."""
     names = {
         "height": "height",
         "width": "width",
-        "frames": length_argument(kind),
+        "frames": length_argument(pipeline_class),
         "steps": "num_inference_steps",
-        "guidance": guidance_argument(kind),
+        "guidance": guidance_argument(pipeline_class),
         "negative_prompt": "negative_prompt",
     }
-    parameters = call_parameters(kind)
+    parameters = call_parameters(pipeline_class)
     return {setting: name for setting, name in names.items() if name and name in parameters}
 
 
-def with_call_unpacked(kind: Any, overrides: dict[str, Any], allowed: Collection[str] = ()) -> dict[str, Any]:
-    """The keys of a pdmd.json, in which arguments of `call` that have a setting of their own are moved to that setting.
-    `allowed` names arguments that pdmd otherwise sets itself, such as "timesteps".
+def with_call_unpacked(pipeline_class: Any, overrides: dict[str, Any], allowed: Collection[str] = ()) -> dict[str, Any]:
+    """Return the keys of a pdmd.json, with each argument in "call" that has a setting moved to that setting.
+
+    For example, {"call": {"num_inference_steps": 8}} becomes {"steps": 8, "call": {}}. `allowed` names arguments that
+    "call" may have although pdmd otherwise sets them itself, such as "timesteps".
 
     Raises UserError for an argument that the pipeline does not take, that pdmd sets, or that contradicts its setting.
     """
-    call, parameters = dict(overrides.get("call") or {}), call_parameters(kind)
-    for name in call:
-        if name not in parameters:
-            raise UserError(f"{SETTINGS_FILE}, call: {kind.__name__} takes no {name!r}; {suggest(name, parameters)}")
-        if RESERVED.fullmatch(name) and name not in allowed:
-            raise UserError(f"{SETTINGS_FILE}, call: pdmd sets {name} itself; remove it")
-    if overrides.get("image") and "image" not in parameters:
-        raise UserError(f"{SETTINGS_FILE}: {kind.__name__} takes no image; remove that key")
+    call = dict(overrides.get("call") or {})
+    _check_call(pipeline_class, call, allowed)
+    if overrides.get("image") and "image" not in call_parameters(pipeline_class):
+        raise UserError(f"{SETTINGS_FILE}: {pipeline_class.__name__} takes no image; remove that key")
+
     unpacked = dict(overrides)
-    for setting, name in argument_names(kind).items():
-        if name in call:
-            value = call.pop(name)
-            if value is None:  # as in the stock call, it stands for the default
-                continue
-            value = check(Settings, {setting: value}, f"{SETTINGS_FILE}, call")[setting]
-            if setting == "guidance" and isinstance(value, int | float):
-                value += guidance_offset(kind)
-            if overrides.get(setting, value) != value:
-                raise UserError(f"{SETTINGS_FILE} or its base's: {setting} and the call's {name} differ; remove either")
-            unpacked[setting] = value
+    for setting, name in argument_names(pipeline_class).items():
+        value = call.pop(name, None)
+        if value is None:  # as in the stock call, None stands for the default
+            continue
+        value = check(Settings, {setting: value}, f"{SETTINGS_FILE}, call")[setting]
+        if setting == "guidance" and isinstance(value, int | float):
+            value += guidance_offset(pipeline_class)
+        if overrides.get(setting, value) != value:
+            raise UserError(f"{SETTINGS_FILE} or its base's: {setting} and the call's {name} differ; remove either")
+        unpacked[setting] = value
     return unpacked | {"call": call}
 
 
-def stock_arguments(kind: Any, settings: Settings) -> Arguments:
+def _check_call(pipeline_class: Any, call: Arguments, allowed: Collection[str]) -> None:
+    """Raise UserError for an argument that the pipeline does not take, or that pdmd sets and is not `allowed`."""
+    parameters = call_parameters(pipeline_class)
+    for name in call:
+        if name not in parameters:
+            suggestion = suggest(name, parameters)
+            raise UserError(f"{SETTINGS_FILE}, call: {pipeline_class.__name__} takes no {name!r}; {suggestion}")
+        if RESERVED.fullmatch(name) and name not in allowed:
+            raise UserError(f"{SETTINGS_FILE}, call: pdmd sets {name} itself; remove it")
+
+
+def stock_arguments(pipeline_class: Any, settings: Settings) -> Arguments:
     """The arguments of the stock call with these settings, except for the prompt, its image and the steps."""
-    parameters, arguments = call_parameters(kind), Arguments()
-    for setting, name in argument_names(kind).items():
+    parameters = call_parameters(pipeline_class)
+    arguments = Arguments()
+    for setting, name in argument_names(pipeline_class).items():
         value = getattr(settings, setting)
         if value and setting not in ("guidance", "steps"):
             arguments[name] = value
+
     if isinstance(settings.guidance, Sequence):
-        arguments |= _guidance_of_experts(kind, settings.guidance)
-    elif argument := guidance_argument(kind):
-        arguments[argument] = _guidance_value(kind, settings.guidance)
+        arguments |= _guidance_of_experts(pipeline_class, settings.guidance)
+    elif argument := guidance_argument(pipeline_class):
+        arguments[argument] = _guidance_value(pipeline_class, settings.guidance)
     if arguments.get("true_cfg_scale", 1) > 1:  # without a negative prompt, such a pipeline would not guide
         arguments.setdefault("negative_prompt", " ")
-    if "use_kv_cache" in parameters:  # the cache would be filled in the first step, in which no network runs
+
+    if "use_kv_cache" in parameters:  # the cache would be filled in the first step, in which loop.py runs no network
         arguments["use_kv_cache"] = False
+
+    # The user's further arguments come from JSON, which has no tuples.
     for name, value in (settings.call or {}).items():
         takes_tuple = "tuple" in str(parameters[name].annotation).lower()
         arguments[name] = tuple(value) if takes_tuple and isinstance(value, list) else value
     return arguments
 
 
-def _guidance_of_experts(kind: Any, weights: Sequence[float]) -> Arguments:
+def _guidance_of_experts(pipeline_class: Any, weights: Sequence[float]) -> Arguments:
     """The arguments for one weight of guidance per expert. Raises UserError if the pipeline takes fewer weights."""
-    names = [name for name in (guidance_argument(kind), "guidance_scale_2") if name in call_parameters(kind)]
+    parameters = call_parameters(pipeline_class)
+    names = [name for name in (guidance_argument(pipeline_class), "guidance_scale_2") if name in parameters]
     if len(weights) > len(names):
-        raise OptionError(f"{kind.__name__} does not take {len(weights)} guidance weights; give one")
+        raise OptionError(f"{pipeline_class.__name__} does not take {len(weights)} guidance weights; give one")
     return {str(name): weight for name, weight in zip(names, weights, strict=False)}
 
 
@@ -195,16 +224,18 @@ def lora_scale_problem(settings: Settings) -> str:
     return ""
 
 
-def guidance_note(kind: Any, guidance: float, call: Collection[str]) -> str:
+def guidance_note(pipeline_class: Any, guidance: float, call: Collection[str]) -> str:
     """Says what the setting `guidance` stands for, if it is not the guidance_scale of the pipeline and of its model's
     card. Otherwise empty. `call` names the further arguments that the user gave."""
     if guidance in GUIDANCE_OFF or "guidance_scale" in call:
         return ""
-    if guidance_offset(kind):
-        scale = _guidance_value(kind, guidance)
-        return f"guidance {guidance:g} is {kind.__name__}'s guidance_scale={scale:g}; add 1 to the value in a card"
-    has_both = set(GUIDANCE_ARGUMENTS) <= call_parameters(kind).keys()
-    if has_both and (embedded := default(kind, "guidance_scale")):
+    if guidance_offset(pipeline_class):
+        scale = _guidance_value(pipeline_class, guidance)
+        class_name = pipeline_class.__name__
+        return f"guidance {guidance:g} is {class_name}'s guidance_scale={scale:g}; add 1 to the value in a card"
+    has_both_arguments = set(GUIDANCE_ARGUMENTS).issubset(call_parameters(pipeline_class))
+    embedded = default(pipeline_class, "guidance_scale")  # with both, this is an input of the network
+    if has_both_arguments and embedded:
         return (
             f"guidance {guidance:g} is the pipeline's true_cfg_scale, and doubles the NFE; its "
             f'guidance_scale stays {embedded:g} unless a {SETTINGS_FILE} has "call": {{"guidance_scale": X}}'

@@ -44,7 +44,7 @@ def together(loop: Loop, network: Network, samples: Sequence[Sample], sharded: b
     """The result of `one_by_one`, from as few calls of the network as the shapes of the conditions allow."""
     with without_logged_warnings():  # once, and not in each run of the loop
         calls = [loop.calls(*sample) for sample in samples]
-    groups = _groups(loop, calls)
+    groups = _joinable_groups(loop, calls)
     if sharded and processes.any_rank(len(groups) > 1):  # all ranks must call a sharded network equally often
         return one_by_one(loop, network, samples)
     outputs: dict[int, Tensor] = {}
@@ -52,10 +52,10 @@ def together(loop: Loop, network: Network, samples: Sequence[Sample], sharded: b
         if len(group) == 1:
             outputs[group[0]] = loop.model_output(network, *samples[group[0]])
             continue
-        answers = _answers(loop, network, [calls[i] for i in group])
+        answers = _run_joined(loop, network, [calls[i] for i in group])
         with without_logged_warnings():
-            for i, answer in zip(group, answers, strict=True):
-                outputs[i] = _model_output(loop, samples[i], calls[i], answer)
+            for i, sample_answers in zip(group, answers, strict=True):
+                outputs[i] = _model_output(loop, samples[i], calls[i], sample_answers)
     return [outputs[i] for i in range(len(samples))]
 
 
@@ -69,11 +69,11 @@ def check_batch(loop: Loop, network: Network, conditions: Sequence[Condition], d
     levels = torch.tensor([[0.8], [0.4]], device=loop.device)
     first, second = map(Sample, latents, levels, conditions)
     calls = [loop.calls(*first), loop.calls(*second)]
-    if len(_groups(loop, calls)) > 1:
+    if len(_joinable_groups(loop, calls)) > 1:  # the prompts may differ in length, so try one prompt for both samples
         calls[0] = loop.calls(first.latent, first.t, second.condition)
-    if len(_groups(loop, calls)) > 1:
+    if len(_joinable_groups(loop, calls)) > 1:
         raise ValueError("its network takes one noise level for a whole batch")
-    _, in_batch = _answers(loop, network, calls)
+    _, in_batch = _run_joined(loop, network, calls)
 
     def compare(*args: Any, **kwargs: Any) -> Any:
         alone = network(*args, **kwargs)
@@ -86,14 +86,16 @@ def check_batch(loop: Loop, network: Network, conditions: Sequence[Condition], d
     loop.model_output(compare, *second)
 
 
-def _groups(loop: Loop, calls: Sequence[Calls]) -> list[list[int]]:
-    """The indices of the samples, in groups whose calls can be joined. Prompts of different lengths may not be."""
+def _joinable_groups(loop: Loop, calls: Sequence[Calls]) -> list[list[int]]:
+    """Return the indices of the samples, in groups whose calls can be joined.
+
+    Prompts of different lengths, for example, may end up in different groups.
+    """
     groups: list[list[int]] = []
     rows = loop.rows
     for i, sample_calls in enumerate(calls):
         for group in groups:
-            first, other = calls[group[0]].arguments, sample_calls.arguments
-            if len(first) == len(other) == len(rows) and all(map(can_join, first, other, rows)):
+            if _can_join_calls(calls[group[0]], sample_calls, rows):
                 group.append(i)
                 break
         else:
@@ -101,13 +103,24 @@ def _groups(loop: Loop, calls: Sequence[Calls]) -> list[list[int]]:
     return groups
 
 
-def _answers(loop: Loop, network: Network, calls: Sequence[Calls]) -> list[list[Any]]:
+def _can_join_calls(first: Calls, other: Calls, rows: Sequence[int]) -> bool:
+    """Return whether each call for one sample can be joined with the same call for the other sample.
+
+    `rows` has the batch size of each call that a step is expected to make.
+    """
+    if len(first.arguments) != len(rows) or len(other.arguments) != len(rows):
+        return False
+    return all(map(can_join, first.arguments, other.arguments, rows))
+
+
+def _run_joined(loop: Loop, network: Network, calls: Sequence[Calls]) -> list[list[Any]]:
     """For each sample of a group, the network's output for each of its calls."""
     answers: list[list[Any]] = [[] for _ in calls]
     for k, rows in enumerate(loop.rows):
         args, kwargs = join([sample_calls.arguments[k] for sample_calls in calls], rows)
-        for answer, output in zip(answers, split(network(*args, **kwargs), len(calls), rows), strict=True):
-            answer.append(output)
+        outputs = split(network(*args, **kwargs), len(calls), rows)
+        for sample_answers, output in zip(answers, outputs, strict=True):
+            sample_answers.append(output)
     return answers
 
 

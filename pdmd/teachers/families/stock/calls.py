@@ -28,7 +28,9 @@ class RandomNetwork:
     """Stands in for a loop's denoiser, and notes its `calls`. Each instance returns the same random outputs."""
 
     def __init__(self, loop: Loop) -> None:
-        self.loop, self.shapes, self.rng = loop, cycle(loop.outputs), torch.Generator().manual_seed(0)
+        self.loop = loop
+        self.shapes = cycle(loop.outputs)
+        self.rng = torch.Generator().manual_seed(0)
         self.calls: list[DenoiserCall] = []
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
@@ -45,7 +47,8 @@ def by_place(args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
     named = {f"argument {i}": value for i, value in enumerate(args, start=1)} | kwargs
     values = {}
     for name, argument in named.items():
-        for path, value in tree_flatten_with_path(argument)[0]:
+        leaves, _ = tree_flatten_with_path(argument)
+        for path, value in leaves:
             values[name + keystr(path)] = value.detach().clone() if isinstance(value, Tensor) else value
     return values
 
@@ -61,4 +64,5 @@ def same(ours: Any, stock: Any, tolerance: float = TOLERANCE) -> bool:
         return type(ours) is type(stock) and bool(ours == stock)
     if ours.shape != stock.shape:
         return False
-    return bool((ours.to(stock.device).float() - stock.float()).norm() <= tolerance * stock.float().norm() + 1e-6)
+    distance = (ours.to(stock.device).float() - stock.float()).norm()
+    return bool(distance <= tolerance * stock.float().norm() + 1e-6)

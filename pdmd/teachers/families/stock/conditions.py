@@ -44,7 +44,9 @@ class Conditions:
         return iter(self.rows)
 
     def __getitem__(self, index: slice | Tensor) -> Conditions:
-        return Conditions(self.rows[index] if isinstance(index, slice) else [self.rows[i] for i in index.tolist()])
+        if isinstance(index, slice):
+            return Conditions(self.rows[index])
+        return Conditions([self.rows[i] for i in index.tolist()])
 
     def to(self, device: torch.device) -> Conditions:
         return self
@@ -63,14 +65,15 @@ def pack(recordings: Mapping[str, Recording], example: Rows) -> Rows:
             unpadded = _unpadded(value)
             name = _name_of(unpadded, example | tensors)
             if name is None:
-                name = f"{'own' if example else 'example'}{path}"
+                prefix = "own" if example else "example"
+                name = f"{prefix}{path}"
                 tensors[name] = unpadded
             return {"tensor": name, "shape": list(value.shape)}
         if isinstance(value, dict):
             return {"dict": {key: describe(x, f"{path}/{key}") for key, x in value.items()}}
         if isinstance(value, tuple | list):
             items = [describe(x, f"{path}/{i}") for i, x in enumerate(value)]
-            return {"tuple" if isinstance(value, tuple) else "list": items}
+            return {"tuple": items} if isinstance(value, tuple) else {"list": items}
         if value is None or isinstance(value, str | int | float):
             return value
         raise ValueError(f"its encoders return a {type(value).__name__}, which pdmd cannot store")
@@ -94,7 +97,8 @@ def unpack(rows: Rows, example: Rows) -> dict[str, Recording]:
             return tuple(map(restore, described["tuple"]))
         return list(map(restore, described["list"]))
 
-    return dict(restore(json.loads(rows[STRUCTURE].numpy().tobytes())))
+    structure = json.loads(rows[STRUCTURE].numpy().tobytes())
+    return dict(restore(structure))
 
 
 def _name_of(x: Tensor, tensors: Rows) -> str | None:
@@ -109,8 +113,9 @@ def _unpadded(x: Tensor) -> Tensor:
     """Embeddings (n, tokens, width) without the tokens at their end that are all zero. Other tensors are unchanged."""
     if x.ndim != 3:
         return x
-    used = x.ne(0).any(2).any(0).nonzero()
-    return x[:, : int(used.max()) + 1 if len(used) else 0].clone()
+    nonzero_tokens = x.ne(0).any(2).any(0).nonzero()
+    length = int(nonzero_tokens.max()) + 1 if len(nonzero_tokens) else 0
+    return x[:, :length].clone()
 
 
 def _padded(x: Tensor, shape: list[int]) -> Tensor:

@@ -19,34 +19,42 @@ DENOISER = re.compile(r"unet|transformer")
 
 
 def stock_family(files: PipelineFolder, spec: str) -> type[StockTeacher]:
-    """The teacher's class for the model `spec`. Raises UserError if its model_index.json or the names of its files
-    show that the pipeline cannot be a teacher."""
-    name, parts = files.class_name, list(files.parts)
-    kind = pipeline_class(name)
-    if kind is None:
-        raise LibraryError(f"{spec} is a {name}, {missing_class('diffusers')}")
+    """Return a subclass of StockTeacher whose class attributes name the pipeline's class and its parts.
+
+    `files` describes the pipeline's folder, and `spec` is the model's name for messages. Raises UserError if
+    model_index.json or the names of the files show that the pipeline cannot be a teacher.
+    """
+    class_name = files.class_name
+    parts = list(files.parts)
+    pipeline_type = pipeline_class(class_name)
+    if pipeline_type is None:
+        raise LibraryError(f"{spec} is a {class_name}, {missing_class('diffusers')}")
     denoisers = [part for part in parts if DENOISER.search(part)]
-    if problem := _problem(kind, parts, denoisers):
-        raise refusal(spec, name, problem)
-    encoders = [
-        part for part, (library, model) in files.parts.items() if library == "transformers" and model_class(model)
-    ]
-    unused = [SAFETY_CHECKER] if SAFETY_CHECKER in parts and SAFETY_CHECKER in kind._optional_components else []
-    others = [part for part in parts if part not in (*denoisers, *encoders, *unused, "scheduler")]
+    if problem := _problem(pipeline_type, parts, denoisers):
+        raise refusal(spec, class_name, problem)
+
+    encoders = []
+    for part, (library, model) in files.parts.items():
+        if library == "transformers" and model_class(model):
+            encoders.append(part)
+    has_optional_checker = SAFETY_CHECKER in parts and SAFETY_CHECKER in pipeline_type._optional_components
+    unused = [SAFETY_CHECKER] if has_optional_checker else []
+    conditioning_parts = [part for part in parts if part not in (*denoisers, *encoders, *unused, "scheduler")]
     _refuse_pickles(files, [part for part in parts if part not in unused])
-    members = {
-        "pipeline_class": kind,
+
+    class_attributes = {
+        "pipeline_class": pipeline_type,
         "denoiser": denoisers[0],
         "encoders": tuple(encoders),
-        "conditioning_parts": tuple(others),
+        "conditioning_parts": tuple(conditioning_parts),
         "unused_parts": tuple(unused),
     }
-    return type(StockTeacher.__name__, (StockTeacher,), members)
+    return type(StockTeacher.__name__, (StockTeacher,), class_attributes)
 
 
-def _problem(kind: Any, parts: Sequence[str], denoisers: Sequence[str]) -> str:
+def _problem(pipeline_type: Any, parts: Sequence[str], denoisers: Sequence[str]) -> str:
     """Why a pipeline with these parts cannot be a teacher; empty if nothing shows that yet."""
-    parameters = call_parameters(kind)
+    parameters = call_parameters(pipeline_type)
     if "prompt" not in parameters:
         return "it takes no prompt"
     if "strength" in parameters:

@@ -8,6 +8,7 @@ number, such as a timestep. Any other argument must be the same for all samples.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import chain
 from typing import Any
 
 import torch
@@ -25,7 +26,7 @@ def can_join(first: Any, other: Any, rows: int) -> bool:
         return first.ndim == 0 or len(first) == rows or torch.equal(first, other)
     if isinstance(first, dict):
         return first.keys() == other.keys() and all(can_join(first[key], other[key], rows) for key in first)
-    if isinstance(first, list) and len(first) == len(other) == rows:
+    if isinstance(first, list) and len(first) == rows and len(other) == rows:
         return True
     if isinstance(first, list | tuple):
         return len(first) == len(other) and all(can_join(a, b, rows) for a, b in zip(first, other, strict=True))
@@ -45,7 +46,7 @@ def join(arguments: Sequence[Any], rows: int) -> Any:
             joined[key] = join([argument[key] for argument in arguments], rows)
         return joined
     if isinstance(first, list) and len(first) == rows:
-        return [item for argument in arguments for item in argument]
+        return list(chain.from_iterable(arguments))
     if isinstance(first, list | tuple):
         return type(first)(join(column, rows) for column in zip(*arguments, strict=True))
     return first
@@ -54,8 +55,8 @@ def join(arguments: Sequence[Any], rows: int) -> Any:
 def split(output: Any, samples: int, rows: int) -> list[Any]:
     """Each sample's part of a joined call's output. Raises ValueError if the output has another number of rows."""
     leaves, structure = tree_flatten(output, is_leaf=lambda value: isinstance(value, list))
-    columns = [_split_leaf(leaf, samples, rows) for leaf in leaves]
-    return [tree_unflatten(parts, structure) for parts in zip(*columns, strict=True)]
+    parts_of_each_leaf = [_split_leaf(leaf, samples, rows) for leaf in leaves]
+    return [tree_unflatten(parts, structure) for parts in zip(*parts_of_each_leaf, strict=True)]
 
 
 def _split_leaf(leaf: Any, samples: int, rows: int) -> list[Any]:

@@ -107,7 +107,7 @@ class Loop:
     @property
     def rows(self) -> list[int]:
         """The batch size of each call of the denoiser in one step."""
-        return [len(_first_tensors(output)) for output in self.outputs]
+        return [len(_predictions_by_row(output)) for output in self.outputs]
 
     @property
     def passes(self) -> int:
@@ -117,21 +117,22 @@ class Loop:
     def model_output(self, network: Network, sample: Tensor, t: Tensor, condition: Condition) -> Tensor:
         """What the pipeline hands to its scheduler for one latent (1, ...) at noise level t (1,). It carries the
         network's gradient."""
-        idle_network, scheduler = self._idle_network(), self._scripted_scheduler(t)
-        has_sample = False
+        idle_network = self._idle_network()
+        scheduler = self._scripted_scheduler(t)
+        in_second_step = False
 
         def denoise(*args: Any, **kwargs: Any) -> Any:
-            if not has_sample:
+            if not in_second_step:
                 return idle_network()
             if self.rounded:
                 args, kwargs = tree_map_only(Tensor, self._as_rounded, (args, kwargs))
             return network(*args, **kwargs)
 
         def step(model_output: Tensor, *args: Any, **kwargs: Any) -> Step:
-            nonlocal has_sample
-            if has_sample:
+            nonlocal in_second_step
+            if in_second_step:
                 raise _Stop(model_output)
-            has_sample = True
+            in_second_step = True
             return Step(sample, sample)
 
         scheduler.step = step
@@ -139,7 +140,8 @@ class Loop:
 
     def calls(self, sample: Tensor, t: Tensor, condition: Condition) -> Calls:
         """The calls that the pipeline makes for one latent (1, ...) at noise level t (1,). No network runs."""
-        idle_network, arguments, predictions = self._idle_network(), [], []
+        idle_network = self._idle_network()
+        arguments, predictions = [], []
 
         def collect(*args: Any, **kwargs: Any) -> Any:
             arguments.append((args, kwargs))
@@ -148,7 +150,9 @@ class Loop:
             return output
 
         model_output = self.model_output(collect, sample, t, condition)
-        return Calls(arguments, unchanged=model_output is predictions[0] and model_output._version == 0)
+        # A tensor's _version counts how often it has been changed in place.
+        unchanged = model_output is predictions[0] and model_output._version == 0
+        return Calls(arguments, unchanged)
 
     def decode(self, sample: Tensor, condition: Condition) -> Tensor:
         """The pixels (frames, 3, H, W) in [0, 1] that the pipeline makes of its last latent (1, ...)."""
@@ -177,7 +181,8 @@ class Loop:
 
     def measured(self, network: Network, condition: Condition) -> Loop:
         """This loop with its `outputs` and `latent`, which one step with a real network shows."""
-        outputs, scheduler = [], copy.copy(self.scheduler)
+        outputs = []
+        scheduler = copy.copy(self.scheduler)
 
         def denoise(*args: Any, **kwargs: Any) -> Any:
             output = network(*args, **kwargs)
@@ -213,12 +218,14 @@ class Loop:
 
     def _scripted_scheduler(self, t: Tensor) -> Any:
         """A scheduler with two steps, both at noise level t (1,), whatever timesteps the pipeline asks for."""
-        scheduler, timesteps = copy.copy(self.scheduler), self.levels.timesteps(t).repeat(2)
+        scheduler = copy.copy(self.scheduler)
+        two_timesteps = self.levels.timesteps(t).repeat(2)
 
         # Pipelines look for these parameters in the signature.
         def set_timesteps(*args: Any, timesteps: Any = None, sigmas: Any = None, **kwargs: Any) -> None: ...
 
-        scheduler.set_timesteps, scheduler.timesteps = set_timesteps, timesteps
+        scheduler.set_timesteps = set_timesteps
+        scheduler.timesteps = two_timesteps
         scheduler.sigmas = torch.cat([t, t, torch.zeros_like(t)])
         return scheduler
 
@@ -241,7 +248,7 @@ class Loop:
     def _copy(self, scheduler: Any, network: Network) -> Iterator[Any]:
         """A shallow copy of the pipeline with this scheduler and network. It shows no bars and logs no warnings, which
         would repeat for every velocity."""
-        pipeline: Any = object.__new__(_on_device(self.pipeline.__class__, self.device))
+        pipeline: Any = object.__new__(_class_on_device(self.pipeline.__class__, self.device))
         denoiser = Denoiser(getattr(self.pipeline, self.denoiser), network, self.device, self.dtype)
         attributes = vars(pipeline)  # setattr would also change the configuration, which the copy shares
         attributes.update(vars(self.pipeline))
@@ -265,14 +272,14 @@ class Loop:
         )
 
 
-def _first_tensors(output: Any) -> list[Tensor]:
+def _predictions_by_row(output: Any) -> list[Tensor]:
     """A denoiser's prediction for each sample of its batch. The batch may be a tensor or a list."""
     prediction = output if isinstance(output, Tensor) else output[0]
     return tree_leaves(prediction) if isinstance(prediction, list) else list(prediction)
 
 
 @cache
-def _on_device(kind: type, device: torch.device) -> type:
+def _class_on_device(pipeline_class: type, device: torch.device) -> type:
     """A pipeline class that computes on this device, wherever its components are."""
     members = {"device": device, "_execution_device": device, "maybe_free_model_hooks": lambda self: None}
-    return type(kind.__name__, (kind,), members)
+    return type(pipeline_class.__name__, (pipeline_class,), members)

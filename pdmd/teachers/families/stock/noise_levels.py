@@ -88,7 +88,8 @@ class DiffusionLevels:
 
     def __init__(self, signal: np.ndarray, prediction: str) -> None:
         """`signal` is alpha^2 at each training timestep."""
-        self.betas = (1 - signal / np.concatenate([[1.0], signal[:-1]])).tolist()
+        previous_signal = np.concatenate([[1.0], signal[:-1]])
+        self.betas = (1 - signal / previous_signal).tolist()
         self.schedule = Schedule.read({"trained_betas": self.betas, "prediction_type": prediction}, side=None)
 
     def scheduler(self, steps: int) -> Any:
@@ -122,7 +123,8 @@ class DiffusionLevels:
         )
 
     def grid(self, scheduler: Any) -> tuple[float, ...]:
-        return (*self.schedule.levels[scheduler.timesteps.tolist()].tolist(), 0.0)
+        levels = self.schedule.levels[scheduler.timesteps.tolist()]
+        return (*levels.tolist(), 0.0)
 
     def timesteps(self, t: Tensor) -> Tensor:
         return self.schedule.timesteps(t)
@@ -135,27 +137,39 @@ class DiffusionLevels:
 
 
 def noise_levels(scheduler: Any, shift: float) -> NoiseLevels:
-    """The noise levels of the network that a scheduler samples. A `shift` other than 0 replaces a flow's time shift.
+    """Return the noise levels of the network that a pipeline's scheduler samples.
 
-    Raises ValueError if Euler steps cannot stand in for the scheduler.
+    A `shift` other than 0 replaces a flow's time shift. Raises ValueError if Euler steps cannot stand in for the
+    scheduler.
     """
+    if is_variance_preserving(type(scheduler).__name__, dict(scheduler.config)):
+        return _diffusion_levels(scheduler, shift)
+    return _flow_levels(scheduler, shift)
+
+
+def _flow_levels(scheduler: Any, shift: float) -> FlowLevels:
+    """Return the levels of a flow model, by translating its scheduler's configuration to the Euler scheduler's."""
     name, config = type(scheduler).__name__, dict(scheduler.config)
-    if is_variance_preserving(name, config):
-        options = signature(type(scheduler)).parameters
-        clipping = [option for option in CLIPPING_OPTIONS if option in options and config[option]]
-        if clipping and not name.startswith("CogVideoX"):  # its schedulers have the option, but ignore it
-            raise ValueError(f"its scheduler has {clipping[0]}, which a student cannot follow; set it to false")
-        if shift:
-            raise ValueError("it is not a flow model, so it has no time shift; leave out shift")
-        return DiffusionLevels(scheduler.alphas_cumprod.double().numpy(), config["prediction_type"])
     if config.get("invert_sigmas"):
         raise ValueError("its scheduler has invert_sigmas, so its time runs from noise to data")
     if name in ("FlowMatchEulerDiscreteScheduler", "FlowMatchHeunDiscreteScheduler"):
-        flow = config | {"stochastic_sampling": False}
+        euler_config = config | {"stochastic_sampling": False}
     elif config.get("use_flow_sigmas") and config.get("prediction_type") == "flow_prediction":
-        flow = {"num_train_timesteps": config["num_train_timesteps"], "shift": config["flow_shift"]}
+        euler_config = {"num_train_timesteps": config["num_train_timesteps"], "shift": config["flow_shift"]}
     else:
         raise ValueError(f"pdmd does not know the noise levels of its {name}")
     if shift:
-        flow = {"num_train_timesteps": config["num_train_timesteps"], "shift": shift}
-    return FlowLevels(flow)
+        euler_config = {"num_train_timesteps": config["num_train_timesteps"], "shift": shift}
+    return FlowLevels(euler_config)
+
+
+def _diffusion_levels(scheduler: Any, shift: float) -> DiffusionLevels:
+    """Return the levels of a variance-preserving model. Raises ValueError if it clips, or if a shift is given."""
+    name, config = type(scheduler).__name__, dict(scheduler.config)
+    options = signature(type(scheduler)).parameters
+    clipping = [option for option in CLIPPING_OPTIONS if option in options and config[option]]
+    if clipping and not name.startswith("CogVideoX"):  # its schedulers have the option, but ignore it
+        raise ValueError(f"its scheduler has {clipping[0]}, which a student cannot follow; set it to false")
+    if shift:
+        raise ValueError("it is not a flow model, so it has no time shift; leave out shift")
+    return DiffusionLevels(scheduler.alphas_cumprod.double().numpy(), config["prediction_type"])

@@ -42,12 +42,14 @@ class PromptEncoder:
 
     def encode(self, prompts: Sequence[str], images: Images) -> Conditions:
         """Raises UserError if the prompts need images and have none, or have more than the pipeline takes."""
-        teacher, keys = self.teacher, self._keys(prompts, images)
+        teacher = self.teacher
+        keys = self._keys(prompts, images)
         embed = partial(self._embed_missing, keys, prompts, images)
         if teacher.embeddings is not None:
             embedded = teacher.embeddings.rows(keys, embed, teacher.device)
         else:
-            embedded = teacher.encoded.get(tuple(prompts)) or teacher.retry_offloaded(lambda: list(embed(keys)))
+            encoded_ahead = teacher.encoded.get(tuple(prompts))
+            embedded = encoded_ahead or teacher.retry_offloaded(lambda: list(embed(keys)))
         return Conditions([self.condition(prompts[i], self._image(images, i), rows) for i, rows in enumerate(embedded)])
 
     def store(self, prompts: Sequence[str], images: Images, progress: Update | None) -> None:
@@ -69,10 +71,10 @@ class PromptEncoder:
         self, keys: list[str], prompts: Sequence[str], images: Images, missing: list[str]
     ) -> Iterator[Rows]:
         """Embed the prompts whose `keys` are `missing`."""
-        index = {key: i for i, key in enumerate(keys)}
+        index_of_key = {key: i for i, key in enumerate(keys)}
         with self.teacher.encoders_on_device():
             for key in missing:
-                yield self.embed(prompts[index[key]], self._image(images, index[key]))
+                yield self.embed(prompts[index_of_key[key]], self._image(images, index_of_key[key]))
 
     def _keys(self, prompts: Sequence[str], images: Images) -> list[str]:
         """Each prompt's key in the cache."""

@@ -35,7 +35,8 @@ class Echo(nn.Module):
 
     def __init__(self, calls: list[DenoiserCall], device: torch.device) -> None:
         super().__init__()
-        self.calls, self.weight = calls, nn.Parameter(torch.ones((), device=device))
+        self.calls = calls
+        self.weight = nn.Parameter(torch.ones((), device=device))
 
     def forward(self, *args: Any, **kwargs: Any) -> Any:
         if not self.calls:
@@ -51,40 +52,44 @@ def check_steps(loop: Loop, velocity: Velocity, prompt: str, image: Image.Image 
 
     Raises ValueError that names the first step which differs, and what differs in it.
     """
-    scheduler, network = loop.levels.scheduler(steps), RandomNetwork(loop)
-    results: list[Tensor] = []  # of the last step
-    taken = 0
-
+    scheduler = loop.levels.scheduler(steps)
+    network = RandomNetwork(loop)
     stock_step = scheduler.step
+    previous_latent: Tensor | None = None  # where the previous step ended
+    steps_taken = 0
 
     @wraps(stock_step)
     def step(model_output: Tensor, timestep: Any, sample: Tensor, *args: Any, **kwargs: Any) -> Any:
-        nonlocal taken
+        """Take the scheduler's own step, and check that the teacher takes the same step."""
+        nonlocal previous_latent, steps_taken
         stepped = stock_step(model_output, timestep, sample, *args, **kwargs)
-        t, s = loop.levels.grid(scheduler)[taken : taken + 2]
+        t, s = loop.levels.grid(scheduler)[steps_taken : steps_taken + 2]
         try:
-            _check_start(sample, results.pop() if results else None)
-            x_t, x_s = loop.levels.scale(t) * sample, loop.levels.scale(s) * stepped[0]
+            _check_start(sample, previous_latent)
+            previous_latent = None  # free its memory
+            x_t = loop.levels.scale(t) * sample
+            x_s = loop.levels.scale(s) * stepped[0]
             _check_step(velocity, Echo(network.calls, loop.device), x_t, x_s, t, s)
         except ValueError as error:
-            raise ValueError(f"in step {taken + 1} of {steps}, {error}") from None
-        results.append(stepped[0].clone())
-        taken += 1
+            raise ValueError(f"in step {steps_taken + 1} of {steps}, {error}") from None
+        previous_latent = stepped[0].clone()
+        steps_taken += 1
         return stepped
 
     scheduler.step = step
     loop.run_with_encoders(prompt, image, scheduler, network, steps)
-    if taken != steps:
-        raise ValueError(f"its scheduler takes {taken} of its {steps} steps")
+    if steps_taken != steps:
+        raise ValueError(f"its scheduler takes {steps_taken} of its {steps} steps")
 
 
 def _check_start(sample: Tensor, previous: Tensor | None) -> None:
-    """Raises ValueError unless a step starts where the `previous` one ended, and the first from pure noise."""
-    if previous is not None and not same(sample, previous):
+    """Raise ValueError unless a step starts where the `previous` step ended. The first must start from pure noise."""
+    if previous is None:
+        tolerance = 5 / sample.numel() ** 0.5  # five standard errors
+        if abs(sample.mean()) > tolerance or abs(sample.std() - 1) > tolerance:
+            raise ValueError("the pipeline does not start from pure noise")
+    elif not same(sample, previous):
         raise ValueError("the pipeline has changed the latent since the step before")
-    chance = 5 / sample.numel() ** 0.5  # five standard errors
-    if previous is None and (abs(sample.mean()) > chance or abs(sample.std() - 1) > chance):
-        raise ValueError("the pipeline does not start from pure noise")
 
 
 def _check_step(velocity: Velocity, echo: Echo, x_t: Tensor, x_s: Tensor, t: float, s: float) -> None:

@@ -22,7 +22,7 @@ from torch.utils._pytree import tree_map_only
 Recording = dict[str, Any]
 
 
-class _Calls:
+class _Interceptor:
     """Numbers the calls that a pipeline's `__call__` makes to its methods. Their own calls to other methods do not
     count."""
 
@@ -53,17 +53,17 @@ def record(pipeline: Any) -> Recording:
     recording = Recording()
 
     def run_and_record(key: str, call: Callable[[], Any]) -> Any:
-        networks = []
-        with register_module_forward_pre_hook(lambda module, args: networks.append(module)):
+        networks_that_ran = []
+        with register_module_forward_pre_hook(lambda module, args: networks_that_ran.append(module)):
             result = call()
-        if networks:
+        if networks_that_ran:
             result = tree_map_only(Tensor, in_float32, result)
             recording[key] = tree_map_only(Tensor, lambda x: x.to("cpu", copy=True), result)
         return result
 
-    calls = _Calls()
-    for name in _own_methods(pipeline.__class__):
-        calls.intercept(pipeline, name, run_and_record)
+    interceptor = _Interceptor()
+    for name in _added_methods(pipeline.__class__):
+        interceptor.intercept(pipeline, name, run_and_record)
     return recording
 
 
@@ -79,9 +79,9 @@ def replay(pipeline: Any, recording: Recording, device: torch.device, dtype: tor
             return call()
         return tree_map_only(Tensor, copied, recording[key])
 
-    calls = _Calls()
-    for name in _own_methods(pipeline.__class__):
-        calls.intercept(pipeline, name, answer)
+    interceptor = _Interceptor()
+    for name in _added_methods(pipeline.__class__):
+        interceptor.intercept(pipeline, name, answer)
 
 
 def in_float32(x: Tensor) -> Tensor:
@@ -90,11 +90,11 @@ def in_float32(x: Tensor) -> Tensor:
 
 
 @cache
-def _own_methods(kind: type) -> list[str]:
+def _added_methods(pipeline_class: type) -> list[str]:
     """The methods that a pipeline class adds to DiffusionPipeline, except those that load weights."""
     names = []
-    for name in set(dir(kind)) - set(dir(DiffusionPipeline)):
-        method = getattr(kind, name)
+    for name in set(dir(pipeline_class)) - set(dir(DiffusionPipeline)):
+        method = getattr(pipeline_class, name)
         if inspect.isfunction(method) and not method.__module__.startswith("diffusers.loaders"):
             names.append(name)
     return [name for name in names if name != "__call__"]

@@ -66,49 +66,64 @@ def survey(loop: Loop, settings: Settings, network: Network) -> Survey:
     Raises ValueError if the pipeline makes another size than the settings ask for, or if its guidance is always on.
     """
     image = example_image(loop.pipeline, settings, seed=0)
-    guided = _calling(loop, "guided", settings)
+    guided = _loop_with_settings(loop, "guided", settings)
     example = _record([guided], EXAMPLE_PROMPT, image)
     guided = guided.measured(network, example)
-    settings = _with_size(settings, guided, example)
-    guided = _calling(guided, "guided", settings)  # from now on the size is stated, and no longer follows the image
+    settings = _with_actual_size(settings, guided, example)
+    # From now on the call states the size, so that the size no longer follows the prompt's image.
+    guided = _loop_with_settings(guided, "guided", settings)
 
     assert isinstance(settings.guidance, float)
-    unguided, guidance_off = guided, settings.guidance
-    for weight in GUIDANCE_OFF:
-        if unguided.passes > 1:
-            unguided, guidance_off = _calling(loop, "unguided", with_guidance(settings, weight)), weight
-            unguided = unguided.measured(network, _record([unguided], EXAMPLE_PROMPT, image))
-    if unguided.passes > 1:
-        raise ValueError(f"it takes {unguided.passes} passes for a step even without guidance; a student takes one")
+    if guided.passes > 1:
+        unguided, guidance_off = _without_guidance(loop, settings, network, image)
+    else:  # these settings have no classifier-free guidance anyway
+        unguided, guidance_off = guided, settings.guidance
     return Survey(settings, guided, unguided, guidance_off, _record([guided, unguided], EXAMPLE_PROMPT, image))
 
 
-def at_length(known: Survey, frames: int, network: Network) -> Survey:
+def _without_guidance(loop: Loop, settings: Settings, network: Network, image: PromptImage) -> tuple[Loop, float]:
+    """Find the guidance scale, 1 or 0, at which a step takes one pass. Return the loop with that scale, and the scale.
+
+    Raises ValueError if neither scale turns guidance off.
+    """
+    for weight in GUIDANCE_OFF:
+        unguided = _loop_with_settings(loop, "unguided", with_guidance(settings, weight))
+        unguided = unguided.measured(network, _record([unguided], EXAMPLE_PROMPT, image))
+        if unguided.passes <= 1:
+            return unguided, weight
+    raise ValueError(f"it takes {unguided.passes} passes for a step even without guidance; a student takes one")
+
+
+def at_length(surveyed: Survey, frames: int, network: Network) -> Survey:
     """The survey of a text-to-video pipeline for clips of another length. It needs no encoders. Raises ValueError if
     the pipeline makes no clips of this length."""
-    length = {str(length_argument(type(known.guided.pipeline))): frames}
+    length = {str(length_argument(type(surveyed.guided.pipeline))): frames}
     loops = {}
-    distinct = {loop.name: loop for loop in (known.guided, known.unguided)}  # one loop if there is no guidance
+    distinct = {loop.name: loop for loop in (surveyed.guided, surveyed.unguided)}  # one loop if there is no guidance
     for name, loop in distinct.items():
-        loops[name] = replace(loop, arguments={**loop.arguments, **length}).measured(network, known.example)
-    guided, unguided = loops[known.guided.name], loops[known.unguided.name]
-    settings = _with_size(replace(known.settings, frames=frames), unguided, known.example)
-    return replace(known, settings=settings, guided=guided, unguided=unguided)
+        with_length = replace(loop, arguments={**loop.arguments, **length})
+        loops[name] = with_length.measured(network, surveyed.example)
+    guided, unguided = loops[surveyed.guided.name], loops[surveyed.unguided.name]
+    settings = _with_actual_size(replace(surveyed.settings, frames=frames), unguided, surveyed.example)
+    return replace(surveyed, settings=settings, guided=guided, unguided=unguided)
 
 
-def with_aspect_ratio(known: Survey, ratio: float, network: Network) -> Settings:
+def with_aspect_ratio(surveyed: Survey, ratio: float, network: Network) -> Settings:
     """The settings of an editing pipeline for samples of about this width / height, with the area that they have now.
     The pipeline must have its encoders. Raises ValueError if it keeps no such size."""
-    pipeline, settings = known.guided.pipeline, known.settings
+    pipeline, settings = surveyed.guided.pipeline, surveyed.settings
     takes_size = "height" in call_parameters(type(pipeline))
     multiple = getattr(pipeline, "vae_scale_factor", 8) * (2 if takes_size else 1)  # transformers have patches of 2 x 2
     side = math.sqrt(settings.height * settings.width)
-    height, width = (multiple * max(1, round(side * ratio**power / multiple)) for power in (-0.5, 0.5))
+    height = multiple * max(1, round(side * ratio**-0.5 / multiple))
+    width = multiple * max(1, round(side * ratio**0.5 / multiple))
+
+    # A pipeline may make another size than it is asked for. Then ask for that size, until the pipeline keeps it.
     for _ in range(SIZE_ATTEMPTS):
         if (height, width) == (settings.height, settings.width):
             return settings
         settings = replace(settings, height=height, width=width)
-        loop = _calling(known.guided, "guided", settings)
+        loop = _loop_with_settings(surveyed.guided, "guided", settings)
         try:
             example = _record([loop], EXAMPLE_PROMPT, example_image(pipeline, settings, seed=0))
         except ValueError as error:
@@ -124,17 +139,25 @@ def example_image(pipeline: Any, settings: Settings, seed: int) -> Image.Image |
     """Random patches of colour in the size of the samples; None if the prompts have no image."""
     if not settings.image:
         return None
-    unet = getattr(pipeline, "unet", None)
-    latent_side = getattr(pipeline, "default_sample_size", None) or (unet and unet.config.sample_size)
-    side = latent_side * pipeline.vae_scale_factor if isinstance(latent_side, int) else DEFAULT_SIDE
+    side = _default_side(pipeline)
     patches = np.random.default_rng(seed).integers(0, 256, (4, 4, 3), dtype=np.uint8)
     return Image.fromarray(patches).resize((settings.width or side, settings.height or side), Image.Resampling.NEAREST)
 
 
-def _calling(loop: Loop, name: str, settings: Settings) -> Loop:
+def _default_side(pipeline: Any) -> int:
+    """Return the side in pixels of a pipeline's default samples, or DEFAULT_SIDE if it does not state one."""
+    unet = getattr(pipeline, "unet", None)
+    latent_side = getattr(pipeline, "default_sample_size", None)
+    if not latent_side:
+        latent_side = unet.config.sample_size if unet else None
+    return latent_side * pipeline.vae_scale_factor if isinstance(latent_side, int) else DEFAULT_SIDE
+
+
+def _loop_with_settings(loop: Loop, name: str, settings: Settings) -> Loop:
     """The loop that calls the pipeline with these settings."""
     assert isinstance(settings.guidance, float)
-    arguments, parts = stock_arguments(type(loop.pipeline), settings), stock_parts(loop.pipeline, settings.guidance)
+    arguments = stock_arguments(type(loop.pipeline), settings)
+    parts = stock_parts(loop.pipeline, settings.guidance)
     return replace(loop, name=name, arguments=arguments, parts=parts)
 
 
@@ -146,11 +169,12 @@ def _record(loops: Sequence[Loop], prompt: str, image: PromptImage) -> Condition
 def _decoded_size(loop: Loop, example: Condition) -> tuple[int, int, int]:
     """The frames, height and width of the samples that the loop decodes."""
     latent = torch.zeros(1, *loop.latent, device=loop.device)
-    frames, _, height, width = in_tiles_if_needed(loop.pipeline.vae, latent, lambda: loop.decode(latent, example)).shape
+    pixels = in_tiles_if_needed(loop.pipeline.vae, latent, lambda: loop.decode(latent, example))
+    frames, _, height, width = pixels.shape
     return frames, height, width
 
 
-def _with_size(settings: Settings, loop: Loop, example: Condition) -> Settings:
+def _with_actual_size(settings: Settings, loop: Loop, example: Condition) -> Settings:
     """The settings with the size and length of the samples that the loop decodes. Raises ValueError if the settings
     ask for another."""
     frames, height, width = _decoded_size(loop, example)

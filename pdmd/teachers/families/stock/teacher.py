@@ -99,7 +99,7 @@ class StockTeacher(PipelineTeacher):
     def _velocity(self, loop: Loop, net: nn.Module, x: Tensor, t: Tensor, cond: Conditions) -> Tensor:
         level = t.view(-1, *[1] * (x.ndim - 1))
         latents = (x / self.levels.scale(level)).split(1)
-        samples = [batches.Sample(*sample) for sample in zip(latents, t.split(1), cond, strict=True)]
+        samples = [batches.Sample(*fields) for fields in zip(latents, t.split(1), cond, strict=True)]
         with self.hold(net):
             outputs = self._model_outputs(loop, net, samples)
         return self.levels.velocity(torch.cat(outputs).float(), x, level)
@@ -107,9 +107,12 @@ class StockTeacher(PipelineTeacher):
     def _model_outputs(self, loop: Loop, net: nn.Module, samples: Sequence[batches.Sample]) -> list[Tensor]:
         """What the pipeline hands to its scheduler for each sample. All ranks must call a sharded network equally
         often, so then they join their samples only if all of them can."""
-        network, sharded = partial(self._denoise, net), is_sharded(net) or is_sharded(base_of(net))
-        singly = len(samples) == 1 or not self.joins_samples
-        if processes.any_rank(singly) if sharded else singly:
+        network = partial(self._denoise, net)
+        sharded = is_sharded(net) or is_sharded(base_of(net))
+        one_at_a_time = len(samples) == 1 or not self.joins_samples
+        if sharded:
+            one_at_a_time = processes.any_rank(one_at_a_time)
+        if one_at_a_time:
             return batches.one_by_one(loop, network, samples)
         return batches.together(loop, network, samples, sharded)
 
@@ -141,7 +144,8 @@ class StockTeacher(PipelineTeacher):
     def run_as(self, compute: Compute) -> None:
         super().run_as(compute)
         for name in self.conditioning_parts:
-            if isinstance(part := getattr(self.pipeline, name), nn.Module):
+            part = getattr(self.pipeline, name)
+            if isinstance(part, nn.Module):
                 part.to(self.device)
 
     def prepare(self, net: Any) -> nn.Module:
@@ -155,8 +159,10 @@ class StockTeacher(PipelineTeacher):
     def check_parity(self) -> None:
         """Survey the pipeline, and check the teacher against it. Raises UserError with the reason if they differ,
         and if its call would weaken a LoRA that is merged already."""
-        if self.merged and (problem := arguments.lora_scale_problem(self.settings)):
-            raise UserError(f"teacher {self.name}: {problem}")
+        if self.merged:
+            problem = arguments.lora_scale_problem(self.settings)
+            if problem:
+                raise UserError(f"teacher {self.name}: {problem}")
         settings = replace(self.settings, guidance=float(self.weights[0]))
         with refusing(self.name, self.pipeline):
             with offloaded(self.movable, self.device), self.encoders_on_device():
@@ -165,14 +171,17 @@ class StockTeacher(PipelineTeacher):
                 self.warnings = [f"teacher {self.name}: {sentence}" for sentence in unused_settings(self.survey)]
                 self.joins_samples = self._takes_batches([self.survey.example, condition])
             self._follow_untouched_pipeline(condition)
-        kind = self.pipeline_class.__name__
-        self.proof = f"the teacher reproduces all {self.steps} steps of {kind}, {self.survey.guidance_in_words}"
+
+        class_name = self.pipeline_class.__name__
+        self.proof = f"the teacher reproduces all {self.steps} steps of {class_name}, {self.survey.guidance_in_words}"
+        # The user asked for no guidance, but this pipeline needs another number for that.
         if settings.guidance in GUIDANCE_OFF and self.guidance_off != settings.guidance:
             self.turn_guidance_off()
 
     def _check_steps(self) -> Condition:
         """Check both loops against the pipeline with its encoders. Returns the condition that they were checked for."""
-        prompt, image = PROOF_PROMPT, example_image(self.pipeline, self.settings, seed=1)
+        prompt = PROOF_PROMPT
+        image = example_image(self.pipeline, self.settings, seed=1)
         condition = self.prompt_encoder.condition(prompt, image, self.prompt_encoder.embed(prompt, image))
         cond = Conditions([condition])
 
@@ -185,7 +194,8 @@ class StockTeacher(PipelineTeacher):
 
     def _follow_untouched_pipeline(self, condition: Condition) -> None:
         """Check both loops against the pipeline with its own scheduler and precision, and round as it does."""
-        dtype, loops = getattr(torch, self.compute.dtype), {}
+        dtype = getattr(torch, self.compute.dtype)
+        loops = {}
         for loop in self._loops:
             try:
                 sampling = untouched.sample_untouched(loop, condition, dtype)
@@ -220,7 +230,10 @@ class StockTeacher(PipelineTeacher):
 
     def differences(self) -> list[str]:
         problem = arguments.lora_scale_problem(self.settings)
-        return [*self.warnings, f"teacher {self.name}: {problem}"] if problem else list(self.warnings)
+        warnings = list(self.warnings)
+        if problem:
+            warnings.append(f"teacher {self.name}: {problem}")
+        return warnings
 
     def loop(self) -> Loop:
         """The pipeline's loop, still without arguments."""
@@ -238,15 +251,18 @@ class StockTeacher(PipelineTeacher):
 
     def _adopt(self, survey: Survey) -> None:
         """Take the size and the loops that a survey has found."""
-        self.survey, self.settings, self.guidance_off = survey, survey.settings, survey.guidance_off
-        self.size, self.frames = (self.settings.height, self.settings.width), self.settings.frames
+        self.survey = survey
+        self.settings = survey.settings
+        self.guidance_off = survey.guidance_off
+        self.size = (self.settings.height, self.settings.width)
+        self.frames = self.settings.frames
         self.surveys = {self.frames: survey}
         self.prompt_encoder = PromptEncoder(self, survey)
 
     def resize(self, size: Mapping[str, int]) -> None:
-        shift = self.settings.shift
+        previous_shift = self.settings.shift
         super().resize(size)
-        if self.settings.shift != shift:
+        if self.settings.shift != previous_shift:
             self.levels = noise_levels(self.pipeline.scheduler, self.settings.shift)
         if self.resized:
             self.check_parity()
@@ -284,7 +300,7 @@ class StockTeacher(PipelineTeacher):
 
     def _survey_of(self, x: Tensor) -> Survey:
         """The survey for the length of these latents."""
-        return next(known for known in self.surveys.values() if known.guided.latent == x.shape[1:])
+        return next(survey for survey in self.surveys.values() if survey.guided.latent == x.shape[1:])
 
     def grid(self, steps: int) -> tuple[float, ...]:
         return self._grid_with(self.levels.scheduler(steps), steps)
@@ -311,9 +327,13 @@ class StockTeacher(PipelineTeacher):
         return grid
 
     def scheduler(self, grid: Sequence[float]) -> Any:
-        if tuple(grid) not in self.schedulers and self.student_grid(grid) != tuple(grid):
-            raise UserError(f"no scheduler makes {self.pipeline_class.__name__} sample at the student's noise levels")
-        return self.schedulers[tuple(grid)]
+        levels = tuple(grid)
+        if levels not in self.schedulers:
+            possible_levels = self.student_grid(grid)  # this also stores their scheduler
+            if possible_levels != levels:
+                class_name = self.pipeline_class.__name__
+                raise UserError(f"no scheduler makes {class_name} sample at the student's noise levels")
+        return self.schedulers[levels]
 
     # Prompts and pixels
 
@@ -345,7 +365,8 @@ class StockTeacher(PipelineTeacher):
 
     @torch.no_grad()
     def pixels(self, x: Tensor, cond: Conditions) -> np.ndarray:
-        loop, clips = self._survey_of(x).unguided, []
+        loop = self._survey_of(x).unguided
+        clips = []
         for sample, condition in zip(x.split(1), cond, strict=True):
             decode = partial(self.retry_offloaded, partial(loop.decode, sample, condition))
             frames = in_tiles_if_needed(self.pipeline.vae, sample, decode)
@@ -365,9 +386,10 @@ class StockTeacher(PipelineTeacher):
         """The linear layers and convolutions inside the denoiser's blocks, as in DMD2's LoRA for SDXL."""
         names = []
         for name, layer in self.experts[0].named_modules():
-            is_weighted = isinstance(layer, nn.Linear) or (isinstance(layer, nn.Conv2d) and layer.groups == 1)
+            can_be_adapted = isinstance(layer, nn.Linear) or (isinstance(layer, nn.Conv2d) and layer.groups == 1)
             name = name.removesuffix(".base_layer")
-            if is_weighted and re.search(r"(blocks?|layers|refiner)\.", name) and not MODULATION.search(name):
+            is_in_block = re.search(r"(blocks?|layers|refiner)\.", name) is not None
+            if can_be_adapted and is_in_block and not MODULATION.search(name):
                 names.append(name)
         return "|".join(re.escape(name) for name in names if ".lora_" not in name)
 

@@ -45,7 +45,8 @@ def check_size(loop: Loop, condition: Condition, untouched: Sampling) -> None:
     """Raises ValueError if pdmd's steps amplify the network's errors far more than the pipeline's own scheduler."""
     size = _sample(loop, condition, loop.levels.scheduler(STEPS)).size
     if not size < float("inf") or size > EXPLOSION * untouched.size:
-        scheduler, factor = type(loop.pipeline.scheduler).__name__, size / untouched.size
+        scheduler = type(loop.pipeline.scheduler).__name__
+        factor = size / untouched.size
         raise ValueError(
             f"its latents explode in Euler steps, to {factor:.0f} times their size with its {scheduler}; "
             "check that scheduler's prediction_type and its options for zero SNR"
@@ -59,16 +60,18 @@ def with_same_conditions(loop: Loop, condition: Condition, untouched: Sampling, 
     Raises ValueError if a condition differs by more than rounding.
     """
     rounded = {}
-    for ours, stock, rows in zip(_conditions(loop, condition), untouched.first_step, loop.rows, strict=True):
+    for ours, stock, rows in zip(_constant_arguments(loop, condition), untouched.first_step, loop.rows, strict=True):
         for place, value in ours.items():
             if not same(value, stock.get(place), TOLERANCES[dtype]):
                 raise ValueError(f"the network's {place} differs from that of the pipeline with its own scheduler")
-            is_numbers = (
-                isinstance(value, Tensor) and value.is_floating_point() and value.numel() <= MOST_NUMBERS * rows
-            )
-            if is_numbers and not same(value, stock[place], tolerance=0):
+            if _is_a_few_numbers(value, rows) and not same(value, stock[place], tolerance=0):
                 rounded[place] = value, stock[place].to(value)
     return replace(loop, rounded=tuple(rounded.values()))
+
+
+def _is_a_few_numbers(value: Any, rows: int) -> bool:
+    """Return whether an argument for a batch of `rows` holds a few floats, such as a size, and not an embedding."""
+    return isinstance(value, Tensor) and value.is_floating_point() and value.numel() <= MOST_NUMBERS * rows
 
 
 def _sample(loop: Loop, condition: Condition, scheduler: Any) -> Sampling:
@@ -83,7 +86,7 @@ def _sample(loop: Loop, condition: Condition, scheduler: Any) -> Sampling:
     return Sampling(first_step, float(latent.float().pow(2).mean().sqrt()))
 
 
-def _conditions(loop: Loop, condition: Condition) -> list[dict[str, Any]]:
+def _constant_arguments(loop: Loop, condition: Condition) -> list[dict[str, Any]]:
     """For each call of a step, the arguments that depend neither on the latent nor on its noise level."""
     steps = []
     for t in 0.8, 0.7:

@@ -4,7 +4,9 @@ without guidance. So it is run once with each changed argument set back, and the
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from dataclasses import replace
+from typing import Any
 
 from pdmd.errors import out_of_memory
 from pdmd.teachers.families.stock import arguments
@@ -25,69 +27,88 @@ NOT_TRIED = re.compile(
 )
 
 
-def unused_settings(known: Survey) -> list[str]:
+def unused_settings(survey: Survey) -> list[str]:
     """A sentence for each setting that differs from its default and has no effect. The pipeline must have its
     encoders."""
-    loop, settings = known.guided, known.settings
-    kind, defaults = type(loop.pipeline), arguments.default_settings(loop.pipeline)
+    loop, settings = survey.guided, survey.settings
+    pipeline_class = type(loop.pipeline)
+    defaults = arguments.default_settings(loop.pipeline)
     sentences = []
-    for name in _without_argument(loop, settings, defaults):
-        sentences.append(f"{name} has no effect, because {kind.__name__} does not take it")
-    for name in _ignored_arguments(known, defaults):
+    for name in _unsupported_settings(loop, settings, defaults):
+        sentences.append(f"{name} has no effect, because {pipeline_class.__name__} does not take it")
+    for name in _ignored_arguments(survey, defaults):
         if loop.passes == 1 and name.startswith("negative_"):
             sentences.append(f"{name} has no effect without guidance; set guidance above 1")
         else:
-            sentences.append(f"{name}={loop.arguments[name]!r} has no effect in {kind.__name__} with these settings")
+            sentences.append(
+                f"{name}={loop.arguments[name]!r} has no effect in {pipeline_class.__name__} with these settings"
+            )
     return sentences
 
 
-def _without_argument(loop: Loop, settings: Settings, defaults: Settings) -> list[str]:
+def _unsupported_settings(loop: Loop, settings: Settings, defaults: Settings) -> list[str]:
     """The changed settings that have no way into the pipeline."""
-    kind = type(loop.pipeline)
-    has_way = {
+    pipeline_class = type(loop.pipeline)
+    takes_guidance = bool(arguments.guidance_argument(pipeline_class) or loop.parts)  # its `parts` are a guider
+    is_supported = {
         "fps": settings.frames > 1,
-        "negative_prompt": "negative_prompt" in call_parameters(kind),
-        "guidance": bool(arguments.guidance_argument(kind) or loop.parts) or settings.guidance in GUIDANCE_OFF,
+        "negative_prompt": "negative_prompt" in call_parameters(pipeline_class),
+        "guidance": takes_guidance or settings.guidance in GUIDANCE_OFF,
     }
-    return [name for name in has_way if not has_way[name] and getattr(settings, name) != getattr(defaults, name)]
+    unsupported = [name for name in is_supported if not is_supported[name]]
+    return [name for name in unsupported if getattr(settings, name) != getattr(defaults, name)]
 
 
-def _ignored_arguments(known: Survey, defaults: Settings) -> list[str]:
-    """The changed arguments without which the network would get the same in every step."""
-    loop, steps = known.guided, min(STEPS, known.settings.steps)
-    kind = type(loop.pipeline)
-    usual = arguments.stock_arguments(kind, defaults)
-    guidance_works = loop.passes > 1 or known.settings.guidance in GUIDANCE_OFF
-    guidance_argument = arguments.guidance_argument(kind)
-    ignored, expected = [], None
-    for name, value in loop.arguments.items():
-        default = usual.get(name, arguments.default(kind, name))
-        is_blank = name == "negative_prompt" and not value.strip()
-        if value == default or is_blank or NOT_TRIED.fullmatch(name) or (name == guidance_argument and guidance_works):
-            continue
-        expected = expected or _calls(loop, known.example, steps)
-        if _makes_calls(replace(loop, arguments={**loop.arguments, name: default}), known.example, steps, expected):
+def _ignored_arguments(survey: Survey, defaults: Settings) -> list[str]:
+    """Return the changed arguments that make no difference to what the network gets in any step."""
+    loop = survey.guided
+    steps = min(STEPS, survey.settings.steps)
+    ignored = []
+    expected = None  # the network's calls with the user's arguments; computed only if there is something to try
+    for name, default in _arguments_to_try(survey, defaults):
+        expected = expected or _denoiser_calls(loop, survey.example, steps)
+        with_default = replace(loop, arguments={**loop.arguments, name: default})
+        if _makes_calls(with_default, survey.example, steps, expected):
             ignored.append(name)
     return ignored
 
 
+def _arguments_to_try(survey: Survey, defaults: Settings) -> Iterator[tuple[str, Any]]:
+    """Yield the name and the default value of each changed argument whose effect is in doubt."""
+    loop = survey.guided
+    pipeline_class = type(loop.pipeline)
+    default_arguments = arguments.stock_arguments(pipeline_class, defaults)
+    guidance_works = loop.passes > 1 or survey.settings.guidance in GUIDANCE_OFF
+    guidance_argument = arguments.guidance_argument(pipeline_class)
+    for name, value in loop.arguments.items():
+        default = default_arguments.get(name, arguments.default(pipeline_class, name))
+        is_blank = name == "negative_prompt" and not value.strip()
+        if value == default or is_blank or NOT_TRIED.fullmatch(name):
+            continue
+        if name == guidance_argument and guidance_works:
+            continue
+        yield name, default
+
+
 def _makes_calls(loop: Loop, example: Condition, steps: int, expected: list[DenoiserCall]) -> bool:
     try:
-        calls = _calls(loop, example, steps)
+        calls = _denoiser_calls(loop, example, steps)
     except Exception as error:  # a pipeline can raise any kind of error
         if out_of_memory(error):
             raise
         return False  # it needs the argument, or it needs other outputs without it
     if len(calls) != len(expected):
         return False
-    return not any(
-        differing_places(a.arguments, b.arguments, tolerance=0) for a, b in zip(calls, expected, strict=True)
-    )
+    for call, expected_call in zip(calls, expected, strict=True):
+        if differing_places(call.arguments, expected_call.arguments, tolerance=0):
+            return False
+    return True
 
 
-def _calls(loop: Loop, example: Condition, steps: int) -> list[DenoiserCall]:
+def _denoiser_calls(loop: Loop, example: Condition, steps: int) -> list[DenoiserCall]:
     """The calls of a run with the encoders. It has at least two steps, because only the second shows how the first
     was guided."""
-    network, steps = RandomNetwork(loop), max(2, steps)
+    network = RandomNetwork(loop)
+    steps = max(2, steps)
     loop.run_with_encoders(example.prompt, example.image, loop.levels.scheduler(steps), network, steps)
     return network.calls
