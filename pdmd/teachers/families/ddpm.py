@@ -183,8 +183,10 @@ class Ddpm(Teacher):
         return json_sha256(options, sort_keys=True)
 
     def earlier_identities(self) -> Iterator[dict[str, Any]]:
-        """Yield the hash that earlier versions recorded. It also covered the variants of the weights that are not
-        loaded."""
+        """Yield the hash that earlier versions recorded.
+
+        It also covered the variants of the weights that are not loaded.
+        """
         first = self.folder / self.source.files.unet_weights[0]
         all_variants = sorted(first.parent.glob(f"diffusion_pytorch_model*{first.suffix}"))
         yield {"sha256": self._sha256_of(all_variants)}
@@ -195,8 +197,10 @@ class Ddpm(Teacher):
         return self._sha256_of([self.folder / file for file in weights])
 
     def _sha256_of(self, files: Sequence[Path]) -> str:
-        """Return one hash over these files and the schedule. Levels are rounded, as CPUs differ in their last
-        digits."""
+        """Return one hash over these files and the schedule.
+
+        Levels are rounded, as CPUs differ in their last digits.
+        """
         weights = [cached_sha256(file) for file in files]
         return json_sha256([weights, self.schedule.prediction, self.schedule.levels[::100].round(3).tolist()])
 

@@ -95,8 +95,10 @@ class Schedule:
 
     @staticmethod
     def _of_signal(alphas_cumprod: Tensor, prediction: str, side: int | None) -> Schedule:
-        """Return the schedule that has this alpha^2 at each timestep. Only a network that predicts noise has top <
-        1."""
+        """Return the schedule that has this alpha^2 at each timestep.
+
+        Only a network that predicts noise has a `top` below 1.
+        """
         signal = alphas_cumprod.double().numpy()
         alpha, sigma = np.sqrt(signal), np.sqrt(1 - signal)
         levels = sigma / (alpha + sigma)
@@ -134,8 +136,10 @@ class Schedule:
         return torch.from_numpy(timesteps).float().to(t.device)
 
     def velocity(self, output: Tensor, x: Tensor, t: Tensor) -> Tensor:
-        """Return the flow's velocity (n, ...) at x, from the network's output for x / radius(t). t is (n, 1, ...,
-        1)."""
+        """Return the flow's velocity (n, ...) at x, from the network's output for x / radius(t).
+
+        t is (n, 1, ..., 1).
+        """
         level = t.clamp(max=self.top)
         alpha, sigma = (1 - level) / radius(level), level / radius(level)
         sample = x / radius(t)

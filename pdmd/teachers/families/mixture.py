@@ -297,8 +297,10 @@ def _initial_network(mixture: Mixture) -> nn.Module:
 
 
 def fit(mixture: Mixture) -> nn.Module:
-    """Fit an MLP to the mixture's exact velocity, from a fixed seed. FITTED holds the result for the default
-    mixture."""
+    """Fit an MLP to the mixture's exact velocity, from a fixed seed.
+
+    FITTED holds the result for the default mixture.
+    """
     rng = torch.Generator().manual_seed(FIT_SEED)
     net = MLP(len(mixture.means[0]), rng)
     optimizer = torch.optim.Adam(net.parameters(), FIT_LR, betas=(0.9, 0.99))

@@ -389,8 +389,10 @@ class PipelineTeacher(Runner):
 
     @torch.no_grad()
     def encode_ahead(self, batches: Iterable[Sequence[str]]) -> None:
-        """Encode batches of prompts in one go, and keep them for later calls of `encode`. Earlier batches are
-        dropped."""
+        """Encode batches of prompts in one go, and keep them for later calls of `encode`.
+
+        Earlier batches are dropped.
+        """
         self.encoded = {}
         if self.embeddings is not None:  # `encode` will read from the disk cache
             return
@@ -463,8 +465,10 @@ class PipelineTeacher(Runner):
         return np.concatenate([self.retry_offloaded(partial(self._decode, part)) for part in x.split(batch_size)])
 
     def run_decoder(self, x: Tensor) -> Tensor:
-        """Return the autoencoder's pixels for latents, from -1 to 1: (n, 3, frames, H, W), or (n, 3, H, W) for
-        images."""
+        """Return the autoencoder's pixels for latents, from -1 to 1.
+
+        They are (n, 3, frames, H, W), or (n, 3, H, W) for images.
+        """
         vae = self.pipeline.vae
         frames: Tensor = vae.decode(self.denormalised(x).to(vae.dtype), return_dict=False)[0]
         return frames

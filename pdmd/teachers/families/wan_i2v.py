@@ -85,8 +85,10 @@ class WanI2V(Wan):
 
     @staticmethod
     def defaults(pipeline: Any) -> Settings:
-        """Return the default settings. They also cover Wan2.1, because the generic teacher takes its defaults from
-        here."""
+        """Return the default settings.
+
+        They also cover Wan2.1, because the generic teacher takes its defaults from here.
+        """
         net = pipeline.transformer.config
         if net.image_dim is None:
             return settings_of(pipeline, ("wan2.2-i2v-a14b", "wan2.2-ti2v-5b-i2v"))

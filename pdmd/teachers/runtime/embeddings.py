@@ -106,8 +106,7 @@ class Embeddings:
         self.bytes_in_memory = 0
 
     def for_part(self, part: str) -> Embeddings:
-        """Return a cache in the same folder for the outputs of another part of the pipeline, such as the
-        autoencoder."""
+        """Return a cache in the same folder for the outputs of another part, such as the autoencoder."""
         return Embeddings(self.folder, self.files, (part,))
 
     def path(self, prompt: str, dtype: torch.dtype = torch.float32) -> Path:
@@ -170,8 +169,10 @@ class Embeddings:
     def _encode(
         self, paths: dict[str, Path], embed: Callable[[list[str]], Iterable[Rows]]
     ) -> Iterator[tuple[str, Rows]]:
-        """Encode the prompts that are the keys of `paths`. Write each embedding to its file, and yield it with its
-        prompt."""
+        """Encode the prompts that are the keys of `paths`.
+
+        Write each embedding to its file, and yield it with its prompt.
+        """
         if not paths:  # `embed` would load the encoders for nothing
             return
         for (prompt, path), rows in zip(paths.items(), embed(list(paths)), strict=True):
@@ -300,7 +301,9 @@ def empty_encoder(files: PipelineFolder, part: str) -> nn.Module:
 
 def follow_tokenizer_file(tokenizer: Any, folder: Path) -> None:
     """Make a T5 tokenizer, such as Wan's, follow its tokenizer.json exactly, as it did when the model was trained.
-    transformers 5 takes the vocabulary from that file, but not the handling of characters outside the vocabulary."""
+
+    transformers 5 takes the vocabulary from that file, but not the handling of characters outside the vocabulary.
+    """
     import transformers
 
     file = folder / TOKENIZER_FILE

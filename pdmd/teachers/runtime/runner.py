@@ -260,8 +260,10 @@ class Runner(Teacher):
         return (torch.stack(output) if isinstance(output, list) else output).float()
 
     def call(self, net: nn.Module, *args: Any, **kwargs: Any) -> Any:
-        """Call a network on the device, in the teacher's precision. Conditions, which `encode` leaves on the CPU, are
-        moved to the device first."""
+        """Call a network on the device, in the teacher's precision.
+
+        Conditions, which `encode` leaves on the CPU, are moved to the device first.
+        """
         args, kwargs = tree_map_only(Tensor, lambda cond: cond.to(self.device), (args, kwargs))
         if self.warns_of_autocast and autocast_dtypes().get(self.device.type) == "bfloat16":
             self.warns_of_autocast = False

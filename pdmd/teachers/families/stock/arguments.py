@@ -1,4 +1,13 @@
-"""Translates pdmd's settings into the arguments of a pipeline's stock call."""
+"""Translates between pdmd's settings and the arguments with which a diffusers pipeline is called.
+
+pdmd has the same `Settings` for every model, such as `frames` and `guidance`, and a user can change them in a
+pdmd.json. Pipelines name these arguments differently: `guidance` may be `guidance_scale` or `true_cfg_scale`. The
+functions here find the right names in the signature of the "stock call", which is the unmodified pipeline's `__call__`.
+The setting `call` holds any further arguments that the user wants to pass.
+
+`default_settings` reads a pipeline's defaults, and `stock_arguments` turns settings into arguments. They serve the
+generic teacher (teacher.py), and the sampling of unmodified pipelines (pdmd/sample/foreign).
+"""
 
 from __future__ import annotations
 
@@ -23,7 +32,7 @@ Arguments = dict[str, Any]
 #: The arguments that can hold the weight of classifier-free guidance. In a pipeline that has both, `guidance_scale` is
 #: an input of a guidance-distilled network, and a student keeps it.
 GUIDANCE_ARGUMENTS = ("true_cfg_scale", "guidance_scale")
-#: Pipelines that still guide at guidance_scale=1, because they add that many differences to the prompt's velocity.
+#: Pipelines that still guide at guidance_scale=1, because they compute v_cond + guidance_scale (v_cond - v_uncond).
 OFF_AT_ZERO = re.compile(r"ZImage|Krea2")
 #: Arguments that pdmd sets itself.
 RESERVED = re.compile(
@@ -36,10 +45,13 @@ DRAWS_FOR_IMAGE_FIRST = re.compile(r"CogVideoXImageToVideo|ConsisID|HunyuanSkyre
 
 
 def default_settings(pipeline: Any) -> Settings:
-    """The defaults of the stock call. Its size and length are 0, because most pipelines decide them only in a call.
+    """Return a pipeline's default settings, which are usually the defaults of its stock call.
 
-    A pipeline with a family of its own has the same defaults as there. Wan's are its makers' settings, which may have a
-    shift, and a weight of guidance for each expert.
+    Height, width and frames are then 0, because most pipelines decide them only during a call.
+
+    A pipeline that has a model family in pdmd gets that family's defaults instead. For the image families, these are
+    the guidance and the steps. Wan gets all of its makers' settings, which may include a shift, and a guidance scale
+    for each expert.
     """
     for family in Wan, WanI2V:
         if isinstance(pipeline, family.pipeline_class):
@@ -69,7 +81,10 @@ def default_settings(pipeline: Any) -> Settings:
 
 
 def default(pipeline_class: Any, name: str | None) -> Any:
-    """The default of an argument of the stock call; None if it has none."""
+    """Return the default value of the stock call's argument `name`.
+
+    Return None if there is no argument or no default.
+    """
     parameter = call_parameters(pipeline_class).get(name or "")
     return None if parameter is None or parameter.default is parameter.empty else parameter.default
 
@@ -95,15 +110,18 @@ def _default_guidance(pipeline: Any) -> float:
 
 
 def noise_order_of(pipeline_class: Any) -> str:
-    """The order of a stock teacher's noise. It is drawn in the shape that the scheduler gets, so it differs from the
-    pipeline's own noise if that is packed into tokens, or is not the first that the pipeline draws."""
+    """Return the order in which a seed's random numbers fill the generic teacher's latent: AS_PIPELINE or AS_TOKENS.
+
+    The teacher draws its noise in the shape that the scheduler gets. Usually that is the pipeline's own noise. It is
+    not if the pipeline packs its noise into tokens, or draws other random numbers first.
+    """
     if hasattr(pipeline_class, "_pack_latents") or DRAWS_FOR_IMAGE_FIRST.match(pipeline_class.__name__):
         return AS_TOKENS
     return AS_PIPELINE
 
 
 def guidance_argument(pipeline_class: Any) -> str | None:
-    """The argument that the setting `guidance` stands for; None if the pipeline has none."""
+    """Return the name of the argument that the setting `guidance` stands for, or None if the pipeline has none."""
     parameters = call_parameters(pipeline_class)
     for name in GUIDANCE_ARGUMENTS:
         if name in parameters:
@@ -112,19 +130,22 @@ def guidance_argument(pipeline_class: Any) -> str | None:
 
 
 def guidance_offset(pipeline_class: Any) -> float:
-    """The setting `guidance` less the pipeline's argument. It is 1 for Z-Image, to match that model's family."""
+    """Return how much larger the setting `guidance` is than the pipeline's argument.
+
+    This is 0, except for Z-Image. Its pipeline counts the scale from 0, but its family in pdmd counts from 1.
+    """
     return 1.0 if issubclass(pipeline_class, ZImage.pipeline_class) else 0.0
 
 
 def _guidance_value(pipeline_class: Any, guidance: float) -> float:
-    """The value of the pipeline's argument for the setting `guidance`."""
+    """Return the value of the pipeline's argument for this value of the setting `guidance`."""
     if guidance in GUIDANCE_OFF and OFF_AT_ZERO.match(pipeline_class.__name__):
         return 0.0
     return guidance - guidance_offset(pipeline_class)
 
 
 def argument_names(pipeline_class: Any) -> dict[str, str]:
-    """The argument for each setting that the pipeline has one for."""
+    """Return the argument's name for each setting that the pipeline takes, as in {"steps": "num_inference_steps"}."""
     names = {
         "height": "height",
         "width": "width",
@@ -176,7 +197,10 @@ def _check_call(pipeline_class: Any, call: Arguments, allowed: Collection[str]) 
 
 
 def stock_arguments(pipeline_class: Any, settings: Settings) -> Arguments:
-    """The arguments of the stock call with these settings, except for the prompt, its image and the steps."""
+    """Return the arguments of the stock call for these settings, except for the prompt, its image and the steps.
+
+    A size of 0 and an empty negative prompt are left out, so that the pipeline uses its defaults.
+    """
     parameters = call_parameters(pipeline_class)
     arguments = Arguments()
     for setting, name in argument_names(pipeline_class).items():
@@ -202,7 +226,7 @@ def stock_arguments(pipeline_class: Any, settings: Settings) -> Arguments:
 
 
 def _guidance_of_experts(pipeline_class: Any, weights: Sequence[float]) -> Arguments:
-    """The arguments for one weight of guidance per expert. Raises UserError if the pipeline takes fewer weights."""
+    """Return the arguments for one guidance scale per expert. Raises UserError if the pipeline takes fewer scales."""
     parameters = call_parameters(pipeline_class)
     names = [name for name in (guidance_argument(pipeline_class), "guidance_scale_2") if name in parameters]
     if len(weights) > len(names):
@@ -211,10 +235,10 @@ def _guidance_of_experts(pipeline_class: Any, weights: Sequence[float]) -> Argum
 
 
 def lora_scale_problem(settings: Settings) -> str:
-    """What is wrong if the settings have diffusers' argument for weakening a LoRA; empty if they do not.
+    """Return a message if the settings use diffusers' argument for weakening a LoRA, and otherwise "".
 
-    pdmd merges a LoRA into the weights, where that scale does not reach it. It would weaken the student's adapters
-    instead, but not in an exported model.
+    pdmd merges a LoRA into the weights, where that scale does not reach it. The scale would weaken the student's
+    adapters instead, but not in an exported model.
     """
     for name, value in (settings.call or {}).items():
         if name.endswith("attention_kwargs") and isinstance(value, dict) and value.get("scale", 1) != 1:
@@ -225,8 +249,12 @@ def lora_scale_problem(settings: Settings) -> str:
 
 
 def guidance_note(pipeline_class: Any, guidance: float, call: Collection[str]) -> str:
-    """Says what the setting `guidance` stands for, if it is not the guidance_scale of the pipeline and of its model's
-    card. Otherwise empty. `call` names the further arguments that the user gave."""
+    """Return a note for the user if the setting `guidance` is not the `guidance_scale` that model cards quote.
+
+    That is the case for Z-Image, and for a pipeline that also has `true_cfg_scale`. The note is "" for other pipelines,
+    without guidance, and if the user has set `guidance_scale`. `call` has the names of the further arguments that the
+    user gave.
+    """
     if guidance in GUIDANCE_OFF or "guidance_scale" in call:
         return ""
     if guidance_offset(pipeline_class):
@@ -244,16 +272,19 @@ def guidance_note(pipeline_class: Any, guidance: float, call: Collection[str]) -
 
 
 def stock_parts(pipeline: Any, guidance: float) -> dict[str, Any]:
-    """The components that replace the pipeline's own for this guidance: its guider, if it guides with one."""
+    """Return the components that must replace the pipeline's own to get this guidance.
+
+    Most pipelines take the scale as an argument, and need none. A pipeline with a `guider` component gets a new guider.
+    """
     guider = getattr(pipeline, "guider", None)
     if guider is None:
         return {}
     options = {"enabled": False} if guidance in GUIDANCE_OFF else {"enabled": True, "guidance_scale": guidance}
-    with without_logged_warnings():  # that guiders are experimental
+    with without_logged_warnings():  # diffusers warns that guiders are experimental
         return {"guider": guider.new(**options)}
 
 
 def with_guidance(settings: Settings, guidance: float) -> Settings:
-    """The settings with another weight of guidance. Without guidance there is no use for a negative prompt."""
+    """Return the settings with another guidance scale. If that turns guidance off, the negative prompt is dropped."""
     negative_prompt = "" if guidance in GUIDANCE_OFF else settings.negative_prompt
     return replace(settings, guidance=guidance, negative_prompt=negative_prompt)

@@ -1,8 +1,14 @@
-"""Sends the samples of a batch through the denoiser together, although the pipeline's loop takes one at a time.
+"""Sends the samples of a batch through the denoiser together, although the pipeline handles one sample at a time.
 
-The loop runs twice for each sample. The first run only collects the denoiser's arguments. These are joined, and the
-denoiser runs once for each call of a step. The second run gets the sample's outputs, and guides as it always does. It
-is skipped if the first run has shown that the pipeline hands the denoiser's output to its scheduler unchanged.
+The generic teacher (teacher.py) gets each velocity from one step of an unmodified diffusers pipeline, which a `Loop`
+runs for a single sample (loop.py). `one_by_one` simply does that for each sample, which is slow for small samples.
+`together` gives the same result in three stages:
+
+1. The loop runs for each sample without a network, only to collect the denoiser's arguments.
+2. These arguments are joined, and the denoiser runs once for each call of a step. That gives each sample's answers.
+3. The loop runs for each sample again, gets these answers in place of a network, and guides as it always does.
+
+The third stage is skipped if the pipeline hands the denoiser's output to its scheduler unchanged.
 """
 
 from __future__ import annotations
@@ -22,8 +28,8 @@ from pdmd.teachers.families.stock.loop import Calls, Loop, Network
 
 #: Samples with larger latents fill a GPU alone, and are never joined. This is FLUX.1's latent for 1024 x 1024 pixels.
 LARGEST_JOINED_LATENT = 2**18
-#: By the networks' dtype, the relative difference between a batch and a single sample that counts as rounding. Their
-#: kernels differ, and a GPU runs the convolutions of float32 with ten bits.
+#: The relative difference between a sample in a batch and the same sample alone that counts as rounding, by the
+#: networks' dtype. The two use different kernels, and a GPU runs float32 convolutions with only ten bits.
 TOLERANCE = {"float32": 5e-3, "bfloat16": 5e-2}
 
 
@@ -36,13 +42,16 @@ class Sample(NamedTuple):
 
 
 def one_by_one(loop: Loop, network: Network, samples: Iterable[Sample]) -> list[Tensor]:
-    """What the pipeline hands to its scheduler for each sample, with the network's gradient."""
+    """Return what the pipeline hands to its scheduler for each sample, with the network's gradient."""
     return [loop.model_output(network, *sample) for sample in samples]
 
 
 def together(loop: Loop, network: Network, samples: Sequence[Sample], sharded: bool = False) -> list[Tensor]:
-    """The result of `one_by_one`, from as few calls of the network as the shapes of the conditions allow."""
-    with without_logged_warnings():  # once, and not in each run of the loop
+    """Return the same as `one_by_one`, from as few calls of the network as the shapes of the conditions allow.
+
+    Set `sharded` if the network is sharded over several processes.
+    """
+    with without_logged_warnings():  # silence them once here, and not anew in each run of the loop
         calls = [loop.calls(*sample) for sample in samples]
     groups = _joinable_groups(loop, calls)
     if sharded and processes.any_rank(len(groups) > 1):  # all ranks must call a sharded network equally often
@@ -60,8 +69,10 @@ def together(loop: Loop, network: Network, samples: Sequence[Sample], sharded: b
 
 
 def check_batch(loop: Loop, network: Network, conditions: Sequence[Condition], dtype: str) -> None:
-    """Check that the second sample of a batch gets the outputs from the real `network` that it gets alone. The samples
-    differ in their latents and noise levels, and in their two `conditions` if these can be joined.
+    """Check that the real `network` gives the second sample of a batch the same outputs as it gives that sample alone.
+
+    The two samples differ in their latents and noise levels. They also get the two different `conditions`, provided
+    that these can be joined.
 
     Raises ValueError if the outputs differ. A network that takes no such batch may raise any error.
     """
@@ -114,7 +125,7 @@ def _can_join_calls(first: Calls, other: Calls, rows: Sequence[int]) -> bool:
 
 
 def _run_joined(loop: Loop, network: Network, calls: Sequence[Calls]) -> list[list[Any]]:
-    """For each sample of a group, the network's output for each of its calls."""
+    """Run the network on the joined calls of a group. Return, for each sample, its output for each of its calls."""
     answers: list[list[Any]] = [[] for _ in calls]
     for k, rows in enumerate(loop.rows):
         args, kwargs = join([sample_calls.arguments[k] for sample_calls in calls], rows)
@@ -125,7 +136,7 @@ def _run_joined(loop: Loop, network: Network, calls: Sequence[Calls]) -> list[li
 
 
 def _model_output(loop: Loop, sample: Sample, calls: Calls, answers: list[Any]) -> Tensor:
-    """What the pipeline hands to its scheduler if the network gives these answers."""
+    """Return what the pipeline hands to its scheduler if the network gives these answers for the sample."""
     if calls.unchanged:
         return tree_leaves(answers)[0]
     return loop.model_output(lambda *args, **kwargs: answers.pop(0), *sample)

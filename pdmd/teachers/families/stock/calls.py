@@ -1,4 +1,12 @@
-"""Compares the calls that pipelines make to their denoiser. The denoiser does not have to run for that."""
+"""Records and compares the calls that a pipeline makes to its denoiser, without running the denoiser.
+
+Several checks of the generic teacher (proof.py, untouched.py, unused.py) run a diffusers pipeline in two ways, and ask
+whether its network would get the same arguments. `RandomNetwork` takes the network's place in such a run. It gets the
+shapes of its outputs from a `Loop`, which describes one way to call the pipeline (loop.py).
+
+Arguments may be nested, so they are compared by place. A place is the path to one value in a call, such as "timestep"
+or "added_cond_kwargs['time_ids']".
+"""
 
 from __future__ import annotations
 
@@ -18,14 +26,17 @@ TOLERANCE = 1e-3
 
 @dataclass(frozen=True)
 class DenoiserCall:
-    """A call of a pipeline to its denoiser. `arguments` has each value by its place in the call."""
+    """One call of a pipeline to its denoiser: each argument's value by its place, and the output that was returned."""
 
     arguments: dict[str, Any]
     output: Any
 
 
 class RandomNetwork:
-    """Stands in for a loop's denoiser, and notes its `calls`. Each instance returns the same random outputs."""
+    """Stands in for a loop's denoiser. It returns random outputs, and records each call in `calls`.
+
+    The seed is fixed, so all instances return the same sequence of outputs.
+    """
 
     def __init__(self, loop: Loop) -> None:
         self.loop = loop
@@ -43,7 +54,10 @@ class RandomNetwork:
 
 
 def by_place(args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
-    """The values in a call's arguments, by names such as "timestep" and "added_cond_kwargs['time_ids']"."""
+    """Flatten a call's arguments into a dict from place to value. Tensors are copied.
+
+    Positional arguments have the places "argument 1", "argument 2" and so on.
+    """
     named = {f"argument {i}": value for i, value in enumerate(args, start=1)} | kwargs
     values = {}
     for name, argument in named.items():
@@ -54,12 +68,12 @@ def by_place(args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
 
 
 def differing_places(ours: dict[str, Any], stock: dict[str, Any], tolerance: float = TOLERANCE) -> list[str]:
-    """The places at which the arguments of two calls differ."""
+    """Return the places at which two calls differ. Both are results of `by_place`, and `stock` is the reference."""
     return [place for place in stock | ours if not same(ours.get(place), stock.get(place), tolerance)]
 
 
 def same(ours: Any, stock: Any, tolerance: float = TOLERANCE) -> bool:
-    """Whether two values are equal. Tensors may differ by `tolerance`, relative to their norm."""
+    """Return whether two values are equal. Tensors may differ by `tolerance`, relative to the norm of `stock`."""
     if not (isinstance(ours, Tensor) and isinstance(stock, Tensor)):
         return type(ours) is type(stock) and bool(ours == stock)
     if ours.shape != stock.shape:

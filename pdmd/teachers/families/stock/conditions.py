@@ -1,4 +1,11 @@
-"""The conditions of a stock teacher: prompts with their images and recordings, and their form in the cache."""
+"""The conditions of the generic teacher (teacher.py), and the form in which they are cached.
+
+That teacher calls an unmodified diffusers pipeline for every velocity. So a condition is not an embedding, but all that
+such a call needs: the prompt, its image, and a recording of what the pipeline's encoders returned (recording.py).
+
+A recording is a nest of dicts, tuples, lists and tensors, whereas the cache of embeddings stores only named tensors
+(`Rows`). `pack` and `unpack` convert between the two, for prompts.py.
+"""
 
 from __future__ import annotations
 
@@ -23,8 +30,11 @@ PromptImage = Image.Image | list[Image.Image] | None
 
 @dataclass(frozen=True)
 class Condition:
-    """One sample's prompt and image. `recordings` has what the encoders made of them, by the name of the loop: a guided
-    call also encodes the negative prompt."""
+    """One sample's prompt and image, and what the encoders made of them.
+
+    `recordings` has one recording for each way to call the pipeline, "guided" and "unguided". The two differ because a
+    guided call also encodes the negative prompt.
+    """
 
     prompt: str
     image: PromptImage
@@ -53,14 +63,18 @@ class Conditions:
 
 
 def pack(recordings: Mapping[str, Recording], example: Rows) -> Rows:
-    """Recordings as named tensors for the cache. Raises ValueError if they hold other objects than tensors and JSON's.
+    """Flatten recordings into named tensors for the cache. The tensor STRUCTURE says how to nest them again.
 
-    Each tensor is stored once, without its zero padding. A tensor is left out if the packed `example` has it too, as it
-    has the negative prompt's embedding.
+    Each tensor is stored once, without its zero padding. `example` is the packed recordings of an example prompt, or
+    empty when that example itself is packed. A tensor that the example has too is left out, so the negative prompt's
+    embedding is not stored with every prompt.
+
+    Raises ValueError if the recordings hold anything but tensors and values that JSON can store.
     """
     tensors = Rows()
 
     def describe(value: Any, path: str) -> Any:
+        """Return the value in a form for JSON. Each tensor is replaced by its name, and new ones go into `tensors`."""
         if isinstance(value, Tensor):
             unpadded = _unpadded(value)
             name = _name_of(unpadded, example | tensors)
@@ -83,7 +97,7 @@ def pack(recordings: Mapping[str, Recording], example: Rows) -> Rows:
 
 
 def unpack(rows: Rows, example: Rows) -> dict[str, Recording]:
-    """The recordings that `pack` made these tensors of."""
+    """Return the recordings from which `pack` made these tensors. `example` must be the one that `pack` got."""
     tensors = example | rows
 
     def restore(described: Any) -> Any:
@@ -102,7 +116,7 @@ def unpack(rows: Rows, example: Rows) -> dict[str, Recording]:
 
 
 def _name_of(x: Tensor, tensors: Rows) -> str | None:
-    """The name of a tensor that equals x; None if there is none."""
+    """Return the name of a tensor that equals x, or None if there is none."""
     for name, other in tensors.items():
         if other.dtype == x.dtype and torch.equal(other, x):
             return name
@@ -110,7 +124,7 @@ def _name_of(x: Tensor, tensors: Rows) -> str | None:
 
 
 def _unpadded(x: Tensor) -> Tensor:
-    """Embeddings (n, tokens, width) without the tokens at their end that are all zero. Other tensors are unchanged."""
+    """Return embeddings (n, tokens, width) without the all-zero tokens at their end. Other tensors are unchanged."""
     if x.ndim != 3:
         return x
     nonzero_tokens = x.ne(0).any(2).any(0).nonzero()
@@ -119,4 +133,5 @@ def _unpadded(x: Tensor) -> Tensor:
 
 
 def _padded(x: Tensor, shape: list[int]) -> Tensor:
+    """Undo `_unpadded`: append tokens of zeros until x has this shape."""
     return x if list(x.shape) == shape else pad(x, (0, 0, 0, shape[1] - x.shape[1]))

@@ -1,4 +1,10 @@
-"""Finds the parts of a pipeline that has no family of its own, before anything large is downloaded or loaded."""
+"""Makes the teacher's class for a diffusers pipeline that has no model family of its own.
+
+A hand-written family, such as Wan's, states in class attributes which part of its pipeline is the denoiser, and which
+parts are text encoders. For any other pipeline, load_pipeline.py calls `stock_family`, which reads these facts from
+model_index.json. That needs no weights, so an unsuitable pipeline is refused before anything large is downloaded or
+loaded.
+"""
 
 from __future__ import annotations
 
@@ -53,7 +59,7 @@ def stock_family(files: PipelineFolder, spec: str) -> type[StockTeacher]:
 
 
 def _problem(pipeline_type: Any, parts: Sequence[str], denoisers: Sequence[str]) -> str:
-    """Why a pipeline with these parts cannot be a teacher; empty if nothing shows that yet."""
+    """Return why a pipeline with these parts cannot be a teacher, or "" if nothing shows that yet."""
     parameters = call_parameters(pipeline_type)
     if "prompt" not in parameters:
         return "it takes no prompt"
@@ -71,8 +77,10 @@ def _problem(pipeline_type: Any, parts: Sequence[str], denoisers: Sequence[str])
 
 
 def _refuse_pickles(files: PipelineFolder, parts: Sequence[str]) -> None:
-    """Raises UserError if a part has its weights only as pickles, as old Stable Diffusion models do. A student would
-    pass them on to its users."""
+    """Raise UserError if a part has its weights only as pickles, as old Stable Diffusion models do.
+
+    A student would pass these files on to its users.
+    """
     for part in parts:
         if any(file.endswith(".bin") for file in files.weights_of(part)):
             raise UserError(

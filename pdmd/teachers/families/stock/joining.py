@@ -1,8 +1,13 @@
-"""Joins the denoiser's calls for several samples into one call, and splits its output again.
+"""Joins the denoiser's calls for several samples into one call, and splits its output again. batches.py uses this.
 
-Nothing here knows a model. A pipeline calls its denoiser with some `rows` for one sample: two if it guides in one
-batch, and otherwise one. A tensor or a list of that length belongs to the sample, and so does a tensor with a single
-number, such as a timestep. Any other argument must be the same for all samples.
+Nothing here knows a particular model, so the shapes must show which arguments belong to a sample. `rows` is the batch
+size with which a pipeline calls its denoiser for one sample: two if it computes both branches of guidance in one batch,
+and otherwise one. The rules are:
+
+- A tensor or a list of the length `rows` belongs to the sample, and is concatenated.
+- A tensor without dimensions, such as a timestep, also belongs to the sample. It is repeated for each row.
+- Dicts, tuples and other lists are joined item by item.
+- Any other argument must be the same for all samples, and is passed once.
 """
 
 from __future__ import annotations
@@ -17,7 +22,7 @@ from torch.utils._pytree import tree_flatten, tree_unflatten
 
 
 def can_join(first: Any, other: Any, rows: int) -> bool:
-    """Whether the arguments of two samples fit into one call."""
+    """Return whether the arguments of two samples fit into one call."""
     if type(first) is not type(other):
         return False
     if isinstance(first, Tensor):
@@ -34,7 +39,10 @@ def can_join(first: Any, other: Any, rows: int) -> bool:
 
 
 def join(arguments: Sequence[Any], rows: int) -> Any:
-    """The arguments of one call for all samples, from those of each sample. They must pass `can_join`."""
+    """Return the arguments of one call for all samples.
+
+    `arguments` has those of each sample, and must pass `can_join`.
+    """
     first = arguments[0]
     if isinstance(first, Tensor):
         if first.ndim == 0:
@@ -53,13 +61,17 @@ def join(arguments: Sequence[Any], rows: int) -> Any:
 
 
 def split(output: Any, samples: int, rows: int) -> list[Any]:
-    """Each sample's part of a joined call's output. Raises ValueError if the output has another number of rows."""
+    """Return each sample's part of a joined call's output, nested as the output is.
+
+    `samples` is the number of samples. Raises ValueError unless the output has `rows` rows for each.
+    """
     leaves, structure = tree_flatten(output, is_leaf=lambda value: isinstance(value, list))
     parts_of_each_leaf = [_split_leaf(leaf, samples, rows) for leaf in leaves]
     return [tree_unflatten(parts, structure) for parts in zip(*parts_of_each_leaf, strict=True)]
 
 
 def _split_leaf(leaf: Any, samples: int, rows: int) -> list[Any]:
+    """Cut a tensor or a list into a part for each sample. Any other value is given to all samples."""
     if not isinstance(leaf, Tensor | list):
         return [leaf] * samples
     if len(leaf) != samples * rows:

@@ -1,8 +1,17 @@
-"""Calls a stock pipeline with a scripted scheduler, so that its own loop computes a velocity or decodes a latent.
+"""Makes an unmodified ("stock") diffusers pipeline compute one velocity, or decode one latent, with its own code.
 
-The pipeline runs two steps. In the first, no network runs, and the scheduler answers with our latent. In the second,
-the pipeline packs, conditions and guides that latent as it always does, and what it hands to the scheduler is the model
-output that we want. To decode, the second step is as idle as the first, and the pipeline goes on to its autoencoder.
+A pipeline has only one entry point, which samples from noise to pixels. But the teacher (teacher.py) needs the model
+output at a latent and noise level of its own choice. So a `Loop` calls a copy of the pipeline with a scripted
+scheduler, and lets it run two steps:
+
+1. In the first step no network runs. An idle network returns zeros, and the scheduler answers with our latent.
+2. In the second step, the pipeline packs, conditions and guides that latent as it always does. What it then hands to
+the scheduler is the model output that we want, so the scheduler raises an exception that carries it out.
+
+To decode, the second step is as idle as the first, and the pipeline goes on to its autoencoder.
+
+The text encoders do not run in these calls. A `Condition` holds a recording of what they returned for the prompt, and
+that recording is replayed (recording.py).
 """
 
 from __future__ import annotations
@@ -39,15 +48,18 @@ class Step(NamedTuple):
 
 
 class Calls(NamedTuple):
-    """The pipeline's calls to its denoiser in one step. `arguments` has the args and the kwargs of each call. With
-    `unchanged`, the scheduler gets the first call's prediction as it is."""
+    """The calls that a pipeline makes to its denoiser in one step.
+
+    arguments  the args and the kwargs of each call
+    unchanged  whether the pipeline hands the first call's prediction to the scheduler just as it is
+    """
 
     arguments: list[tuple[tuple[Any, ...], dict[str, Any]]]
     unchanged: bool
 
 
 class _Stop(Exception):  # noqa: N818 - no error
-    """Leaves the pipeline's loop."""
+    """Leaves the pipeline's sampling loop. Its args carry the result."""
 
 
 def _stop(*args: Any, **kwargs: Any) -> None:
@@ -55,9 +67,9 @@ def _stop(*args: Any, **kwargs: Any) -> None:
 
 
 class Denoiser:
-    """Looks like `net` to a pipeline, which reads its configuration, but calls go to `network`.
+    """Stands in for the pipeline's denoiser `net`. Attributes are read from `net`, but calls go to `network`.
 
-    The pipeline computes in its `dtype`, whatever the dtype of `net`.
+    The pipeline computes in the stand-in's `dtype`, whatever the dtype of `net` is.
     """
 
     def __init__(self, net: Any, network: Network, device: torch.device, dtype: torch.dtype) -> None:
@@ -70,23 +82,25 @@ class Denoiser:
         return getattr(self._net, name)
 
     def cache_context(self, *args: Any, **kwargs: Any) -> AbstractContextManager[None]:
-        """No step reuses the activations of another."""
+        """Turn diffusers' caching off, so that no step reuses the activations of another."""
         return nullcontext()
 
 
 @dataclass(frozen=True)
 class Loop:
-    """One way to call a pipeline: with guidance or without.
+    """One way to call a pipeline: with guidance or without. survey.py fills in the fields from `name` to `latent`.
 
     denoiser   the name of the pipeline's U-Net or transformer
-    dropped    encoders without weights, which stand in for the pipeline's own while a recording is replayed
-    name       the key of this loop's recording in a Condition
-    arguments  the arguments of the stock call, except for the prompt, its image and the steps
+    levels     converts between the scheduler's timesteps and noise levels
+    dropped    encoders without weights, which stand in for the pipeline's encoders while a recording is replayed
+    name       "guided" or "unguided": the key of this loop's recording in a Condition
+    arguments  the arguments of the pipeline's call, except for the prompt, its image and the steps
     parts      components that replace the pipeline's own
     outputs    what the denoiser returns in one step, for each of its calls, on the meta device
-    latent     the shape of the latent that the scheduler gets
+    latent     the shape of the latent that the scheduler gets, without the batch
     dtype      the precision of the pipeline. A teacher's is float32, because bfloat16 rounds the timestep 999 to 1000
-    rounded    pairs of an argument of the denoiser and what replaces it: numbers that the untouched pipeline rounds
+    rounded    pairs (exact, rounded). An argument of the denoiser that equals the first is replaced by the second,
+               which is what the pipeline passes when it runs in its own precision (untouched.py)
     """
 
     pipeline: Any
@@ -101,7 +115,7 @@ class Loop:
     latent: tuple[int, ...] = ()
     dtype: torch.dtype = torch.float32
     rounded: tuple[tuple[Tensor, Tensor], ...] = ()
-    #: Copied for each call, because a new scheduler takes longer to make than the loop takes to run.
+    #: The scheduler that is copied for each call, because a new one takes longer to make than the loop takes to run.
     scheduler: Any = None
 
     @property
@@ -115,8 +129,11 @@ class Loop:
         return sum(self.rows)
 
     def model_output(self, network: Network, sample: Tensor, t: Tensor, condition: Condition) -> Tensor:
-        """What the pipeline hands to its scheduler for one latent (1, ...) at noise level t (1,). It carries the
-        network's gradient."""
+        """Return what the pipeline hands to its scheduler for one latent (1, ...) at noise level t (1,).
+
+        The result carries the network's gradient. This method plays the two steps that the module's docstring
+        describes.
+        """
         idle_network = self._idle_network()
         scheduler = self._scripted_scheduler(t)
         in_second_step = False
@@ -139,7 +156,7 @@ class Loop:
         return self._until_stopped(condition, scheduler, denoise, steps=2)[0]
 
     def calls(self, sample: Tensor, t: Tensor, condition: Condition) -> Calls:
-        """The calls that the pipeline makes for one latent (1, ...) at noise level t (1,). No network runs."""
+        """Return the calls that the pipeline makes for one latent (1, ...) at noise level t (1,). No network runs."""
         idle_network = self._idle_network()
         arguments, predictions = [], []
 
@@ -155,7 +172,7 @@ class Loop:
         return Calls(arguments, unchanged)
 
     def decode(self, sample: Tensor, condition: Condition) -> Tensor:
-        """The pixels (frames, 3, H, W) in [0, 1] that the pipeline makes of its last latent (1, ...)."""
+        """Return the pixels (frames, 3, H, W), from 0 to 1, that the pipeline decodes from a final latent (1, ...)."""
         scheduler = self._scripted_scheduler(torch.full((1,), 0.5, device=self.device))
         scheduler.step = lambda *args, **kwargs: Step(sample, sample)
         pixels = self.run(condition, scheduler, self._idle_network(), steps=2)[0]
@@ -164,13 +181,16 @@ class Loop:
         return pixels.reshape(-1, *pixels.shape[-3:])[:, :3]
 
     def grid(self, scheduler: Any, steps: int, condition: Condition) -> tuple[float, ...]:
-        """The noise levels at which the pipeline takes this many steps with a scheduler."""
+        """Return the noise levels at which the pipeline takes this many steps with a scheduler.
+
+        The pipeline is stopped at the first call of its denoiser, by when it has set the scheduler's timesteps.
+        """
         scheduler = copy.copy(scheduler)
         self._until_stopped(condition, scheduler, _stop, steps)
         return self.levels.grid(scheduler)
 
     def record(self, prompt: str, image: PromptImage) -> Recording:
-        """Run the pipeline with its encoders, up to the first call of its denoiser, and return what they made."""
+        """Run the pipeline with its encoders, up to the first call of its denoiser. Return their recorded results."""
         with self._copy(copy.copy(self.scheduler), _stop) as pipeline:
             recording = record(pipeline)
             try:
@@ -180,7 +200,7 @@ class Loop:
         raise ValueError(f"it never calls its {self.denoiser}")
 
     def measured(self, network: Network, condition: Condition) -> Loop:
-        """This loop with its `outputs` and `latent`, which one step with a real network shows."""
+        """Run one step with a real network. Return this loop with the `outputs` and `latent` that the step shows."""
         outputs = []
         scheduler = copy.copy(self.scheduler)
 
@@ -196,7 +216,7 @@ class Loop:
         return replace(self, outputs=tuple(outputs), latent=tuple(sample.shape[1:]))
 
     def run(self, condition: Condition, scheduler: Any, network: Network, steps: int, output_type: str = "pt") -> Any:
-        """The pipeline's output for a recorded condition. The encoders do not run."""
+        """Call the pipeline for a recorded condition, and return its output. The encoders do not run."""
         with self._copy(scheduler, network) as pipeline:
             vars(pipeline).update(self.dropped)
             replay(pipeline, condition.recordings[self.name], self.device, self.dtype)
@@ -205,7 +225,7 @@ class Loop:
     def run_with_encoders(self, prompt: str, image: PromptImage, scheduler: Any, network: Network, steps: int) -> None:
         """Run the pipeline with its own encoders, and do not decode."""
         with self._copy(scheduler, network) as pipeline:
-            record(pipeline)  # for its conversion to float32
+            record(pipeline)  # only because recording also converts the encoders' results to float32
             self._call(pipeline, prompt, image, steps, output_type="latent")
 
     def _until_stopped(self, condition: Condition, scheduler: Any, network: Network, steps: int) -> tuple[Any, ...]:
@@ -217,7 +237,7 @@ class Loop:
         raise ValueError("it does not take its steps with its scheduler")
 
     def _scripted_scheduler(self, t: Tensor) -> Any:
-        """A scheduler with two steps, both at noise level t (1,), whatever timesteps the pipeline asks for."""
+        """Return a scheduler with two steps, both at noise level t (1,), whatever timesteps the pipeline asks for."""
         scheduler = copy.copy(self.scheduler)
         two_timesteps = self.levels.timesteps(t).repeat(2)
 
@@ -230,13 +250,14 @@ class Loop:
         return scheduler
 
     def _as_rounded(self, argument: Tensor) -> Tensor:
+        """Return the replacement that `rounded` has for an argument of the denoiser, or else the argument itself."""
         for exact, rounded in self.rounded:
             if (argument.shape, argument.device) == (exact.shape, exact.device) and torch.equal(argument, exact):
                 return rounded
         return argument
 
     def _idle_network(self) -> Network:
-        """A network that returns zeros in the shapes of the denoiser's outputs."""
+        """Return a network that answers each call with zeros in the shape of the denoiser's output."""
         outputs = cycle(self.outputs)
 
         def idle(*args: Any, **kwargs: Any) -> Any:
@@ -246,8 +267,10 @@ class Loop:
 
     @contextmanager
     def _copy(self, scheduler: Any, network: Network) -> Iterator[Any]:
-        """A shallow copy of the pipeline with this scheduler and network. It shows no bars and logs no warnings, which
-        would repeat for every velocity."""
+        """Yield a shallow copy of the pipeline that has this scheduler and network.
+
+        The copy shows no progress bars and logs no warnings, which would repeat for every velocity.
+        """
         pipeline: Any = object.__new__(_class_on_device(self.pipeline.__class__, self.device))
         denoiser = Denoiser(getattr(self.pipeline, self.denoiser), network, self.device, self.dtype)
         attributes = vars(pipeline)  # setattr would also change the configuration, which the copy shares
@@ -264,6 +287,7 @@ class Loop:
             attributes.clear()  # its reference cycles would keep tensors alive
 
     def _call(self, pipeline: Any, prompt: str, image: PromptImage, steps: int, output_type: str = "pt") -> Any:
+        """Call a copy of the pipeline with this loop's arguments, with a fixed seed, and with gradients allowed."""
         call = inspect.unwrap(type(pipeline).__call__)  # without its torch.no_grad
         inputs = {"prompt": prompt} if image is None else {"prompt": prompt, "image": image}
         rng = torch.Generator(self.device if self.device.type == "cuda" else "cpu").manual_seed(0)
@@ -273,13 +297,13 @@ class Loop:
 
 
 def _predictions_by_row(output: Any) -> list[Tensor]:
-    """A denoiser's prediction for each sample of its batch. The batch may be a tensor or a list."""
+    """Return a denoiser's prediction for each sample of its batch. The batch may be a tensor or a list."""
     prediction = output if isinstance(output, Tensor) else output[0]
     return tree_leaves(prediction) if isinstance(prediction, list) else list(prediction)
 
 
 @cache
 def _class_on_device(pipeline_class: type, device: torch.device) -> type:
-    """A pipeline class that computes on this device, wherever its components are."""
+    """Return a subclass of a pipeline's class that computes on this device, wherever its components are."""
     members = {"device": device, "_execution_device": device, "maybe_free_model_hooks": lambda self: None}
     return type(pipeline_class.__name__, (pipeline_class,), members)

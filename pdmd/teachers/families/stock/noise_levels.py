@@ -1,7 +1,11 @@
-"""Translates between a pipeline's scheduler and pdmd's flow (flow.py).
+"""Translates between the scheduler of a diffusers pipeline and pdmd's flow (flow.py), for the generic teacher.
 
 pdmd takes Euler steps. So it replaces the pipeline's scheduler by the first-order scheduler for the same kind of
 network: FlowMatchEulerDiscreteScheduler for a flow model, and DDIMScheduler for a variance-preserving model.
+
+`NoiseLevels` describes the translation, and `FlowLevels` and `DiffusionLevels` implement it for these two kinds. The
+teacher (teacher.py) calls `noise_levels` to get the right one. A grid is the list of noise levels of a sampler's steps,
+down to 0.
 """
 
 from __future__ import annotations
@@ -32,26 +36,32 @@ SCHEDULERS = {kind.__name__: kind for kind in (FlowMatchEulerDiscreteScheduler, 
 
 
 class NoiseLevels(Protocol):
-    """A `sample` is what the scheduler steps, and x is the same latent in the flow's units. t is a noise level."""
+    """How one kind of model relates to pdmd's flow.
+
+    A `sample` is the latent that the scheduler steps, and x is the same latent in the flow's units. t is a noise level,
+    from 1 for pure noise down to 0.
+    """
 
     def scheduler(self, steps: int) -> Any:
-        """A new scheduler for this many Euler steps of the teacher."""
+        """Return a new scheduler for this many Euler steps of the teacher."""
 
     def student_schedulers(self, grid: Sequence[float]) -> list[Any]:
-        """Schedulers with which a pipeline may sample at a student's noise levels. The last one is the fallback if
-        none of them gives these levels."""
+        """Return the schedulers to try, in order, so that a pipeline samples at a student's noise levels.
+
+        The last scheduler is the fallback if none of them gives these levels.
+        """
 
     def grid(self, scheduler: Any) -> tuple[float, ...]:
-        """The noise levels of a scheduler whose timesteps are set, down to 0."""
+        """Return the noise levels of a scheduler whose timesteps are set, down to 0."""
 
     def timesteps(self, t: Tensor) -> Tensor:
-        """The scheduler's timesteps (n,) for the noise levels t (n,)."""
+        """Return the scheduler's timesteps (n,) for the noise levels t (n,)."""
 
     def scale(self, t: Any) -> Any:
-        """x / sample at noise level t."""
+        """Return the factor x / sample at noise level t."""
 
     def velocity(self, output: Tensor, x: Tensor, t: Tensor) -> Tensor:
-        """The velocity at x, from the model output that the scheduler gets. t broadcasts against x."""
+        """Return the velocity at x, from the model output that the scheduler gets. t broadcasts against x."""
 
 
 class FlowLevels:
@@ -64,7 +74,11 @@ class FlowLevels:
         return FlowMatchEulerDiscreteScheduler.from_config(self.config)
 
     def student_schedulers(self, grid: Sequence[float]) -> list[Any]:
-        """Most pipelines pass evenly spaced levels to their scheduler, which shifts them. The others pass none."""
+        """Return a scheduler for each of two kinds of pipeline, and then the teacher's scheduler as the fallback.
+
+        Most pipelines pass evenly spaced levels to their scheduler, which only has to shift them. The other pipelines
+        pass no levels, and need `stretched_scheduler`.
+        """
         schedulers = [FlowMatchEulerDiscreteScheduler(self.config["num_train_timesteps"], shift_of(grid))]
         with suppress(UserError):  # the shift is too large for it
             schedulers.append(stretched_scheduler(grid))
@@ -93,23 +107,30 @@ class DiffusionLevels:
         self.schedule = Schedule.read({"trained_betas": self.betas, "prediction_type": prediction}, side=None)
 
     def scheduler(self, steps: int) -> Any:
+        """Return DDIM from the last timestep. If that timestep is too noisy, DDIM starts where a student would."""
         if self._timesteps_up_to(HIGHEST_TEACHER_RATIO) == len(self.betas):
             return self._ddim(len(self.betas), steps)
         return self._ddim(self._timesteps_up_to(HIGHEST_STUDENT_RATIO), steps)
 
     def student_schedulers(self, grid: Sequence[float]) -> list[Any]:
-        """DDIM spaces its timesteps evenly, so only the number of a student's steps counts."""
+        """Return one DDIM scheduler.
+
+        It spaces its timesteps evenly, so only the number of the student's steps counts.
+        """
         return [self._ddim(self._timesteps_up_to(HIGHEST_STUDENT_RATIO), len(grid) - 1)]
 
     def _timesteps_up_to(self, ratio: float) -> int:
-        """The number of training timesteps at which computing x0 multiplies an error by at most this ratio."""
+        """Return the number of training timesteps at which computing x0 multiplies an error by at most this ratio."""
         if self.schedule.prediction != NOISE:
             return len(self.betas)
         return int((self.schedule.levels <= ratio / (1 + ratio)).sum())
 
     def _ddim(self, timesteps: int, steps: int) -> DDIMScheduler:
-        """DDIM on the first `timesteps` training timesteps, starting at the highest. Their number is rounded down to a
-        multiple of `steps`, because otherwise a step of DDIM ends beside the timestep at which the next one starts."""
+        """Return a DDIM scheduler on the first `timesteps` training timesteps, which starts at the highest of them.
+
+        Their number is rounded down to a multiple of `steps`. Otherwise a step of DDIM would not end exactly at the
+        timestep at which the next step starts.
+        """
         if steps > timesteps:
             raise OptionError(f"{steps} steps are more than the {timesteps} timesteps of the teacher's scheduler")
         count = timesteps - timesteps % steps

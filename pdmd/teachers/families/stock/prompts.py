@@ -1,4 +1,10 @@
-"""Encodes a stock teacher's prompts and their images, through the disk cache if the teacher has one."""
+"""Encodes the prompts of the generic teacher (teacher.py) and their images, through the disk cache if there is one.
+
+That teacher calls an unmodified diffusers pipeline. To encode a prompt is to run the pipeline up to its denoiser, and
+to record what the encoders return (recording.py). The recording is packed into named tensors for the cache, and
+unpacked into a `Condition` when it is used (conditions.py). The teacher's survey (survey.py) says how the pipeline is
+called, and has the recording of an example prompt.
+"""
 
 from __future__ import annotations
 
@@ -28,11 +34,12 @@ SEVERAL_REFERENCES = re.compile(r"Flux2|QwenImageEditPlus|QwenImage21|ZImageOmni
 
 
 def takes_several_references(pipeline_class: type) -> bool:
+    """Return whether one prompt may come with several reference images."""
     return bool(SEVERAL_REFERENCES.match(pipeline_class.__name__))
 
 
 class PromptEncoder:
-    """Makes the conditions for the loops of a survey."""
+    """Turns prompts into conditions, for both the guided and the unguided call of a surveyed pipeline."""
 
     def __init__(self, teacher: PipelineTeacher, survey: Survey) -> None:
         self.teacher, self.survey = teacher, survey
@@ -41,7 +48,10 @@ class PromptEncoder:
         self.call_sha256 = _call_sha256(teacher, survey)
 
     def encode(self, prompts: Sequence[str], images: Images) -> Conditions:
-        """Raises UserError if the prompts need images and have none, or have more than the pipeline takes."""
+        """Return the conditions of the prompts. Only prompts that are not cached go through the encoders.
+
+        Raises UserError if the prompts need images and have none, or have more than the pipeline takes.
+        """
         teacher = self.teacher
         keys = self._keys(prompts, images)
         embed = partial(self._embed_missing, keys, prompts, images)
@@ -60,24 +70,28 @@ class PromptEncoder:
         self.teacher.embeddings.add(keys, embed, self.teacher.device, progress)
 
     def embed(self, prompt: str, image: PromptImage) -> Rows:
-        """What the encoders make of a prompt and its image, as it is cached. They must be on the device."""
+        """Run the encoders on a prompt and its image, and return the packed recording. They must be on the device."""
         with refusing(self.teacher.name, self.teacher.pipeline):
             return pack(self.survey.record(prompt, image).recordings, self.example)
 
     def condition(self, prompt: str, image: PromptImage, embedded: Rows) -> Condition:
+        """Return the condition of a prompt, given the packed recording that `embed` returned for it."""
         return Condition(prompt, image, unpack(embedded, self.example))
 
     def _embed_missing(
         self, keys: list[str], prompts: Sequence[str], images: Images, missing: list[str]
     ) -> Iterator[Rows]:
-        """Embed the prompts whose `keys` are `missing`."""
+        """Load the encoders, and yield the packed recording for each `missing` key.
+
+        `keys` has the key of each prompt.
+        """
         index_of_key = {key: i for i, key in enumerate(keys)}
         with self.teacher.encoders_on_device():
             for key in missing:
                 yield self.embed(prompts[index_of_key[key]], self._image(images, index_of_key[key]))
 
     def _keys(self, prompts: Sequence[str], images: Images) -> list[str]:
-        """Each prompt's key in the cache."""
+        """Return each prompt's key in the cache. It consists of the call's hash, the images' hashes and the text."""
         if not self.teacher.first_frames:
             return [f"{self.call_sha256} {prompt}" for prompt in prompts]
         if images is None or len(images) != len(prompts):
@@ -90,13 +104,17 @@ class PromptEncoder:
         return keys
 
     def _arrays(self, references: References) -> list[np.ndarray]:
-        """A prompt's images. Raises UserError if the pipeline takes fewer."""
+        """Return a prompt's images as arrays. Raises UserError if it has several, and the pipeline takes only one."""
         if not takes_several_references(self.teacher.pipeline_class):
             references = only_image(references, self.teacher.name)
         return [np.asarray(image) for image in each_image(references)]
 
     def _image(self, images: Images, index: int) -> PromptImage:
-        """A prompt's images. They are resized if the pipeline takes no size, because its sample then has theirs."""
+        """Return the pipeline's `image` argument for the prompt at this index: a PIL image, a list of them, or None.
+
+        A pipeline that takes no size makes its sample in the size of the image. So for such a pipeline the images are
+        resized to the teacher's size.
+        """
         if images is None or not self.teacher.first_frames:
             return None
         references = [Image.fromarray(x) for x in self._arrays(images[index])]
@@ -107,7 +125,7 @@ class PromptEncoder:
 
 
 def _call_sha256(teacher: PipelineTeacher, survey: Survey) -> str:
-    """A hash of all that a recording depends on, besides the prompt, its image, and the files of the encoders."""
+    """Return a hash of all that a recording depends on, besides its prompt and image and the encoders' files."""
     pipeline = teacher.pipeline
     options = {key: value for key, value in pipeline.config.items() if key not in pipeline.components}
     configs = []

@@ -1,13 +1,16 @@
-"""Checks a teacher against its stock pipeline, step by step, before anything is trained or sampled.
+"""Checks the generic teacher against its unmodified diffusers pipeline, step by step, before anything is trained.
 
-The stock pipeline samples a prompt with its encoders, a first-order scheduler, and the teacher's number of steps. After
-each of its steps the teacher takes the same step from the same latent. The teacher must call the denoiser with the same
-arguments, and from the same outputs it must reach the same latent.
+The teacher (teacher.py) gets its velocities by running single steps of the pipeline out of context, which could go
+wrong for an unknown pipeline. So `check_steps` lets the pipeline sample a prompt in the ordinary way, with its
+encoders, a first-order scheduler, and the teacher's number of steps. After each step, the teacher takes the same step
+from the same latent. It must call the denoiser with the same arguments, and from the same outputs it must reach the
+same latent.
 
-Both would call the same denoiser, so it does not have to run: random outputs take its place. That takes seconds even
-for a large model. It also shows a wrong argument exactly, however little the network would react to it.
+Both would call the same denoiser, so the denoiser does not have to run. The pipeline gets random outputs, and `Echo`
+repeats them to the teacher. That takes seconds even for a large model. It also shows a wrong argument exactly, however
+little the network would react to it.
 
-The loop runs in float32 here. untouched.py compares it with the pipeline's own scheduler and precision.
+The pipeline runs in float32 here. untouched.py compares the teacher with the pipeline's own scheduler and precision.
 """
 
 from __future__ import annotations
@@ -30,8 +33,11 @@ Velocity = Callable[[nn.Module, Tensor, Tensor], Tensor]
 
 
 class Echo(nn.Module):
-    """A network that expects the unmodified pipeline's calls of one step, and gives the answers that it got.
-    Its outputs depend on `weight`, to show whether a gradient gets through the pipeline."""
+    """A network that expects the calls that the pipeline made in one step, and repeats the outputs that they got.
+
+    It raises ValueError for any other call, and removes each call from `calls` as it answers it. Its outputs are
+    multiplied by `weight`, which is 1, to show whether a gradient gets through the pipeline.
+    """
 
     def __init__(self, calls: list[DenoiserCall], device: torch.device) -> None:
         super().__init__()
@@ -50,7 +56,8 @@ class Echo(nn.Module):
 def check_steps(loop: Loop, velocity: Velocity, prompt: str, image: Image.Image | None, steps: int) -> None:
     """Check the teacher's `velocity` for a prompt and its image against all steps of the unmodified pipeline.
 
-    Raises ValueError that names the first step which differs, and what differs in it.
+    `loop` holds the pipeline and the arguments of its call. Raises a ValueError that names the first step that differs,
+    and what differs in it.
     """
     scheduler = loop.levels.scheduler(steps)
     network = RandomNetwork(loop)
@@ -93,7 +100,7 @@ def _check_start(sample: Tensor, previous: Tensor | None) -> None:
 
 
 def _check_step(velocity: Velocity, echo: Echo, x_t: Tensor, x_s: Tensor, t: float, s: float) -> None:
-    """Raises ValueError unless the teacher's Euler step from x_t at noise level t arrives at x_s at noise level s."""
+    """Raise ValueError unless the teacher's Euler step from x_t at noise level t arrives at x_s at noise level s."""
     if not 1 + TOLERANCE > t > s:
         raise ValueError(f"the noise level goes from {t:.3g} to {s:.3g}, and not down from 1")
     with torch.enable_grad():

@@ -1,7 +1,11 @@
-"""Records what a pipeline's encoders return for a prompt, and replays it, so that the encoders can be dropped.
+"""Records what a pipeline's encoders return for a prompt, and replays it, so that the encoders can leave the memory.
 
-What is recorded are the results of the pipeline's methods that run a network, such as `encode_prompt`, or
-`prepare_latents` if it encodes an image. Both functions here change the pipeline that they get, so it must be a copy.
+The generic teacher calls a diffusers pipeline for every velocity (loop.py), and cannot run the text encoders each time.
+Nor does it know which of the pipeline's methods use them. So `record` watches all methods of the pipeline, and keeps
+the result of each call in which a network ran. Usually that is `encode_prompt`, and also `prepare_latents` if it
+encodes an image. `replay` later answers the same calls from the recording.
+
+Both functions replace the methods of the pipeline that they get, so that pipeline must be a copy.
 """
 
 from __future__ import annotations
@@ -23,8 +27,10 @@ Recording = dict[str, Any]
 
 
 class _Interceptor:
-    """Numbers the calls that a pipeline's `__call__` makes to its methods. Their own calls to other methods do not
-    count."""
+    """Intercepts and numbers the calls that a pipeline's `__call__` makes to its methods.
+
+    If such a method calls further methods, those calls pass through. `inside` is True meanwhile.
+    """
 
     def __init__(self) -> None:
         self.counts: Counter[str] = Counter()
@@ -48,8 +54,11 @@ class _Interceptor:
 
 
 def record(pipeline: Any) -> Recording:
-    """A recording that fills as the pipeline runs. Its tensors are on the CPU. The pipeline gets them in float32,
-    whatever the precision of its encoders, and then computes its latents and timesteps in float32 too."""
+    """Start recording a pipeline. Return an empty recording, which fills with tensors on the CPU as the pipeline runs.
+
+    The pipeline gets the recorded results in float32, whatever the precision of its encoders. It then computes its
+    latents and timesteps in float32 too.
+    """
     recording = Recording()
 
     def run_and_record(key: str, call: Callable[[], Any]) -> Any:
@@ -68,8 +77,10 @@ def record(pipeline: Any) -> Recording:
 
 
 def replay(pipeline: Any, recording: Recording, device: torch.device, dtype: torch.dtype = torch.float32) -> None:
-    """Answer the pipeline's recorded calls from the recording, in this precision. The pipeline gets copies, since it
-    may change them in place."""
+    """Make the pipeline answer its recorded calls from the recording, on this device and in this precision.
+
+    The pipeline gets copies of the tensors, since it may change them in place.
+    """
 
     def copied(x: Tensor) -> Tensor:
         return x.to(device, dtype if x.is_floating_point() else x.dtype, copy=True)
@@ -85,13 +96,13 @@ def replay(pipeline: Any, recording: Recording, device: torch.device, dtype: tor
 
 
 def in_float32(x: Tensor) -> Tensor:
-    """Floating-point tensors in float32. Masks and indices stay as they are."""
+    """Convert a floating-point tensor to float32. Masks and indices stay as they are."""
     return x.float() if x.is_floating_point() else x
 
 
 @cache
 def _added_methods(pipeline_class: type) -> list[str]:
-    """The methods that a pipeline class adds to DiffusionPipeline, except those that load weights."""
+    """Return the names of the methods that a pipeline class adds to DiffusionPipeline, except weight loaders."""
     names = []
     for name in set(dir(pipeline_class)) - set(dir(DiffusionPipeline)):
         method = getattr(pipeline_class, name)

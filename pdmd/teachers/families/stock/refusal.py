@@ -1,4 +1,8 @@
-"""Refuses a pipeline that cannot be a teacher, in one line."""
+"""The one-line error for a diffusers pipeline that cannot be a teacher.
+
+The generic teacher runs pipelines that pdmd has never seen, and these can fail in any way. `refusing` turns such a
+failure into a UserError that names the model and the reason, so that the user sees no traceback.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ def refusal(model: str, pipeline_name: str, reason: str) -> UserError:
 
 @contextmanager
 def refusing(model: str, pipeline: object) -> Iterator[None]:
-    """Turn an error in this block into a refusal. A pipeline can raise any kind of error."""
+    """Turn any error in this block into a refusal of the model. A UserError or a lack of memory passes through."""
     try:
         yield
     except Exception as error:

@@ -1,5 +1,13 @@
-"""Finds out what a pipeline does not state: the size of its samples, the shape of its latents, and the weight that
-turns its guidance off. That takes a few passes of its denoiser and one of its decoder."""
+"""Finds out by trial what a diffusers pipeline does not state about itself.
+
+The generic teacher (teacher.py) needs to know the size of the samples, the shape of the latents, and the guidance scale
+that turns guidance off. `survey` finds these with a few passes of the denoiser and one of the decoder, and returns them
+as a `Survey`.
+
+A loop (loop.py) is one way to call the pipeline, with fixed arguments. Its `passes` is the number of samples that go
+through the denoiser in one step: two with classifier-free guidance, and one without. A condition is a prompt together
+with a recording of what the encoders returned for it.
+"""
 
 from __future__ import annotations
 
@@ -32,10 +40,11 @@ SIZE_ATTEMPTS = 8
 class Survey:
     """What a pipeline does with some settings.
 
-    settings          the settings with the size and length that the pipeline makes
-    guided, unguided  its loops. They are the same loop if it has no classifier-free guidance
-    guidance_off      the setting `guidance` of the unguided loop
-    example           a condition for both loops
+    settings      the settings, with the size and length that the pipeline actually makes
+    guided        the loop with these settings
+    unguided      the loop without classifier-free guidance. It is `guided` itself if the settings have no guidance
+    guidance_off  the setting `guidance` of the unguided loop
+    example       the condition of EXAMPLE_PROMPT, recorded for both loops
     """
 
     settings: Settings
@@ -46,7 +55,7 @@ class Survey:
 
     @property
     def guidance_in_words(self) -> str:
-        """Whether the pipeline is guided, and with what."""
+        """Whether and how the pipeline is guided, as the end of a sentence for the log."""
         argument = guidance_argument(type(self.guided.pipeline)) or "guidance"
         weight = f"{argument}={self.guided.arguments.get(argument, self.settings.guidance):g}"
         if self.guided is self.unguided:
@@ -56,12 +65,12 @@ class Survey:
         return f"without guidance and with {weight} and {negative}"
 
     def record(self, prompt: str, image: PromptImage) -> Condition:
-        """The condition of a prompt and its image. The pipeline must have its encoders."""
+        """Return the condition of a prompt and its image, for both loops. The pipeline's encoders must be loaded."""
         return _record([self.guided, self.unguided], prompt, image)
 
 
 def survey(loop: Loop, settings: Settings, network: Network) -> Survey:
-    """Survey the pipeline of a loop, which must have its encoders. `network` runs its denoiser.
+    """Survey the pipeline of a loop with these settings. Its encoders must be loaded, and `network` runs its denoiser.
 
     Raises ValueError if the pipeline makes another size than the settings ask for, or if its guidance is always on.
     """
@@ -95,8 +104,10 @@ def _without_guidance(loop: Loop, settings: Settings, network: Network, image: P
 
 
 def at_length(surveyed: Survey, frames: int, network: Network) -> Survey:
-    """The survey of a text-to-video pipeline for clips of another length. It needs no encoders. Raises ValueError if
-    the pipeline makes no clips of this length."""
+    """Return the survey of a text-to-video pipeline for clips of another length. The encoders are not needed.
+
+    Raises ValueError if the pipeline makes no clips of this length.
+    """
     length = {str(length_argument(type(surveyed.guided.pipeline))): frames}
     loops = {}
     distinct = {loop.name: loop for loop in (surveyed.guided, surveyed.unguided)}  # one loop if there is no guidance
@@ -109,8 +120,11 @@ def at_length(surveyed: Survey, frames: int, network: Network) -> Survey:
 
 
 def with_aspect_ratio(surveyed: Survey, ratio: float, network: Network) -> Settings:
-    """The settings of an editing pipeline for samples of about this width / height, with the area that they have now.
-    The pipeline must have its encoders. Raises ValueError if it keeps no such size."""
+    """Return the settings of an editing pipeline for samples whose width / height is about `ratio`.
+
+    The samples keep about the area that they have now. The encoders must be loaded. Raises ValueError if the pipeline
+    keeps no such size.
+    """
     pipeline, settings = surveyed.guided.pipeline, surveyed.settings
     takes_size = "height" in call_parameters(type(pipeline))
     multiple = getattr(pipeline, "vae_scale_factor", 8) * (2 if takes_size else 1)  # transformers have patches of 2 x 2
@@ -136,7 +150,7 @@ def with_aspect_ratio(surveyed: Survey, ratio: float, network: Network) -> Setti
 
 
 def example_image(pipeline: Any, settings: Settings, seed: int) -> Image.Image | None:
-    """Random patches of colour in the size of the samples; None if the prompts have no image."""
+    """Return an image of random colour patches in the size of the samples, or None if the prompts have no image."""
     if not settings.image:
         return None
     side = _default_side(pipeline)
@@ -154,7 +168,7 @@ def _default_side(pipeline: Any) -> int:
 
 
 def _loop_with_settings(loop: Loop, name: str, settings: Settings) -> Loop:
-    """The loop that calls the pipeline with these settings."""
+    """Return a loop of this name that calls the pipeline with these settings."""
     assert isinstance(settings.guidance, float)
     arguments = stock_arguments(type(loop.pipeline), settings)
     parts = stock_parts(loop.pipeline, settings.guidance)
@@ -162,12 +176,13 @@ def _loop_with_settings(loop: Loop, name: str, settings: Settings) -> Loop:
 
 
 def _record(loops: Sequence[Loop], prompt: str, image: PromptImage) -> Condition:
+    """Return the condition of a prompt, with a recording for each of the loops. A repeated loop is recorded once."""
     by_name = {loop.name: loop for loop in loops}
     return Condition(prompt, image, {name: loop.record(prompt, image) for name, loop in by_name.items()})
 
 
 def _decoded_size(loop: Loop, example: Condition) -> tuple[int, int, int]:
-    """The frames, height and width of the samples that the loop decodes."""
+    """Decode a latent of zeros, and return the frames, height and width of the result."""
     latent = torch.zeros(1, *loop.latent, device=loop.device)
     pixels = in_tiles_if_needed(loop.pipeline.vae, latent, lambda: loop.decode(latent, example))
     frames, _, height, width = pixels.shape
@@ -175,8 +190,10 @@ def _decoded_size(loop: Loop, example: Condition) -> tuple[int, int, int]:
 
 
 def _with_actual_size(settings: Settings, loop: Loop, example: Condition) -> Settings:
-    """The settings with the size and length of the samples that the loop decodes. Raises ValueError if the settings
-    ask for another."""
+    """Return the settings with the size and length of the samples that the loop decodes.
+
+    A size of 0 in the settings leaves the choice to the pipeline. Raises ValueError if they state another size.
+    """
     frames, height, width = _decoded_size(loop, example)
     size = {"frames": frames, "height": height, "width": width}
     for key, actual in size.items():

@@ -1,8 +1,16 @@
-"""A teacher for any stock pipeline that has no family of its own.
+"""The teacher for any unmodified ("stock") diffusers pipeline that has no model family of its own.
 
-A family knows how its pipeline packs latents, conditions the network and guides. This teacher knows none of that: it
-lets the pipeline's own loop do it (loop.py), and joins the samples of a batch for the network (batches.py). Latents
-have the shape in which the pipeline's scheduler gets them.
+A family such as Wan's knows how its pipeline packs latents, conditions the network and applies guidance. This teacher
+knows none of that, and lets the pipeline's own sampling loop do it. Three terms recur:
+
+- A loop (loop.py) is one way to call the pipeline, rigged so that it computes a single step at a latent of our choice.
+The teacher has a guided loop for its own velocity, and an unguided loop for the student and the critic.
+- A survey (survey.py) holds these two loops, and what trial runs have shown about the pipeline, such as its size.
+- `levels` (noise_levels.py) converts between the scheduler's units and pdmd's noise levels and velocities.
+
+load.py calls `check_parity` after loading, which makes the survey and checks the teacher against the pipeline. Latents
+have the shape in which the pipeline's scheduler gets them. ../pipeline.py and interface.py explain the methods that
+have no docstring here.
 """
 
 from __future__ import annotations
@@ -51,10 +59,11 @@ from pdmd.teachers.sources.model_files import Settings, StudentFile
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 
+#: The prompt with which the teacher is checked against its pipeline.
 PROOF_PROMPT = "a red fox in the rain"
 #: Layers that get no LoRA adapters, by a part of their names: those that modulate the normalisation of a block.
 MODULATION = re.compile(r"norm|_mod\b|modulation|adaln", re.IGNORECASE)
-#: Noise levels that differ by less are the same, as far as a scheduler in float32 can tell.
+#: Noise levels that differ by less than this are the same, as far as a scheduler in float32 can tell.
 SAME_LEVEL = 1e-5
 
 
@@ -64,7 +73,7 @@ class StockTeacher(PipelineTeacher):
     family = "stock"
     tunable = False  # one block does not show what works for an unknown network
     stock_dtype = "torch.bfloat16"
-    #: What `check_parity` sets: the survey at the teacher's own length, and the encoder of prompts for its loops.
+    #: `check_parity` sets these two: the survey for clips of the teacher's own length, and the encoder of prompts.
     survey: Survey
     prompt_encoder: PromptEncoder
 
@@ -77,8 +86,9 @@ class StockTeacher(PipelineTeacher):
         self.schedulers: dict[tuple[float, ...], Any] = {}
         #: The setting `guidance` that turns classifier-free guidance off.
         self.guidance_off = 1.0
-        #: Whether the samples of a batch go through the network together, and the warnings of `check_parity`.
+        #: Whether the samples of a batch go through the network together. `check_parity` decides that.
         self.joins_samples = False
+        #: The warnings that `check_parity` has collected.
         self.warnings: list[str] = []
         self.first_frames = bool(settings.image)
         self.several_references = takes_several_references(self.pipeline_class)
@@ -93,10 +103,14 @@ class StockTeacher(PipelineTeacher):
         return self._velocity(self._survey_of(x).unguided, net, x, t, cond)
 
     def guided_by(self, net: nn.Module, w: float, x: Tensor, t: Tensor, cond: Conditions) -> Tensor:
-        """The velocity with the pipeline's own guidance, whose weight w is among the loop's arguments."""
+        """Return the velocity with the pipeline's own guidance.
+
+        w is not read, since the loop's arguments include it.
+        """
         return self._velocity(self._survey_of(x).guided, net, x, t, cond)
 
     def _velocity(self, loop: Loop, net: nn.Module, x: Tensor, t: Tensor, cond: Conditions) -> Tensor:
+        """Return the velocity (n, ...) that a loop computes with the network `net`, at x (n, ...) and t (n,)."""
         level = t.view(-1, *[1] * (x.ndim - 1))
         latents = (x / self.levels.scale(level)).split(1)
         samples = [batches.Sample(*fields) for fields in zip(latents, t.split(1), cond, strict=True)]
@@ -105,8 +119,11 @@ class StockTeacher(PipelineTeacher):
         return self.levels.velocity(torch.cat(outputs).float(), x, level)
 
     def _model_outputs(self, loop: Loop, net: nn.Module, samples: Sequence[batches.Sample]) -> list[Tensor]:
-        """What the pipeline hands to its scheduler for each sample. All ranks must call a sharded network equally
-        often, so then they join their samples only if all of them can."""
+        """Return the model output that the pipeline hands to its scheduler, for each sample.
+
+        If possible, the samples go through the network as one batch. All ranks must call a sharded network equally
+        often, so they batch their samples only if all of them can.
+        """
         network = partial(self._denoise, net)
         sharded = is_sharded(net) or is_sharded(base_of(net))
         one_at_a_time = len(samples) == 1 or not self.joins_samples
@@ -117,7 +134,7 @@ class StockTeacher(PipelineTeacher):
         return batches.together(loop, network, samples, sharded)
 
     def _denoise(self, net: nn.Module, *args: Any, **kwargs: Any) -> Any:
-        """The network's output in float32, so that the pipeline guides in float32."""
+        """Call the network, and return its output in float32, so that the pipeline guides in float32."""
         return tree_map_only(Tensor, in_float32, self.call(net, *args, **kwargs))
 
     def calls_at(self, t: float) -> int:
@@ -138,7 +155,7 @@ class StockTeacher(PipelineTeacher):
 
     @staticmethod
     def absent_encoder(files: PipelineFolder, part: str) -> nn.Module | None:
-        """An encoder without weights, since the pipeline's loop may read its configuration."""
+        """Return an encoder without weights, since the pipeline's loop may read its configuration."""
         return empty_encoder(files, part)
 
     def run_as(self, compute: Compute) -> None:
@@ -149,7 +166,10 @@ class StockTeacher(PipelineTeacher):
                 part.to(self.device)
 
     def prepare(self, net: Any) -> nn.Module:
-        """The pipeline's inputs are float32, which a CPU cannot normalise with weights in bfloat16."""
+        """Prepare a network as the base class does, but with its normalisation layers in float32.
+
+        The pipeline's inputs are float32, which a CPU cannot normalise with weights in bfloat16.
+        """
         for module in net.modules():
             if isinstance(module, nn.LayerNorm | nn.GroupNorm):
                 module.float()
@@ -157,8 +177,12 @@ class StockTeacher(PipelineTeacher):
 
     @torch.no_grad()
     def check_parity(self) -> None:
-        """Survey the pipeline, and check the teacher against it. Raises UserError with the reason if they differ,
-        and if its call would weaken a LoRA that is merged already."""
+        """Survey the pipeline, and check that the teacher takes the same steps as the pipeline.
+
+        This also collects warnings about settings without effect, and decides whether samples are batched. Raises
+        UserError with the reason if the teacher and the pipeline differ. It also raises if a LoRA has been merged into
+        the weights, and the settings try to weaken it through an argument of the call.
+        """
         if self.merged:
             problem = arguments.lora_scale_problem(self.settings)
             if problem:
@@ -179,7 +203,10 @@ class StockTeacher(PipelineTeacher):
             self.turn_guidance_off()
 
     def _check_steps(self) -> Condition:
-        """Check both loops against the pipeline with its encoders. Returns the condition that they were checked for."""
+        """Check both loops, step by step, against the pipeline with its encoders.
+
+        Return the condition that was used.
+        """
         prompt = PROOF_PROMPT
         image = example_image(self.pipeline, self.settings, seed=1)
         condition = self.prompt_encoder.condition(prompt, image, self.prompt_encoder.embed(prompt, image))
@@ -193,7 +220,11 @@ class StockTeacher(PipelineTeacher):
         return condition
 
     def _follow_untouched_pipeline(self, condition: Condition) -> None:
-        """Check both loops against the pipeline with its own scheduler and precision, and round as it does."""
+        """Check both loops against the pipeline as its users run it, with its own scheduler and precision.
+
+        The loops then round numbers such as the guidance scale as that pipeline does. If the pipeline cannot be run
+        that way, there is only a warning.
+        """
         dtype = getattr(torch, self.compute.dtype)
         loops = {}
         for loop in self._loops:
@@ -209,7 +240,10 @@ class StockTeacher(PipelineTeacher):
         self._adopt(replace(self.survey, guided=guided, unguided=unguided))
 
     def _takes_batches(self, conditions: Sequence[Condition]) -> bool:
-        """Whether samples are small enough to gain from a batch, and get the same outputs in it as alone."""
+        """Return whether samples should be batched.
+
+        They must be small enough to gain from it, and get the same outputs in a batch as alone.
+        """
         if math.prod(self.survey.guided.latent) > batches.LARGEST_JOINED_LATENT:
             return False
         net = self.experts[0]
@@ -225,6 +259,7 @@ class StockTeacher(PipelineTeacher):
 
     @property
     def _loops(self) -> list[Loop]:
+        """The guided and the unguided loop. Without guidance they are the same loop, which is listed once."""
         guided, unguided = self.survey.guided, self.survey.unguided
         return [guided] if guided is unguided else [guided, unguided]
 
@@ -236,21 +271,21 @@ class StockTeacher(PipelineTeacher):
         return warnings
 
     def loop(self) -> Loop:
-        """The pipeline's loop, still without arguments."""
+        """Return a bare loop for the pipeline. The survey then adds the arguments of the call."""
         dropped = {part: empty_encoder(self.pipeline_files, part) for part in self.encoders}
         return Loop(self.pipeline, self.denoiser, self.levels, self.device, dropped, scheduler=self.levels.scheduler(2))
 
     def _denoise_beside_encoders(self, *args: Any, **kwargs: Any) -> Any:
-        """The teacher's output while its encoders are loaded."""
+        """Call the teacher's network while the encoders are loaded. They are offloaded during the call."""
         with self._encoders_offloaded():
             return self._denoise(self.experts[0], *args, **kwargs)
 
     def _encoders_offloaded(self) -> AbstractContextManager[None]:
-        """Make room for the network while the encoders are loaded."""
+        """Return a context in which the loaded encoders are on the CPU, to make room for the network."""
         return offloaded([getattr(self.pipeline, part) for part in self.encoders], self.device)
 
     def _adopt(self, survey: Survey) -> None:
-        """Take the size and the loops that a survey has found."""
+        """Store a survey, and take over the size and the loops that it has found."""
         self.survey = survey
         self.settings = survey.settings
         self.guidance_off = survey.guidance_off
@@ -276,7 +311,7 @@ class StockTeacher(PipelineTeacher):
             self.check_parity()
 
     def turn_guidance_off(self) -> None:
-        """Pipelines differ in the number that turns guidance off; the survey has found it."""
+        """Turn classifier-free guidance off. Pipelines need different numbers for that, and the survey has found it."""
         if self.survey.guided.passes > 1:
             self.guidance, self.weights = self.guidance_off, [self.guidance_off] * len(self.weights)
             self.check_parity()
@@ -289,6 +324,7 @@ class StockTeacher(PipelineTeacher):
     # Shapes and noise levels
 
     def shape(self, frames: int) -> tuple[int, ...]:
+        """Return the shape of one latent with this many frames. The pipeline is surveyed once for each new length."""
         if frames not in self.surveys:
             if self.first_frames or not length_argument(self.pipeline_class):
                 makes = "single images" if self.frames == 1 else f"clips of {self.frames} frames"
@@ -299,7 +335,7 @@ class StockTeacher(PipelineTeacher):
         return self.surveys[frames].guided.latent
 
     def _survey_of(self, x: Tensor) -> Survey:
-        """The survey for the length of these latents."""
+        """Return the survey for the length of these latents. `shape` must have been called for that length."""
         return next(survey for survey in self.surveys.values() if survey.guided.latent == x.shape[1:])
 
     def grid(self, steps: int) -> tuple[float, ...]:
@@ -309,6 +345,7 @@ class StockTeacher(PipelineTeacher):
         return self.levels.timesteps(t)
 
     def _grid_with(self, scheduler: Any, steps: int) -> tuple[float, ...]:
+        """Return the noise levels at which the pipeline takes this many steps with this scheduler."""
         with refusing(self.name, self.pipeline), torch.no_grad():
             return self.survey.unguided.grid(scheduler, steps, self.survey.example)
 
@@ -317,7 +354,11 @@ class StockTeacher(PipelineTeacher):
         return 1.0 if isinstance(self.levels, DiffusionLevels) else round(shift_of(self.grid(self.steps)), 4)
 
     def student_grid(self, wanted: Sequence[float]) -> tuple[float, ...]:
-        """The wanted noise levels if a scheduler makes the stock pipeline sample at them; otherwise its own."""
+        """Return the noise levels of a student's steps, and remember the scheduler that gives them.
+
+        These are the `wanted` levels if some scheduler makes the stock pipeline sample at them. Otherwise they are the
+        levels of the last scheduler that was tried, which is the fallback.
+        """
         for scheduler in self.levels.student_schedulers(wanted):
             grid = self._grid_with(scheduler, len(wanted) - 1)
             if np.allclose(grid, wanted, rtol=0, atol=SAME_LEVEL):
@@ -327,6 +368,7 @@ class StockTeacher(PipelineTeacher):
         return grid
 
     def scheduler(self, grid: Sequence[float]) -> Any:
+        """Return the scheduler for a student's noise levels. Raises UserError if there is none."""
         levels = tuple(grid)
         if levels not in self.schedulers:
             possible_levels = self.student_grid(grid)  # this also stores their scheduler
@@ -358,13 +400,18 @@ class StockTeacher(PipelineTeacher):
         return pipeline_limits(self.pipeline, self.settings.call or {})
 
     def decode(self, x: Tensor) -> np.ndarray:
-        """Raises UserError if the prompts have images, because the pipeline may put these into its samples."""
+        """Return the pixels of latents, uint8 (n, frames, H, W, 3).
+
+        Raises UserError if the prompts have images, because the pipeline may put these into its samples. Use `pixels`
+        for such a teacher.
+        """
         if self.first_frames:
             raise UserError(f"teacher {self.name} decodes latents only with their conditions: call `pixels`")
         return self.pixels(x, Conditions([self.survey.example] * len(x)))
 
     @torch.no_grad()
     def pixels(self, x: Tensor, cond: Conditions) -> np.ndarray:
+        """Let the pipeline decode each latent with its condition, and return uint8 (n, frames, H, W, 3)."""
         loop = self._survey_of(x).unguided
         clips = []
         for sample, condition in zip(x.split(1), cond, strict=True):
@@ -383,11 +430,14 @@ class StockTeacher(PipelineTeacher):
 
     @cached_property
     def adapted_layers(self) -> str:  # type: ignore[override]
-        """The linear layers and convolutions inside the denoiser's blocks, as in DMD2's LoRA for SDXL."""
+        """A regular expression for the layers that get LoRA adapters.
+
+        They are the linear layers and convolutions inside the denoiser's blocks, as in DMD2's LoRA for SDXL.
+        """
         names = []
         for name, layer in self.experts[0].named_modules():
             can_be_adapted = isinstance(layer, nn.Linear) or (isinstance(layer, nn.Conv2d) and layer.groups == 1)
-            name = name.removesuffix(".base_layer")
+            name = name.removesuffix(".base_layer")  # PEFT's name for a layer that has an adapter already
             is_in_block = re.search(r"(blocks?|layers|refiner)\.", name) is not None
             if can_be_adapted and is_in_block and not MODULATION.search(name):
                 names.append(name)
@@ -399,6 +449,7 @@ class StockTeacher(PipelineTeacher):
 
     @property
     def _unguided(self) -> Settings:
+        """The teacher's settings, with guidance turned off."""
         return arguments.with_guidance(self.settings, self.guidance_off)
 
     @property
@@ -415,7 +466,10 @@ class StockTeacher(PipelineTeacher):
         return super().identity() | {"settings": self.settings.stated, "guidance_off": self.guidance_off}
 
     def earlier_identities(self) -> Iterator[dict[str, Any]]:
-        """The first version 0.4.0 recorded the pipeline's own guidance_scale, and 0 if that turned guidance off."""
+        """Yield the base class's earlier identities, each also with the guidance as an earlier version recorded it.
+
+        The first version 0.4.0 recorded the pipeline's own guidance_scale, and 0 if that turned guidance off.
+        """
         variants: list[dict[str, Any]] = [{}]
         is_off = self.weights[0] in GUIDANCE_OFF
         if is_off or arguments.OFF_AT_ZERO.match(self.pipeline_class.__name__):
@@ -427,7 +481,7 @@ class StockTeacher(PipelineTeacher):
 
     @property
     def lora_formats(self) -> dict[str, str]:
-        """None, because other programs' names for its layers are not known."""
+        """No extra files are written, because other programs' names for the layers are not known."""
         return {}
 
     def as_student(self, source: ModelSource, overrides: Mapping[str, Any]) -> PipelineTeacher:
@@ -439,6 +493,7 @@ class StockTeacher(PipelineTeacher):
         self.scheduler(grid).save_pretrained(folder / "scheduler")
 
     def restore_from_student(self, student: StudentFile, folder: Path) -> None:
+        """Read the student's scheduler and `guidance_off` from its files. Raises UserError if they are damaged."""
         try:
             self.guidance_off = float(student.teacher["guidance_off"])
             config = parse_json((folder / "scheduler" / "scheduler_config.json").read_bytes())
@@ -449,7 +504,11 @@ class StockTeacher(PipelineTeacher):
             ) from error
 
     def for_saving(self, on_cpu: Teacher) -> Teacher:
-        """This teacher with the other one's networks. A proof on a CPU would take hours for a large model."""
+        """Return a copy of this teacher that has the networks of `on_cpu`.
+
+        `on_cpu` itself cannot save a student, as it has no survey. `check_parity` on a CPU would take hours for a large
+        model.
+        """
         teacher = copy.copy(self)
         teacher.experts = list(on_cpu.experts)
         return teacher

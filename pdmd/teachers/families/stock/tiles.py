@@ -1,4 +1,8 @@
-"""When a stock teacher's autoencoder decodes in tiles. Tiles take less memory, but change the pixels a little."""
+"""Decides when the autoencoder of an unmodified diffusers pipeline decodes in tiles.
+
+Tiles take less memory, but change the pixels a little. So they are used only for large latents, or after the GPU has
+run out of memory. Once tiling is on, it stays on for that autoencoder.
+"""
 
 from __future__ import annotations
 

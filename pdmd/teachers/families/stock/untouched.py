@@ -1,7 +1,12 @@
-"""Compares a loop with the pipeline as its user calls it: with its own scheduler, and in the networks' precision.
+"""Compares the generic teacher with the "untouched" pipeline: the diffusers pipeline as its users would call it.
 
-Both sides of proof.py have pdmd's scheduler and float32, so it cannot see what these change. Here too, random outputs
-take the place of the denoiser.
+The teacher calls the pipeline through a `Loop` (loop.py), with pdmd's first-order scheduler and in float32. The check
+in proof.py has that scheduler and precision on both sides, so it cannot see what they change. The untouched pipeline
+has its own scheduler, and runs in the networks' precision.
+
+teacher.py runs it once with `sample_untouched`. `check_size` then checks that pdmd's steps do not blow the latents up,
+and `with_same_conditions` that the network gets the same conditions. As in proof.py, random outputs take the place of
+the denoiser.
 """
 
 from __future__ import annotations
@@ -21,8 +26,8 @@ from pdmd.teachers.families.stock.loop import Loop
 STEPS = 10
 #: The largest relative difference of a condition that counts as rounding. bfloat16 has eight bits.
 TOLERANCES = {torch.float32: 1e-3, torch.bfloat16: 2e-2}
-#: A condition with at most this many values for a sample consists of numbers, such as a weight of guidance or a size.
-#: A network takes their sines, so that rounding them matters.
+#: A condition with at most this many values per sample is no embedding, but a few numbers such as a guidance scale or a
+#: size. A network takes the sines of such numbers, so it matters how they are rounded.
 MOST_NUMBERS = 8
 #: pdmd's latents explode if they end this many times as large as those of the untouched pipeline.
 EXPLOSION = 10.0
@@ -30,19 +35,23 @@ EXPLOSION = 10.0
 
 @dataclass(frozen=True)
 class Sampling:
-    """What a pipeline did with random outputs: the arguments of its first step's calls, and the RMS of its result."""
+    """What a pipeline did when its denoiser returned random outputs.
+
+    first_step  the arguments of each call of the denoiser in the first step, flattened by `by_place`
+    size        the root mean square of the final latent
+    """
 
     first_step: list[dict[str, Any]]
     size: float
 
 
 def sample_untouched(loop: Loop, condition: Condition, dtype: torch.dtype) -> Sampling:
-    """Run the pipeline with its own scheduler, as if it were loaded in this dtype."""
+    """Run the pipeline with its own scheduler, as if it were loaded in this dtype, and return what it did."""
     return _sample(replace(loop, dtype=dtype), condition, copy.deepcopy(loop.pipeline.scheduler))
 
 
 def check_size(loop: Loop, condition: Condition, untouched: Sampling) -> None:
-    """Raises ValueError if pdmd's steps amplify the network's errors far more than the pipeline's own scheduler."""
+    """Raise ValueError if pdmd's steps amplify the network's errors far more than the pipeline's own scheduler does."""
     size = _sample(loop, condition, loop.levels.scheduler(STEPS)).size
     if not size < float("inf") or size > EXPLOSION * untouched.size:
         scheduler = type(loop.pipeline.scheduler).__name__
@@ -54,8 +63,10 @@ def check_size(loop: Loop, condition: Condition, untouched: Sampling) -> None:
 
 
 def with_same_conditions(loop: Loop, condition: Condition, untouched: Sampling, dtype: torch.dtype) -> Loop:
-    """The loop that gives the network the conditions of the untouched pipeline, with numbers rounded as they are there.
-    In bfloat16, HunyuanVideo's pipeline passes 6016 for a guidance of 6000, and the student will get that too.
+    """Return the loop, changed so that it rounds numbers in the conditions as the untouched pipeline does.
+
+    For example, in bfloat16 HunyuanVideo's pipeline passes 6016 for a guidance of 6000. The student will get 6016 too
+    when it is sampled with that pipeline.
 
     Raises ValueError if a condition differs by more than rounding.
     """
@@ -75,6 +86,7 @@ def _is_a_few_numbers(value: Any, rows: int) -> bool:
 
 
 def _sample(loop: Loop, condition: Condition, scheduler: Any) -> Sampling:
+    """Run the pipeline for STEPS steps with this scheduler and a random denoiser."""
     network = RandomNetwork(loop)
 
     def denoise(*args: Any, **kwargs: Any) -> Any:
@@ -87,7 +99,10 @@ def _sample(loop: Loop, condition: Condition, scheduler: Any) -> Sampling:
 
 
 def _constant_arguments(loop: Loop, condition: Condition) -> list[dict[str, Any]]:
-    """For each call of a step, the arguments that depend neither on the latent nor on its noise level."""
+    """Return the conditions in each call of a step: the arguments that depend on neither the latent nor its level.
+
+    They are found by comparing the calls for two different latents and noise levels.
+    """
     steps = []
     for t in 0.8, 0.7:
         latent = torch.full((1, *loop.latent), t, device=loop.device)

@@ -1,5 +1,12 @@
-"""Finds the settings that do nothing. A pipeline accepts many arguments that it then ignores, such as a negative prompt
-without guidance. So it is run once with each changed argument set back, and the network's arguments are compared."""
+"""Finds the settings that the user has changed, but that have no effect on a diffusers pipeline.
+
+A pipeline accepts many arguments that it then ignores, such as a negative prompt without guidance. To find them, the
+pipeline is run once for each changed argument, with that argument set back to its default. If the denoiser gets exactly
+the same calls as before, the argument has no effect. Random outputs stand in for the denoiser.
+
+The generic teacher (teacher.py) calls `unused_settings`, and shows the results as warnings. Its survey holds the
+settings and `guided`, the loop that calls the pipeline with them (loop.py).
+"""
 
 from __future__ import annotations
 
@@ -18,7 +25,7 @@ from pdmd.teachers.interface import GUIDANCE_OFF
 from pdmd.teachers.sources.kinds import LENGTH_ARGUMENTS, call_parameters
 from pdmd.teachers.sources.model_files import Settings
 
-#: The most steps of such a run.
+#: The most steps that a trial run takes.
 STEPS = 6
 #: Arguments that are not tried: the survey has checked the size, and the others show only in some prompts, in some
 #: images, or in the decoder.
@@ -28,8 +35,10 @@ NOT_TRIED = re.compile(
 
 
 def unused_settings(survey: Survey) -> list[str]:
-    """A sentence for each setting that differs from its default and has no effect. The pipeline must have its
-    encoders."""
+    """Return a sentence for each setting that differs from its default and has no effect.
+
+    The encoders must be loaded.
+    """
     loop, settings = survey.guided, survey.settings
     pipeline_class = type(loop.pipeline)
     defaults = arguments.default_settings(loop.pipeline)
@@ -47,7 +56,7 @@ def unused_settings(survey: Survey) -> list[str]:
 
 
 def _unsupported_settings(loop: Loop, settings: Settings, defaults: Settings) -> list[str]:
-    """The changed settings that have no way into the pipeline."""
+    """Return the changed settings that the pipeline has no use for, such as a frame rate for images."""
     pipeline_class = type(loop.pipeline)
     takes_guidance = bool(arguments.guidance_argument(pipeline_class) or loop.parts)  # its `parts` are a guider
     is_supported = {
@@ -91,12 +100,13 @@ def _arguments_to_try(survey: Survey, defaults: Settings) -> Iterator[tuple[str,
 
 
 def _makes_calls(loop: Loop, example: Condition, steps: int, expected: list[DenoiserCall]) -> bool:
+    """Return whether a run of this loop makes exactly the `expected` calls of the denoiser."""
     try:
         calls = _denoiser_calls(loop, example, steps)
     except Exception as error:  # a pipeline can raise any kind of error
         if out_of_memory(error):
             raise
-        return False  # it needs the argument, or it needs other outputs without it
+        return False  # the pipeline needs the argument, or expects other outputs without it
     if len(calls) != len(expected):
         return False
     for call, expected_call in zip(calls, expected, strict=True):
@@ -106,8 +116,10 @@ def _makes_calls(loop: Loop, example: Condition, steps: int, expected: list[Deno
 
 
 def _denoiser_calls(loop: Loop, example: Condition, steps: int) -> list[DenoiserCall]:
-    """The calls of a run with the encoders. It has at least two steps, because only the second shows how the first
-    was guided."""
+    """Run the pipeline with its encoders, and return its calls of the denoiser.
+
+    The run has at least two steps, because only the second step shows how the first was guided.
+    """
     network = RandomNetwork(loop)
     steps = max(2, steps)
     loop.run_with_encoders(example.prompt, example.image, loop.levels.scheduler(steps), network, steps)
