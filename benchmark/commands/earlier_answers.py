@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from pdmd.errors import UserError, warn
-from pdmd.io.markers import COMPARISON, owned
+from pdmd.io.markers import COMPARISON, ownership_of
 from pdmd.io.outputs import remove_output
 
 from ..suites import DIVERSITY, SUITES
@@ -122,4 +122,4 @@ def _is_saved(side: Path) -> bool:
 
 def _comparison_text(page: Path) -> str:
     """Return the text of a page that a comparison wrote. For any other file, or a missing one, return ""."""
-    return page.read_text("utf-8", "replace") if owned(page).kind == COMPARISON else ""
+    return page.read_text("utf-8", "replace") if ownership_of(page).kind == COMPARISON else ""

@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import OptionError, UserError
 from pdmd.io.checksums import json_sha256
-from pdmd.io.files import without_path
+from pdmd.io.files import identity_without_path
 from pdmd.io.modes import sampling_modes
 from pdmd.io.terminal import log
 from pdmd.memory.machine import duration
@@ -442,8 +442,8 @@ def _give_functions_a_domain(models: Sequence[LazyModel]) -> None:
 
 def _make_same_samples(first: Model, second: Model) -> bool:
     """Return whether two models have the same weights and settings, wherever their files are."""
-    first_checksum = json_sha256(without_path(first.identity), sort_keys=True)
-    second_checksum = json_sha256(without_path(second.identity), sort_keys=True)
+    first_checksum = json_sha256(identity_without_path(first.identity), sort_keys=True)
+    second_checksum = json_sha256(identity_without_path(second.identity), sort_keys=True)
     return first_checksum == second_checksum
 
 

@@ -21,7 +21,7 @@ from typing import Any
 
 from pdmd.errors import UserError, warn
 from pdmd.io.checksums import json_sha256
-from pdmd.io.files import parse_json, without_path
+from pdmd.io.files import identity_without_path, parse_json
 from pdmd.io.outputs import EARLIER, free_place, move_aside
 from pdmd.libraries.installed import SAMPLING, version_of
 from pdmd.teachers.sources.model_files import PIN
@@ -151,7 +151,11 @@ def _archive_name(record: Mapping[str, Any]) -> str:
     Two records with the same name describe the same series of samples. The hash covers the model, its settings and the
     prompt file, but not --limit.
     """
-    model = {key: value for key, value in without_path(record["model"]).items() if key not in ("name", "domain", PIN)}
+    model = {
+        key: value
+        for key, value in identity_without_path(record["model"]).items()
+        if key not in ("name", "domain", PIN)
+    }
     media = {key: record["media"].get(key) for key in ("fps", "video", "batch_size")}
     if autocast := record.get("computed", {}).get("autocast"):
         media["autocast"] = autocast

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pdmd.io.checksums import json_sha256
-from pdmd.io.files import without_path, write_text
+from pdmd.io.files import identity_without_path, write_text
 from pdmd.io.modes import autocast_dtypes
 from pdmd.media import CODEC, Codec, as_fraction, codec_record
 from pdmd.prompt_files.prompt_set import Prompt, PromptSet, first_frames_record, prompts_record
@@ -69,7 +69,7 @@ class Generation:
         To get the hash that an earlier version of pdmd gave the sample, pass that version's identity of the model as
         `earlier`.
         """
-        model = without_path(earlier or self.model.identity)
+        model = identity_without_path(earlier or self.model.identity)
         inputs = [prompt.id, prompt.text, seed, self.suite.frames, self.batch_size, codec_record(self.codec)]
         content = [model, float(self.model.fps), *inputs]
         if prompt.first_frame:

@@ -25,7 +25,7 @@ import numpy as np
 
 from pdmd.errors import UserError
 from pdmd.io.checksums import digest
-from pdmd.io.files import PART, parse_json, without_path, write_text
+from pdmd.io.files import PART, identity_without_path, parse_json, write_text
 from pdmd.media import read_video
 from pdmd.prompt_files.prompt_set import Prompt
 from pdmd.teachers.interface import CONFIGURATION
@@ -164,7 +164,9 @@ def check_same_model(generation: Generation, out: Path, rank: int) -> None:
     if not record.is_file():
         raise UserError(f"rank {rank} does not see {record}: the processes do not share one folder")
     recorded = parse_json(record.read_bytes())["model"]
-    identity = parse_json(json.dumps(without_path(generation.model.identity)))  # tuples become lists, as in the file
+    identity = parse_json(
+        json.dumps(identity_without_path(generation.model.identity))
+    )  # tuples become lists, as in the file
     for key, value in identity.items():
         if recorded.get(key) != value:
             raise UserError(

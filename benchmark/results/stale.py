@@ -17,9 +17,9 @@ from pathlib import Path
 from urllib.parse import quote
 
 from pdmd.errors import OptionError, UserError, causes, first_line, visible, warn
-from pdmd.io.checksums import state
+from pdmd.io.checksums import file_state
 from pdmd.io.files import write_text
-from pdmd.io.markers import NUMBERS, owned
+from pdmd.io.markers import NUMBERS, ownership_of
 from pdmd.io.outputs import remove_output
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT
 
@@ -58,7 +58,7 @@ def marking_stale(folders: Sequence[tuple[Path, str]], json: Path | None, is_joi
     states_before: dict[tuple[Path, str], object] = {}  # the size and times of each result.json, by file and suite
     for folder, suite in folders:
         for file in _results_in(folder):
-            states_before[file, suite] = state(file)
+            states_before[file, suite] = file_state(file)
     try:
         yield
     except Exception as error:
@@ -66,7 +66,7 @@ def marking_stale(folders: Sequence[tuple[Path, str]], json: Path | None, is_joi
         if not model:
             raise
         for (file, suite), state_before in states_before.items():
-            is_untouched = file.is_file() and state(file) == state_before
+            is_untouched = file.is_file() and file_state(file) == state_before
             if is_untouched and _is_outdated(file, suite, model):
                 _mark(file, error, json, is_joint)
         raise
@@ -160,7 +160,7 @@ def _remove_joint_report(file: Path) -> None:
     """Delete report.md and report.html of several models, if pdmd wrote them and they link to the result in `file`."""
     report, page = file.parents[1] / "report.md", file.parents[1] / "report.html"
     link = f"]({quote(os.fsencode(file.parent.name))}/report.md)"
-    written_by_pdmd = owned(page).kind and owned(report).kind
+    written_by_pdmd = ownership_of(page).kind and ownership_of(report).kind
     if written_by_pdmd and link in report.read_text("utf-8", "replace"):
         remove_output(report)
         remove_output(page)

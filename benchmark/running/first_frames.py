@@ -34,7 +34,7 @@ from pdmd.prompt_files.foreign_prompts import MEDIA
 from pdmd.prompt_files.image_columns import DESCRIBED, described_images, source_images, unused_columns
 from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.prompt_files.prompt_set import FirstFrame, Prompt, PromptSet
-from pdmd.teachers.interface import aspect_ratio, other_shapes
+from pdmd.teachers.interface import aspect_ratio, shape_warning
 from pdmd.teachers.sources.published import HUB_IDS, TI2V_ADVICE
 
 from ..generate import generate
@@ -201,7 +201,7 @@ def shape_warnings(model: Any, prompts: PromptSet) -> list[str]:
         return []
     paths = [prompt.first_frame.path for prompt in prompts.prompts if prompt.first_frame]
     ratios = {str(path): aspect_ratio(read_video(path).frames[0]) for path in paths}
-    warning = other_shapes(ratios, model.size)
+    warning = shape_warning(ratios, model.size)
     if not warning:
         return []
     model.has_warned_of_shape = True

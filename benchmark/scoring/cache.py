@@ -21,7 +21,7 @@ from typing import Any
 import numpy as np
 
 from pdmd.errors import UserError
-from pdmd.io.checksums import digest, json_sha256, state
+from pdmd.io.checksums import digest, file_state, json_sha256
 from pdmd.io.files import cache_folder, parse_json, read_cached, write_cached
 from pdmd.io.progress import Update
 from pdmd.libraries.installed import OPENCV
@@ -58,7 +58,7 @@ class CacheFile:
     def is_current(self) -> bool:
         """Return whether the measured files are still those that were hashed."""
         try:
-            return all(state(path) == before for path, before in self.states.items())
+            return all(file_state(path) == before for path, before in self.states.items())
         except OSError:
             return False
 
@@ -92,7 +92,7 @@ class ScoreCache:
         """Return the cache file for the score of a group; None if a sample's file cannot or may not be read."""
         try:
             paths = [media.file_of(sample) for sample in samples]
-            states = {path: state(path) for path in paths}
+            states = {path: file_state(path) for path in paths}
             files = [
                 (sample.seed, sample.prompt, media.first_frame(sample), path.suffix, digest(path))
                 for sample, path in zip(samples, paths, strict=True)

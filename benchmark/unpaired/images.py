@@ -20,7 +20,7 @@ import numpy as np
 
 from pdmd.errors import UserError
 from pdmd.io.checksums import json_sha256
-from pdmd.io.files import cache_folder, read_cached, without_path, write_cached
+from pdmd.io.files import cache_folder, identity_without_path, read_cached, write_cached
 from pdmd.io.progress import Update
 from pdmd.teachers.interface import CONFIGURATION
 
@@ -88,7 +88,7 @@ def generated_and_timed(
         images = generated(model, name, seeds, encoder, batch_size, progress)
         if not stopwatch.samples:
             model.generate([""] * len(first_batch), first_batch)
-    first_sample = json_sha256([without_path(model.identity), seeds[0]], sort_keys=True)
+    first_sample = json_sha256([identity_without_path(model.identity), seeds[0]], sort_keys=True)
     return images, speed_of(model, stopwatch, batch_size, first_sample)
 
 
@@ -104,7 +104,7 @@ def _cached_or_new(model: Model, seeds: range, encoder: Dinov2, batch_size: int)
 
 
 def _cache_file(identity: Mapping[str, Any], seeds: range, encoder: Dinov2) -> Path:
-    key = json_sha256([without_path(identity), list(seeds), encoder.digest, PREPROCESSING], sort_keys=True)
+    key = json_sha256([identity_without_path(identity), list(seeds), encoder.digest, PREPROCESSING], sort_keys=True)
     return cache_folder("samples") / f"{key}.npz"
 
 

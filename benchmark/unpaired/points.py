@@ -13,7 +13,7 @@ import numpy as np
 import torch
 
 from pdmd.io.checksums import json_sha256
-from pdmd.io.files import without_path
+from pdmd.io.files import identity_without_path
 from pdmd.sample import Model, modes
 from pdmd.teachers.families.mixture import Modes
 
@@ -44,7 +44,7 @@ def measure_points(model: Model) -> tuple[Modes, MeasuredSet]:
     columns = {}
     for axis, coordinates in enumerate(points.T.tolist()):
         columns[f"x{axis}"] = [f"{coordinate:.6g}" for coordinate in coordinates]
-    identity = without_path(model.identity)
+    identity = identity_without_path(model.identity)
     seeds = range(len(points))
     return spread, MeasuredSet(MIXTURE, model.name, identity, seeds, metrics, columns=columns)
 

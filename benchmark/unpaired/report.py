@@ -16,7 +16,7 @@ import cv2
 import numpy as np
 
 from pdmd.io.checksums import json_sha256
-from pdmd.io.markers import owned
+from pdmd.io.markers import ownership_of
 from pdmd.io.outputs import keeping_earlier, write_output
 from pdmd.media import image_grid, write_png
 
@@ -132,7 +132,7 @@ def write(comparison: SetComparison, out: Path) -> None:
 
     # Beside an earlier sets.json, an existing samples.png is pdmd's own. Otherwise it may be the user's, and is kept.
     picture = out / "samples.png"
-    has_earlier_report = owned(out / SETS_FILE).kind
+    has_earlier_report = ownership_of(out / SETS_FILE).kind
     with nullcontext(picture) if has_earlier_report else keeping_earlier(picture) as file:
         tiles: list[np.ndarray] = []
         for images in image_sets:

@@ -22,7 +22,7 @@ import numpy as np
 from pdmd.errors import UserError
 from pdmd.io.csv_file import spreadsheet_text
 from pdmd.io.files import lock_folder, readable_name, write_text
-from pdmd.io.markers import SAMPLE, add_marker, owned
+from pdmd.io.markers import SAMPLE, add_marker, ownership_of
 from pdmd.io.outputs import EARLIER
 from pdmd.io.terminal import log
 from pdmd.media import read_video, write_png
@@ -150,8 +150,10 @@ def _remove_earlier_copy(folder: Path) -> None:
     """Delete the sets of images that were moved into earlier/ before, since they only illustrate a result. A set is
     kept if it has a file that the user has edited or added."""
     for place in (folder / EARLIER).glob("samples*"):
-        has_only_own_images = {owned(file).kind for file in place.glob("media/*")} == {SAMPLE}
-        has_only_own_files = all(any(map(file.match, FILES)) and not owned(file).is_edited for file in place.iterdir())
+        has_only_own_images = {ownership_of(file).kind for file in place.glob("media/*")} == {SAMPLE}
+        has_only_own_files = all(
+            any(map(file.match, FILES)) and not ownership_of(file).is_edited for file in place.iterdir()
+        )
         if has_only_own_images and has_only_own_files:
             shutil.rmtree(place)
 

@@ -21,7 +21,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from pdmd.io.files import without_path
+from pdmd.io.files import identity_without_path
 from pdmd.io.progress import add_bar, progress_bars
 from pdmd.sample import Guided, PredictorCorrector, Sampler, load_source
 from pdmd.teachers import Compute
@@ -161,7 +161,7 @@ def bench(
     reference = Reference(sets.reference, samplers.reference.identity, encoder)
     for row, name, folder in zip(rows, models, folders, strict=True):
         save(reference.as_result(row, name, sets.identities[name], sets.speeds[name]), folder)
-    teacher_identity = without_path(teacher.identity) | pin_record(teacher.pin)
+    teacher_identity = identity_without_path(teacher.identity) | pin_record(teacher.pin)
     save(reference.as_result(teacher_rows[teacher], teacher.name, teacher_identity, sets.teacher_speed), teacher_folder)
 
     # Put the result into words.
@@ -171,7 +171,7 @@ def bench(
     details = {
         "results": [folder.name for folder in folders or [teacher_folder]],
         "teacher": teacher_identity,
-        "reference_sampler": without_path(samplers.reference.identity),
+        "reference_sampler": identity_without_path(samplers.reference.identity),
         "models": sets.identities,
         **{key: _as_dicts(places) for key, places in standings.items()},
         "teacher_speed": asdict(sets.teacher_speed),
@@ -204,7 +204,7 @@ def _sample_sets(
             with working_on(source.name):
                 model = load_source(source, compute=teacher.compute)
             assert isinstance(model, Sampler)
-            identities[name] = without_path(model.identity) | pin_record(model.pin)
+            identities[name] = identity_without_path(model.identity) | pin_record(model.pin)
             image_set, speeds[name] = generated_and_timed(model, name, seeds, encoder, batch_size, add_bar(bars, name))
             model_sets.append(image_set)
         for name, sampler in samplers.by_name().items():

@@ -17,11 +17,11 @@ import torch
 from torch import Tensor, nn
 
 from pdmd.errors import UserError
-from pdmd.io.files import without_path
+from pdmd.io.files import identity_without_path
 from pdmd.plan import expert_at
 from pdmd.sample import Guided, Sampler, Student
 from pdmd.teachers.families.wan import Wan
-from pdmd.teachers.runtime.lora import plain
+from pdmd.teachers.runtime.lora import copy_without_adapters
 
 #: The file that describes how to sample: the noise levels, the graph of each step, guidance, and the latent's shape.
 MODEL = "model.json"
@@ -90,7 +90,7 @@ def write_experts(model: Sampler, folder: Path) -> None:
     prompt = teacher.encode([""])
     for k, net in enumerate(nets, start=1):
         save(
-            VelocityGraph(teacher, plain(net)),
+            VelocityGraph(teacher, copy_without_adapters(net)),
             {"x": x, "t": torch.ones(1), "prompt": prompt},
             folder / f"expert_{k}.onnx",
         )
@@ -103,7 +103,7 @@ def write_experts(model: Sampler, folder: Path) -> None:
         "negative_prompt": teacher.negative_prompt_text,
         "latent": list(x.shape[1:]),
         "fps": teacher.fps,
-        "model": without_path(model.identity),
+        "model": identity_without_path(model.identity),
     }
     (folder / MODEL).write_text(json.dumps(description, indent=1) + "\n")
 

@@ -26,7 +26,7 @@ from pdmd.export.stored import READ_ERRORS, Export, base_of, read_change, withou
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.interface import Compute
 from pdmd.teachers.load_empty import empty_network
-from pdmd.teachers.runtime.lora import in_dtype, rounded, with_change
+from pdmd.teachers.runtime.lora import in_dtype, round_merged_weight, with_change
 from pdmd.teachers.runtime.stored_weights import load_network
 from pdmd.teachers.sources.headers import scales_in, tensor_files
 from pdmd.teachers.sources.model_files import CARD, MERGED, STUDENT_FILE
@@ -137,7 +137,7 @@ class Expert:
 
             def merged_weight(name: str) -> Tensor:
                 weight, dtype = read(name).to(compute.device), weights[name].dtype
-                weight = rounded(weight.float(), dtype) if self.is_merged else weight.to(dtype)
+                weight = round_merged_weight(weight.float(), dtype) if self.is_merged else weight.to(dtype)
                 for change in changes:
                     weight = with_change(name, weight, change)
                 return weight.cpu()

@@ -124,7 +124,7 @@ def cached_sha256(path: Path) -> str:
 
 def _cache_entry(path: Path) -> Path:
     """Return the cache file for a file's checksum. Its name depends on the file's path, inode, size and times."""
-    state_without_device = state(path)[1:]
+    state_without_device = file_state(path)[1:]
     key = " ".join(map(str, [path.resolve(), *state_without_device]))
     return cache_folder("checksums") / hashlib.sha256(key.encode("utf-8", "surrogateescape")).hexdigest()
 
@@ -134,7 +134,7 @@ def json_sha256(content: object, sort_keys: bool = False) -> str:
     return hashlib.sha256(json.dumps(content, sort_keys=sort_keys).encode()).hexdigest()
 
 
-def state(path: Path) -> tuple[int, ...]:
+def file_state(path: Path) -> tuple[int, ...]:
     """Return numbers that change whenever a file is written or replaced: its device, inode, size and two times.
 
     For a folder, a hash of its files' states is appended. A clip may be a folder of frames, and rewriting a frame does
@@ -143,17 +143,17 @@ def state(path: Path) -> tuple[int, ...]:
     stat = os.stat(path)
     numbers = [stat.st_dev, stat.st_ino, stat.st_size, stat.st_mtime_ns, stat.st_ctime_ns]
     if path.is_dir():
-        file_states = tuple(state(file) for file in sorted(path.iterdir()) if file.is_file())
+        file_states = tuple(file_state(file) for file in sorted(path.iterdir()) if file.is_file())
         numbers.append(hash(file_states))
     return tuple(numbers)
 
 
 def digest(path: Path) -> str:
     """Return the sha256 of a file or a folder. It is cached in this process until the file changes."""
-    return _digest(path, state(path))
+    return _digest(path, file_state(path))
 
 
 @lru_cache(maxsize=2**16)
 def _digest(path: Path, state: tuple[int, ...]) -> str:
-    """Return the sha256 of a path. `state` only serves as a part of the cache's key."""
+    """Return the sha256 of a path. `file_state` only serves as a part of the cache's key."""
     return sha256(path)

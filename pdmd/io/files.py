@@ -315,7 +315,7 @@ def refuse_pointers(paths: Iterable[Path]) -> None:
             raise UserError(f"{path} {LFS_PROBLEM}")
 
 
-def without_path(identity: Mapping[str, Any]) -> dict[str, Any]:
+def identity_without_path(identity: Mapping[str, Any]) -> dict[str, Any]:
     """Return a model's identity, the record of what the model is, without its key "path". The rest stays the same when
     the model moves to another folder."""
     return {key: value for key, value in identity.items() if key != "path"}

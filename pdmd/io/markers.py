@@ -79,7 +79,7 @@ def add_marker(file: Path, kind: str) -> None:
         write_bytes(file, content + (8 + len(marker)).to_bytes(4) + b"free" + marker)
 
 
-def owned(path: Path) -> Ownership:
+def ownership_of(path: Path) -> Ownership:
     """Return whose the file at a path is. A file that is missing or cannot be read counts as the user's."""
     try:
         return _read_ownership(path) if is_file(path) else Ownership()

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING
 
 from pdmd.errors import UserError, warn
 from pdmd.io.files import check_place, is_device, temporary_path, write_atomically, write_text
-from pdmd.io.markers import REPORT, RESULT, add_marker, is_file, marked_text, owned
+from pdmd.io.markers import REPORT, RESULT, add_marker, is_file, marked_text, ownership_of
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -38,7 +38,7 @@ def check_output(option: str, path: Path) -> None:
     """Check the output file that an option names. Raises UserError if the file cannot be written, or if it is a
     benchmark's result, which would then be gone."""
     check_place(option, path)
-    if owned(path).kind == RESULT:
+    if ownership_of(path).kind == RESULT:
         raise UserError(f"{option} {path} is a result or a baseline; name another file")
 
 
@@ -47,7 +47,7 @@ def remove_output(path: Path, kind: str | None = None) -> None:
 
     With a `kind`, only a file of that kind is touched. Raises UserError if the file cannot be deleted or moved.
     """
-    ownership = owned(path)
+    ownership = ownership_of(path)
     if kind is not None and ownership.kind != kind:
         return
     if ownership.is_edited:
@@ -104,10 +104,10 @@ def _with_ending(name: str, ending: str) -> str:
 
 def _keep_as_earlier(path: Path) -> None:
     """Move a file to NAME.earlier, or to the next free name, and tell the user."""
-    ownership = owned(path)
+    ownership = ownership_of(path)
 
     def is_older_copy(place: Path) -> bool:
-        return ownership.is_marked and owned(place) == ownership
+        return ownership.is_marked and ownership_of(place) == ownership
 
     earlier = free_place(path, f".{EARLIER}", may_go=is_older_copy)
     replacing = ", in place of an older copy" if os.path.lexists(earlier) else ""
@@ -136,7 +136,7 @@ def keeping_earlier(path: Path, kind: str = "") -> Iterator[Path]:
         yield new
         if kind:
             add_marker(new, kind)
-        is_worth_keeping = is_file(path) and path.stat().st_size > 0 and not owned(path).is_disposable
+        is_worth_keeping = is_file(path) and path.stat().st_size > 0 and not ownership_of(path).is_disposable
         if is_worth_keeping:
             if _have_same_bytes(path, new):
                 return

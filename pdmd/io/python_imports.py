@@ -26,7 +26,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from pdmd.errors import UserError
-from pdmd.io.checksums import json_sha256, sha256, state
+from pdmd.io.checksums import file_state, json_sha256, sha256
 from pdmd.io.files import cache_folder, read_cached, write_cached
 
 #: Maps the name of a top-level module or package to the folders that hold it.
@@ -205,12 +205,12 @@ def words_in(statements: list[ast.stmt]) -> set[str]:
 
 def imports_of(file: Path) -> list[Import]:
     """Return everything that a file imports, also inside its functions. The result is cached until the file changes."""
-    return _imports_of(file, state(file))
+    return _imports_of(file, file_state(file))
 
 
 @lru_cache(maxsize=2**14)
 def _imports_of(file: Path, state: tuple[int, ...]) -> list[Import]:
-    """Return a file's imports. `state` only serves as a part of the key of the cache in memory.
+    """Return a file's imports. `file_state` only serves as a part of the key of the cache in memory.
 
     Parsing the checkout of a library takes seconds, so the imports of large files are also cached on disk.
     """

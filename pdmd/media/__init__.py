@@ -14,7 +14,7 @@ pixels.py       turns tensors, arrays, PIL images and the outputs of pipelines i
 """
 
 from pdmd.media.kinds import VIDEOS, Kind, frame_files, is_named_as_frame, kind_of, path_inside
-from pdmd.media.reading import STILL_CLIPS, Clip, Frames, Size, Video, measure_lazily, read_video
+from pdmd.media.reading import STILL_CLIPS, Clip, Frames, Size, Video, read_through, read_video
 from pdmd.media.video_file import opened_video
 from pdmd.media.writing import (
     CODEC,

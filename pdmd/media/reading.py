@@ -1,6 +1,6 @@
 """Reads a sample as frames, whether it is a video, an image, an animation, a .npy file or a folder of frames.
 
-`read_video` returns all frames as one array. `measure_lazily` lends a function a `Clip`, which decodes its frames while
+`read_video` returns all frames as one array. `read_through` lends a function a `Clip`, which decodes its frames while
 the function iterates over them, so that a long clip needs little memory.
 
 Both give the frames at a constant rate. If a file stores a frame once but shows it for longer, the frame is repeated.
@@ -135,7 +135,7 @@ class Clip:
         return frames
 
 
-def measure_lazily(path: Path, measure: Callable[[Clip], T], moving: bool = False, size: Size | None = None) -> T:
+def read_through(path: Path, measure: Callable[[Clip], T], moving: bool = False, size: Size | None = None) -> T:
     """Call `measure` with the file as a lazily decoded clip, and return its result. Memory does not grow with the clip.
 
     `measure` may be called twice. A video's timestamps are first read from its packets, which is quick. If decoding
@@ -188,7 +188,7 @@ def _resampled_clip(path: Path, times: Times, size: Size | None) -> Clip:
 def read_video(path: Path, size: Size | None = None) -> Video:
     """Decode a whole clip, or an image as one frame. Raises UserError if the file cannot be read, is cut short, exceeds
     the limits or takes too much memory."""
-    return measure_lazily(path, lambda clip: Video(clip.whole(), clip.fps, clip.still), size=size)
+    return read_through(path, lambda clip: Video(clip.whole(), clip.fps, clip.still), size=size)
 
 
 def read_frames(folder: Path, numbers: Collection[int]) -> Iterator[np.ndarray]:

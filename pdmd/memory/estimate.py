@@ -29,7 +29,7 @@ from pdmd.memory.passes import passes
 from pdmd.memory.sizes import Size
 from pdmd.prompt_files.prompt_file import read_rows
 from pdmd.teachers import expert_at
-from pdmd.teachers.runtime.embeddings import IN_MEMORY, precision
+from pdmd.teachers.runtime.embeddings import IN_MEMORY, encoder_dtype
 from pdmd.teachers.sources.sampling import local_lora_file
 
 #: Bytes for each pixel of a clip in validation, which holds the device's output and a copy as uint8.
@@ -377,7 +377,7 @@ def embedding_bytes(size: Size, config: Config) -> int:
     Padding is not stored, so short prompts may take less. The first frame of an image-to-video prompt is encoded at
     each of the run's resolutions, and in float32 on every device.
     """
-    text = precision(config.device).itemsize * (size.prompt - size.first_frame_latent)
+    text = encoder_dtype(config.device).itemsize * (size.prompt - size.first_frame_latent)
     first_frames = 4 * sum(each.first_frame_latent for each in (size, *size.smaller))
     return (text + first_frames) * count_prompts(config)
 

@@ -12,7 +12,7 @@ from pdmd.io.modes import ordinary_modes
 from pdmd.memory.machine import HOUR, SHORT_RUN_FLOPS, duration, speed
 from pdmd.memory.sizes import Size, read_size
 from pdmd.teachers.interface import Guidance
-from pdmd.teachers.sources.sampling_record import guides
+from pdmd.teachers.sources.sampling_record import uses_guidance
 
 #: Frames of a clip for each frame of its latent, after the first.
 FRAMES_PER_LATENT = 4
@@ -23,7 +23,7 @@ def network_calls(steps: int, guidance: Guidance, has_cfg: bool = True) -> int:
 
     `has_cfg` says whether the model takes a second pass for its guidance, as classifier-free guidance does.
     """
-    return steps * (2 if has_cfg and guides(guidance) else 1)
+    return steps * (2 if has_cfg and uses_guidance(guidance) else 1)
 
 
 def sample_flops(size: Size, calls: int, frames: int | None) -> float:

@@ -38,7 +38,7 @@ from pdmd.benchmark.suites import get_suite, load_prompts
 from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.io.checksums import json_sha256
-from pdmd.io.files import lock_folder, parse_json, wait_for_lock, without_path, write_text
+from pdmd.io.files import identity_without_path, lock_folder, parse_json, wait_for_lock, write_text
 from pdmd.prompt_files.prompt_set import PromptSet, same_prompts
 from pdmd.sample import Guided, load_model
 from pdmd.teachers.load import load_teacher
@@ -144,8 +144,8 @@ def _has_result(folder: Path, model: Any, prompts: PromptSet) -> bool:
         generation = schema.load(folder / "result.json").generation
     except UserError:
         return False
-    identity = _as_stored({"name": model.name, "domain": model.domain, **without_path(model.identity)})
-    return without_path(generation.get("model", {})) == identity and same_prompts(generation, prompts)
+    identity = _as_stored({"name": model.name, "domain": model.domain, **identity_without_path(model.identity)})
+    return identity_without_path(generation.get("model", {})) == identity and same_prompts(generation, prompts)
 
 
 def read_values(results: Sequence[SavedResult], metrics: Sequence[str]) -> dict[str, pd.DataFrame]:
@@ -279,7 +279,7 @@ def _identity(options: ReproduceOptions, model: Model) -> dict[str, Any]:
         sha256 = teacher_sha256(model.teacher)
         settings = dataclasses.asdict(model.config(options))
     else:
-        settings = without_path(model.identity)
+        settings = identity_without_path(model.identity)
         sha256 = settings.pop("sha256")
     return _as_stored({"teacher_sha256": sha256, "settings": settings})
 

@@ -4,8 +4,8 @@ These pages compare distillation methods at equal training compute on the built-
 in reports/paper say. A row is one model of the comparison: a student, the teacher, or an undistilled baseline. A
 replicate is one repetition of the whole experiment, with its own training seed and its own sampling noise.
 
-three_methods.py calls `complete`, which returns the values of all replicates. Each row of each replicate is saved as a
-line in OUT/results/three-methods.jsonl, so a later run continues with the missing rows, on any machine.
+three_methods.py calls `measured_replicates`, which returns the values of all replicates. Each row of each replicate is
+saved as a line in OUT/results/three-methods.jsonl, so a later run continues with the missing rows, on any machine.
 """
 
 from __future__ import annotations
@@ -145,7 +145,7 @@ def training_compute(config: Config) -> float:
     return compute(1 - image_share, config.fits) + compute(image_share, image_fits)
 
 
-def complete(options: ReproduceOptions, rows: Sequence[str]) -> list[dict[str, dict[str, Any]]]:
+def measured_replicates(options: ReproduceOptions, rows: Sequence[str]) -> list[dict[str, dict[str, Any]]]:
     """Return, for each replicate, its saved lines by row. The `rows` that are missing are trained and measured first.
 
     Raises UserError before the first training if the weights of a metric are missing.

@@ -36,7 +36,7 @@ from .verdict import (
     leads,
     select_prompts,
     t_test,
-    unequal,
+    why_fidelities_differ,
     why_rows_are_unequal,
     with_verdicts,
 )
@@ -126,7 +126,7 @@ def equal_fidelity_only(results: Sequence[PartResult], options: ReproduceOptions
     for result in results:
         title = f"{result.part.title}, asked afterwards: the prompts of equal fidelity"
         phased, sgts, base = (result.rows[label]["fidelity"].mean() for label in ("phased", "sgts", BASE))
-        ids = {key for key in result.prompts if not unequal(phased[key], sgts[key], base[key])}
+        ids = {key for key in result.prompts if not why_fidelities_differ(phased[key], sgts[key], base[key])}
         if ids:
             part = replace(result.part, looks=result.part.looks + 1)
             sections.append(subset_section(replace(result, part=part), title, ids))

@@ -30,12 +30,12 @@ from .replicates import (
     UNGUIDED,
     UNTRAINED,
     Replicate,
-    complete,
+    measured_replicates,
     training_compute,
 )
 from .students import ReproduceOptions
 from .tables import PAPER_BASELINES, THREE_METHODS
-from .verdict import ALPHA, holm, t_test, unequal
+from .verdict import ALPHA, holm, t_test, why_fidelities_differ
 
 #: The saved line of each row, for each replicate. For example, `replicates[0]["sgts"]["values"]["lpips"]` is a number.
 Replicates = Sequence[Mapping[str, Mapping[str, Any]]]
@@ -146,7 +146,7 @@ def make(name: str, options: ReproduceOptions) -> Path:
     Models that have no saved values are trained and measured first.
     """
     protocol = PROTOCOLS[name]
-    replicates = complete(options, protocol.rows)
+    replicates = measured_replicates(options, protocol.rows)
     page = options.out / f"{name}.md"
     plot(replicates, protocol.rows, page.with_suffix(".png"))
     seeds = f"{FIRST_SEED} to {FIRST_SEED + len(replicates) - 1}" if len(replicates) > 1 else FIRST_SEED
@@ -231,7 +231,7 @@ def _fidelity_gap(fidelity: Measure, first: str, second: str, replicates: Replic
     """
     text = fidelity.difference_text(fidelity.of(first, replicates) - fidelity.of(second, replicates))
     shares = [fidelity.of(row, replicates).mean() / fidelity.scale for row in (first, second, TEACHER)]
-    return f"{text} †" if unequal(*shares) else text
+    return f"{text} †" if why_fidelities_differ(*shares) else text
 
 
 def costs(options: ReproduceOptions, rows: Sequence[str]) -> str:

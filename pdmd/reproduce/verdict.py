@@ -123,7 +123,7 @@ def holm(p_values: Sequence[float]) -> list[float]:
     return adjusted
 
 
-def unequal(first: float, second: float, base: float, with_base: bool = False) -> str:
+def why_fidelities_differ(first: float, second: float, base: float, with_base: bool = False) -> str:
     """Return why two models with these fidelities may not be compared in diversity or motion, or "" if they may.
 
     They may be compared if they are within 2 points of each other, and within 5 points of the base model. `with_base`
@@ -243,7 +243,9 @@ def why_rows_are_unequal(rows: Mapping[str, Row], pair: tuple[str, str]) -> str:
         return float(np.mean(seed_means(rows[label]["fidelity"])))
 
     first, second = pair
-    return unequal(mean_fidelity(first), mean_fidelity(second), mean_fidelity(BASE), with_base=first == BASE)
+    return why_fidelities_differ(
+        mean_fidelity(first), mean_fidelity(second), mean_fidelity(BASE), with_base=first == BASE
+    )
 
 
 def judge_part(part: Part, rows: Mapping[str, Row]) -> list[Ordering]:

@@ -42,7 +42,7 @@ from pdmd.errors import OptionError, UserError, warn
 from pdmd.teachers.interface import PIPELINE
 from pdmd.teachers.sources.model_files import StudentFile
 from pdmd.teachers.sources.model_source import SIZE_KEYS, ModelSource
-from pdmd.teachers.sources.public_students import FASTWAN, PublicStudent, needs_few_steps, recognised
+from pdmd.teachers.sources.public_students import FASTWAN, PublicStudent, needs_few_steps, recognise_public_student
 from pdmd.teachers.sources.sampling import (
     AS_STUDENT,
     EULER,
@@ -53,11 +53,11 @@ from pdmd.teachers.sources.sampling import (
     Origin,
     local_lora_file,
     lora_file,
-    merged,
+    merge_layers,
     short_name,
     split_keys,
 )
-from pdmd.teachers.sources.sampling_record import SamplingRecord, Setting, guides, settings_in
+from pdmd.teachers.sources.sampling_record import SamplingRecord, Setting, settings_in, uses_guidance
 from pdmd.teachers.sources.student_header import Header, by_transformer, read_header
 
 #: Settings by their keys in a pdmd.json.
@@ -107,7 +107,7 @@ def _resolve_student(source: ModelSource, student: StudentFile) -> SamplingRecor
     """Return the record of a pdmd student. It is sampled as it was trained, and only its size can be changed."""
     size = Layer(Origin.OWN_FILE, source.settings).only(*SIZE_KEYS)
     layers = [size, _as_trained(student.grid, Origin.TRAINING), *source.layers]
-    return _record(merged(layers), layers, source.options, dict(source.overrides))
+    return _record(merge_layers(layers), layers, source.options, dict(source.overrides))
 
 
 def _resolve_pipeline(source: ModelSource, downloads: bool) -> SamplingRecord:
@@ -147,7 +147,7 @@ def _gather(source: ModelSource, downloads: bool) -> _Gathered:
     overrides = dict(source.overrides)
 
     model_layer = _model_layer(source.alias_of or source)
-    model_settings = merged([model_layer])
+    model_settings = merge_layers([model_layer])
     if _has_levels_in_users_file(source):
         model_settings = _without_steps(model_settings)
 
@@ -165,7 +165,7 @@ def _gather(source: ModelSource, downloads: bool) -> _Gathered:
         public = _public_student(source, options)
     public_layers = public.layers if public else []
     if public:
-        overrides, options = _with_official_defaults(source, options, merged(public_layers))
+        overrides, options = _with_official_defaults(source, options, merge_layers(public_layers))
 
     settings = model_settings | overrides
     if settings.get("call") and "timesteps" in _typed_options(source):  # --timesteps replaces the levels in `call`
@@ -222,12 +222,12 @@ def _read_headers(loras: Sequence[str], downloads: bool) -> list[Header]:
 
 def _typed_options(source: ModelSource) -> Values:
     """Return the options of the command itself. `source.options` also has some keys of the pdmd.json files."""
-    return merged([layer for layer in source.layers if layer.origin == Origin.OPTIONS])
+    return merge_layers([layer for layer in source.layers if layer.origin == Origin.OPTIONS])
 
 
 def _has_levels_in_users_file(source: ModelSource) -> bool:
     """Return whether the user's pdmd.json states timesteps or sigmas, which replace the steps of its base."""
-    keys = merged([layer for layer in source.layers if layer.origin == Origin.YOUR_FILE])
+    keys = merge_layers([layer for layer in source.layers if layer.origin == Origin.YOUR_FILE])
     call = source.overrides.get("call") or {}
     return bool(keys.get("timesteps") or call.keys() & LEVELS)
 
@@ -273,7 +273,7 @@ def _warn_of_base_schedule(source: ModelSource, record: SamplingRecord) -> None:
     The LoRA seems so if its name says so, or if it is sampled in few steps without guidance. There is no warning for a
     single step, nor if the user has chosen how the steps are spaced.
     """
-    is_unguided = record.guidance is not None and not guides(record.guidance)
+    is_unguided = record.guidance is not None and not uses_guidance(record.guidance)
     takes_few_steps = is_unguided and record.steps is not None and record.steps <= FEW_STEPS
     few_step_names = [name for name in source.loras if needs_few_steps(name)]
     if not (few_step_names or takes_few_steps):
@@ -340,7 +340,7 @@ def _with_header(source: ModelSource, headers: Sequence[Header], trained: Layer)
     if not experts_take_turns:
         problem = "these LoRA files are not one student's experts with its Euler steps"
         warn(f"{source.name}: {problem}, so a transformer gets the sum of its files at every step; {AS_STUDENT}")
-    elif not keeps_grid or values.get("steps") != steps or guides(values.get("guidance", 1.0)):
+    elif not keeps_grid or values.get("steps") != steps or uses_guidance(values.get("guidance", 1.0)):
         warn(f"{source.name}: its LoRA is a student of {steps} Euler steps without guidance, but is sampled otherwise")
 
     if not keeps_grid:
@@ -390,7 +390,7 @@ def _public_student(source: ModelSource, options: Values) -> PublicStudent | Non
     model = source.alias_of or source
     if model.student:
         return None
-    public = recognised(model.name, model.files.class_name, options.get("lora", ()))
+    public = recognise_public_student(model.name, model.files.class_name, options.get("lora", ()))
     seems_distilled = source.is_distilled or any(map(needs_few_steps, source.loras))
     if seems_distilled and not (public or "steps" in options or _user_states(source, "steps")):
         warn(f"{source.name} seems to be made for few steps, but none are stated; give its --steps and --guidance")

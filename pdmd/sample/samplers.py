@@ -36,7 +36,7 @@ from pdmd.sample.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
 from pdmd.teachers import MODULE, PIPELINE, Compute, Cond, Pictured, References, Teacher
 from pdmd.teachers.families.module import ModuleTeacher
 from pdmd.teachers.families.module_fingerprint import coarse_sha256, weights_sha256
-from pdmd.teachers.interface import CONFIGURATION, Images, TokenLimit, each_image, other_shapes
+from pdmd.teachers.interface import CONFIGURATION, Images, TokenLimit, each_image, shape_warning
 from pdmd.teachers.prompt_text import prompt_warnings
 from pdmd.teachers.solvers import expert_flow, guided_flow, noise
 from pdmd.teachers.sources.built_in import BUILT_IN
@@ -84,7 +84,7 @@ def warn_of_shape(model: Any, references: References, size: tuple[int, int]) -> 
     if not model.first_frames or not all(size) or model.has_warned_of_shape:
         return
     height, width = np.shape(each_image(references)[0])[:2]  # it may be a PIL image
-    if warning := other_shapes({f"an image of {width} x {height}": width / height}, size):
+    if warning := shape_warning({f"an image of {width} x {height}": width / height}, size):
         model.has_warned_of_shape = True
         warn(warning)
 

@@ -26,7 +26,7 @@ from torch import Tensor
 
 from pdmd.errors import warn
 from pdmd.io.files import parse_json
-from pdmd.teachers.sources.headers import listed
+from pdmd.teachers.sources.headers import first_and_count
 from pdmd.teachers.sources.quantised import dequantised
 
 #: The prefixes that programs put before a transformer's layer names. After a prefix that ends in "_", all dots in the
@@ -117,7 +117,7 @@ def read_changes(file: Path, wanted: Callable[[str], bool]) -> Iterator[tuple[st
         if "alpha" in by_role:  # `_layer_changes` has removed the tensors that it used
             unused_alphas.append(f"{layer}.alpha")
     if unused_alphas:
-        warn(f"{file}: no effect of {listed(unused_alphas)}, because an alpha scales only low-rank factors")
+        warn(f"{file}: no effect of {first_and_count(unused_alphas)}, because an alpha scales only low-rank factors")
 
 
 def peft_config_of(file: Path) -> Path | None:

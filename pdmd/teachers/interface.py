@@ -106,7 +106,7 @@ def aspect_ratio(references: References) -> float:
     return float(width / height)
 
 
-def other_shapes(ratios: Mapping[str, float], size: tuple[int, int], outcome: str = MAY_STRETCH) -> str:
+def shape_warning(ratios: Mapping[str, float], size: tuple[int, int], outcome: str = MAY_STRETCH) -> str:
     """Return a warning about the images whose shape differs from that of the samples; empty if there are none.
 
     `ratios` has each image's aspect ratio, by the image's name. `size` is the height and width of the samples, and

@@ -27,7 +27,7 @@ from pdmd.teachers.sources.kinds import LENGTH_ARGUMENTS
 from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile, recorded_overrides
 from pdmd.teachers.sources.model_source import SIZE_KEYS, ModelSource, find_teacher, of_module
 from pdmd.teachers.sources.moved_files import relocated
-from pdmd.teachers.sources.public_students import recognised
+from pdmd.teachers.sources.public_students import recognise_public_student
 from pdmd.teachers.sources.run_layout import run_of_checkpoint
 from pdmd.teachers.sources.sampling import EULER, Layer, Origin
 from pdmd.train.run_config import check_fine_tune_is_there, read_config
@@ -132,7 +132,7 @@ def _base_of(source: ModelSource) -> ModelSource:
         overrides["call"] = {**(base.settings.get("call") or {}), **size_arguments}
 
     # The options for sampling: the base's scheduler, but the prompts, the noise and the size of `source`.
-    public_student = recognised(base.name, base.files.class_name, source.loras)
+    public_student = recognise_public_student(base.name, base.files.class_name, source.loras)
     layers = [layer.only("scheduler", "timesteps") for layer in base.layers]
     if public_student:
         layers += [layer.only("prompt_suffix") for layer in public_student.layers]

@@ -24,7 +24,7 @@ from pdmd.io.files import typed_path
 from pdmd.prompt_files.image_columns import image_columns, row_images, unused_columns
 from pdmd.prompt_files.prompt_file import Log, Row, read_rows
 from pdmd.teachers import References, Teacher
-from pdmd.teachers.interface import MAY_STRETCH, aspect_ratio, other_shapes
+from pdmd.teachers.interface import MAY_STRETCH, aspect_ratio, shape_warning
 from pdmd.teachers.sources.published import TI2V_ADVICE
 from pdmd.train.sizes import parse_sizes
 
@@ -165,5 +165,5 @@ def _warn_of_other_shapes(ratios: dict[str, float], config: Config, teacher: Tea
     """Warn, for each size that the run trains on, about the images that have another aspect ratio."""
     outcome = "pdmd crops them at their centre" if config.sizes else MAY_STRETCH
     for size in parse_sizes(config) or [teacher.size]:
-        if warning := other_shapes(ratios, size, outcome):
+        if warning := shape_warning(ratios, size, outcome):
             warn(warning)

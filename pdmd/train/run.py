@@ -41,7 +41,7 @@ import torch
 from pdmd.config import ADVISED_CHANGES, RECORDED_CHANGES, Config
 from pdmd.distributed import processes
 from pdmd.errors import UserError, warn_once
-from pdmd.io.files import check_new, lock_folder, parse_json, without_path, write_bytes
+from pdmd.io.files import check_new, identity_without_path, lock_folder, parse_json, write_bytes
 from pdmd.io.function_name import FUNCTION_NAME
 from pdmd.libraries.installed import version_of
 from pdmd.libraries.requirements import problem_of
@@ -194,7 +194,7 @@ class Run:
         """
         versions = {name: version_of(name) for name in LIBRARIES if version_of(name)}
         current = {
-            "teacher": without_path(teacher),
+            "teacher": identity_without_path(teacher),
             "prompts": prompts,
             "versions": versions,
             "threads": torch.get_num_threads(),
@@ -433,7 +433,7 @@ def _changed_keys(recorded: object, teacher: Mapping[str, Any]) -> list[str]:
 
 def _as_recorded(teacher: Mapping[str, Any]) -> dict[str, Any]:
     """Return a teacher's identity as config.json holds it: without its path, and with lists for tuples."""
-    return dict(json.loads(json.dumps(without_path(teacher))))
+    return dict(json.loads(json.dumps(identity_without_path(teacher))))
 
 
 def _rounded(value: object) -> object:

@@ -20,7 +20,7 @@ from pdmd.benchmark.suites import Suite
 from pdmd.benchmark.unpaired import images
 from pdmd.config import make_config
 from pdmd.io.checksums import json_sha256, sha256
-from pdmd.io.files import without_path
+from pdmd.io.files import identity_without_path
 from pdmd.io.progress import no_progress
 from pdmd.media import CODEC, Codec, write_png
 from pdmd.prompt_files.prompt_set import FirstFrame, Prompt, PromptSet
@@ -178,7 +178,7 @@ def test_all_that_changes_a_teachers_samples_changes_its_identity(wan_folder, tm
 
     def identity(folder: Path = wan_folder, **options: object) -> str:
         model = load_model(str(folder), **{"scheduler": "euler"} | options)
-        return json_sha256(without_path(model.identity), sort_keys=True)
+        return json_sha256(identity_without_path(model.identity), sort_keys=True)
 
     def copy(name: str) -> Path:
         return shutil.copytree(wan_folder, tmp_path / name)
@@ -237,9 +237,9 @@ def test_students_that_sample_differently_have_other_identities(wan_folder, tmp_
     first = write_student(wan_folder, 1, tmp_path / "first" / "student")
     second = write_student(wan_folder, 1, tmp_path / "second" / "student", change=0.2)
     models = [load_model(str(first)), load_model(str(second)), load_model(str(first), compute=Compute("bfloat16"))]
-    identities = [without_path(model.identity) for model in models]
+    identities = [identity_without_path(model.identity) for model in models]
     next(models[0].experts[0].parameters()).data += 1
-    identities.append(without_path(models[0].identity))
+    identities.append(identity_without_path(models[0].identity))
     assert len(set(map(json_sha256, identities))) == len(identities)
 
 

@@ -35,7 +35,7 @@ from pdmd.cli import app
 from pdmd.config import Config
 from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
-from pdmd.io.markers import owned
+from pdmd.io.markers import ownership_of
 from pdmd.media import write_png
 from pdmd.plan import sgts
 from pdmd.teachers import load_teacher
@@ -360,7 +360,7 @@ def test_a_repeated_command_knows_its_own_files(line: str, before: Files) -> Non
     for name, content in files_here().items():
         is_report = fnmatch(name, "*report.*") or name.startswith(("ci.", "history/", "numbers")) or "compare" in name
         if is_report and content and not name.startswith("mine/"):
-            assert owned(Path(name)).is_disposable, name  # equal files would never be set aside
+            assert ownership_of(Path(name)).is_disposable, name  # equal files would never be set aside
     assert type_in(*words) == 0
     assert not list(Path().rglob("*.earlier"))
 

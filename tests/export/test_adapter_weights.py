@@ -20,7 +20,7 @@ from pdmd.flow import time_grid
 from pdmd.sample import load_model, noise
 from pdmd.teachers import Compute, Lora
 from pdmd.teachers.load import load_teacher, start_student
-from pdmd.teachers.runtime.lora import plain
+from pdmd.teachers.runtime.lora import copy_without_adapters
 from pdmd.train.networks import critic_lora, student_lora
 from tests.support.random_students import ALPHA, RANK, trained_adapter
 
@@ -123,7 +123,7 @@ def test_adapters_in_training_compute_with_their_merged_weights(tuned):
     """Two of them share a transformer, which stays the teacher's."""
     for net, weights in zip(tuned.experts, tuned.weights, strict=True):
         assert_velocity(tuned.teacher, net, weights)
-        assert_weights(plain(net).state_dict(), weights)
+        assert_weights(copy_without_adapters(net).state_dict(), weights)
     for net, weights in zip(tuned.teacher.experts, tuned.teacher_weights, strict=True):
         assert_velocity(tuned.teacher, net, weights)
 
@@ -214,7 +214,7 @@ def test_the_export_of_a_students_student_has_both_adapters(simple, tmp_path):
 def test_a_fully_fine_tuned_student_keeps_its_experts_apart(tiny, tmp_path):
     """The stock pipeline changes from the first to the second between the right steps."""
     teacher = load_teacher(str(tiny("wan2.1")))
-    experts = [plain(trained_adapter(teacher, k)) for k in (0, 1)]
+    experts = [copy_without_adapters(trained_adapter(teacher, k)) for k in (0, 1)]
     teacher.write_student(experts, GRID, [0, 1, 1, 1], tmp_path / "student")
     pipeline = WanPipeline.from_pretrained(export(str(tmp_path / "student"), tmp_path / "out"))
     for part, net in zip(PARTS, experts, strict=True):

@@ -13,7 +13,7 @@ from pdmd.config import make_config
 from pdmd.errors import UserError
 from pdmd.io import checksums
 from pdmd.io.checksums import cached_sha256, sha256
-from pdmd.io.files import without_path
+from pdmd.io.files import identity_without_path
 from pdmd.teachers import load_teacher
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.train.run import Run
@@ -89,7 +89,7 @@ def test_a_run_of_an_earlier_version_resumes_with_the_same_files(wan_folder, tmp
     shutil.copy(weights, weights.with_suffix(".fp16.safetensors"))
     shutil.copytree(folder / "vae", folder / "vae_1_0")
     teacher = load_teacher(str(folder))
-    assert without_path(teacher.identity()) == without_path(load_teacher(str(wan_folder)).identity())
+    assert identity_without_path(teacher.identity()) == identity_without_path(load_teacher(str(wan_folder)).identity())
     run = Run.create(tmp_path / "run", make_config(teacher="mixture"))
     run.note_or_compare(teacher.identity(), "")
     *_, earliest = teacher.earlier_identities()

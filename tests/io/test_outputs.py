@@ -7,7 +7,7 @@ import pytest
 from PIL import Image
 
 from pdmd.benchmark.samples.folder_files import media_files
-from pdmd.io.markers import COMPARISON, SAMPLE, owned
+from pdmd.io.markers import COMPARISON, SAMPLE, ownership_of
 from pdmd.io.outputs import keeping_earlier, remove_output, write_output
 from pdmd.media import read_video, write_png, write_video
 
@@ -71,7 +71,7 @@ def test_a_users_files_all_stay_and_of_the_samples_one(tmp_path, suffix: str) ->
 def test_a_marked_image_is_a_valid_png(tmp_path) -> None:
     write_sample(tmp_path / "a.png", 7)
     Image.open(tmp_path / "a.png").verify()
-    assert owned(tmp_path / "a.png").kind == SAMPLE
+    assert ownership_of(tmp_path / "a.png").kind == SAMPLE
 
 
 @pytest.mark.parametrize("letter", ["a", "猫"])

@@ -8,7 +8,7 @@ from pathlib import Path
 import diffusers
 import pytest
 
-from pdmd.io.files import without_path
+from pdmd.io.files import identity_without_path
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.foreign_models import tiny_wan, write_lora, write_settings
 
@@ -61,7 +61,7 @@ def identities_of(route: str, monkeypatch) -> dict[str, object]:
     from tests.released.store import pdmd
 
     def stop(request, sources) -> None:
-        raise Planned({model.name: without_path(model.identity) for model in request.models})
+        raise Planned({model.name: identity_without_path(model.identity) for model in request.models})
 
     monkeypatch.setattr("pdmd.benchmark.commands.bench._run", stop)
     with pytest.raises(Planned) as planned:

@@ -101,7 +101,7 @@ def test_no_difference_is_shown_in_one_in_twenty_at_most() -> None:
     ],
 )
 def test_diversity_and_motion_are_compared_only_at_equal_fidelity(first, second, with_base, equal) -> None:
-    reason = verdict.unequal(first, second, 0.90 if second != 0.84 or first != 0.86 else 0.88, with_base)
+    reason = verdict.why_fidelities_differ(first, second, 0.90 if second != 0.84 or first != 0.86 else 0.88, with_base)
     assert (reason == "") == equal
     found = judged(made_up(1.5), reason)
     assert found.verdict == (HOLDS if equal else UNDECIDED)
@@ -383,7 +383,7 @@ def test_a_cell_marks_what_holds_what_does_not_and_what_may_not_be_judged() -> N
     assert cell(ratio) == "x 1.11, p 0.012"
     assert cell(replace(ratio, metric="factor_diversity", verdict=HOLDS)) == "**+0.1, p 0.012**"
     assert cell(replace(ratio, verdict=FAILS)) == "~~x 1.11, p 0.012~~"
-    (unequal,) = verdict.with_verdicts([replace(ratio, reason=verdict.unequal(0.9, 0.8, 0.9))])
+    (unequal,) = verdict.with_verdicts([replace(ratio, reason=verdict.why_fidelities_differ(0.9, 0.8, 0.9))])
     assert cell(unequal) == "x 1.11, p 0.012 †"
     (nothing,) = verdict.with_verdicts([verdict.ordering_of("flow_read", PAIR, np.empty((2, 0)), "")])
     assert (nothing.reason, cell(nothing)) == ("no prompt to compare", "–, p –")

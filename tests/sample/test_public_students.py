@@ -10,7 +10,13 @@ import pytest
 import torch
 
 from pdmd.sample import load_model
-from pdmd.teachers.sources.public_students import PUBLIC_STUDENTS, SDXL, needs_few_steps, recognised, student_of
+from pdmd.teachers.sources.public_students import (
+    PUBLIC_STUDENTS,
+    SDXL,
+    needs_few_steps,
+    recognise_public_student,
+    student_of,
+)
 from pdmd.teachers.sources.sampling import short_name
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.foreign_models import tiny_wan, write_lora, write_settings
@@ -197,9 +203,9 @@ def test_what_the_user_states_replaces_the_makers_settings(tmp_path):
 
 def test_files_in_the_hubs_cache_are_known_by_their_repository():
     lora = "hub/models--latent-consistency--lcm-lora-sdxl/snapshots/0a1b/pytorch_lora_weights.safetensors"
-    assert recognised("sdxl", "", [lora]).settings["scheduler"] == "LCMScheduler"
+    assert recognise_public_student("sdxl", "", [lora]).settings["scheduler"] == "LCMScheduler"
     assert short_name(lora) == "lcm-lora-sdxl"
-    assert recognised("hub/models--stabilityai--sdxl-turbo/snapshots/0a1b", "", []).settings["steps"] == 1
+    assert recognise_public_student("hub/models--stabilityai--sdxl-turbo/snapshots/0a1b", "", []).settings["steps"] == 1
     assert needs_few_steps("hub/models--somebody--dream-lightning/snapshots/0a1b")
 
 

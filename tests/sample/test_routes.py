@@ -20,7 +20,7 @@ from pdmd.media import read_video, write_png
 from pdmd.sample import Model, load_model
 from pdmd.sample.foreign.pipeline_model import PipelineModel
 from pdmd.teachers import Compute, load_teacher
-from pdmd.teachers.runtime.lora import changed
+from pdmd.teachers.runtime.lora import add_to_weight
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.foreign_models import write_lora, write_settings
 from tests.support.hub import serving
@@ -57,9 +57,9 @@ def test_a_small_change_arrives_whole_in_bfloat16(share) -> None:
     """Rounded to the nearest value, a change of 0.1 % arrived at half its strength."""
     rng = torch.Generator().manual_seed(0)
     weight, change = torch.randn(512, 768, generator=rng).bfloat16(), share * torch.randn(512, 768, generator=rng)
-    arrived = changed(weight, change).float() - weight.float()
+    arrived = add_to_weight(weight, change).float() - weight.float()
     assert (arrived * change).sum() / change.square().sum() == pytest.approx(1, abs=0.03)
-    assert torch.equal(changed(weight, 0 * change), weight)
+    assert torch.equal(add_to_weight(weight, 0 * change), weight)
 
 
 @pytest.mark.integration

@@ -36,7 +36,7 @@ from pdmd.reproduce.pans_worlds import PANS, World
 from pdmd.reproduce.paper_page import origin
 from pdmd.reproduce.replicates import Values
 from pdmd.reproduce.students import ReproduceOptions
-from pdmd.reproduce.verdict import ALPHA, holm, t_test, unequal
+from pdmd.reproduce.verdict import ALPHA, holm, t_test, why_fidelities_differ
 
 #: The rows, with the learning rates that the table `fast-motion` chose.
 RATES = {FEW_STEP: 2e-4, SGTS: 2e-4, SGTS_FINISHED: 2e-4, PHASED: 6e-4}
@@ -148,7 +148,9 @@ def verdicts(teacher: Values, rows: Rows, true_measure: str) -> str:
         leaders_blur = blur if lead.mean() > 0 else 1 / blur
         if p > ALPHA:
             verdict = "no difference shown"
-        elif unequal(column(ours, "fidelity").mean(), column(rows[row], "fidelity").mean(), teacher["fidelity"]):
+        elif why_fidelities_differ(
+            column(ours, "fidelity").mean(), column(rows[row], "fidelity").mean(), teacher["fidelity"]
+        ):
             verdict = "no verdict: prompt accuracy differs"
         elif measure == "lpips" and leaders_blur > EQUAL_BLUR:
             verdict = "no verdict: the leader has more blur"

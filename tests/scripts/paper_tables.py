@@ -17,7 +17,7 @@ from pdmd.benchmark.render.result_report.paper import PAPER, PHASED, SGTS
 from pdmd.reproduce import pans_protocol as pans
 from pdmd.reproduce.pans_trials import RAFT, Subject, Teacher, column, saved_line
 from pdmd.reproduce.pans_worlds import PANS
-from pdmd.reproduce.replicates import STUDENTS, TEACHER, Values, complete, means_of
+from pdmd.reproduce.replicates import STUDENTS, TEACHER, Values, means_of, measured_replicates
 from pdmd.reproduce.students import ReproduceOptions
 from tests.scripts.pans_diversity import saved_results
 
@@ -70,7 +70,7 @@ def mean_diversity(models: Sequence[Values]) -> str:
 def our_diversity() -> dict[str, dict[str, Sequence[Values]]]:
     """The values of our models, by column and by row."""
     on_sprites = [ours for ours, _ in DIVERSITY_ROWS.values() if ours in (TEACHER, *STUDENTS)]
-    replicates = complete(SAVED, on_sprites)
+    replicates = measured_replicates(SAVED, on_sprites)
     columns = {"ours: `sprites`": {row: [lines[row]["values"] for lines in replicates] for row in on_sprites}}
     for title, world in PANS_COLUMNS.items():
         saved = saved_results(SAVED, world)

@@ -23,7 +23,7 @@ from unittest.mock import patch
 
 import diffusers
 
-from pdmd.io.files import without_path
+from pdmd.io.files import identity_without_path
 from tests.released.store import pdmd
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.foreign_models import write_lora, write_settings
@@ -140,7 +140,7 @@ def identities(models: list[Any]) -> str:
     """The main values of each identity, and a checksum of all that does not depend on the machine."""
     summaries = []
     for model in models:
-        text = re.sub(r"[0-9a-f]{64}", "SHA256", json.dumps(without_path(model.identity)))
+        text = re.sub(r"[0-9a-f]{64}", "SHA256", json.dumps(identity_without_path(model.identity)))
         identity = json.loads(text, parse_float=lambda number: round(float(number), 3))
         values = [str(identity.get(key, "-")) for key in ("sampler", "steps", "guidance", "shift")]
         summaries.append(" ".join([model.name, *values, _checksum(json.dumps(identity, sort_keys=True).encode())]))
@@ -155,7 +155,7 @@ def samples(models: list[Any]) -> str:
             sample = model.generate(["a red circle"], [0]).tobytes()
         except Exception as error:
             sample = str(error).encode()
-        record = json.dumps([without_path(model.identity), model.load().noise_order], sort_keys=True)
+        record = json.dumps([identity_without_path(model.identity), model.load().noise_order], sort_keys=True)
         checksums.append(_checksum(record.encode() + sample))
     return " ".join(checksums) or "-"
 

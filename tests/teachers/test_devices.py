@@ -16,7 +16,7 @@ from pdmd.sample import load_model
 from pdmd.teachers import Compute, Lora, check_device, compute_in, interface
 from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.load import load_teacher, save_student
-from pdmd.teachers.runtime.embeddings import Embeddings, _read, _write, precision
+from pdmd.teachers.runtime.embeddings import Embeddings, _read, _write, encoder_dtype
 from pdmd.teachers.runtime.runner import place
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from tests.support import tiny_pipelines
@@ -141,8 +141,8 @@ def test_what_is_encoded_ahead_changes_no_sample(wan_folder, monkeypatch):
 
 def test_an_embedding_belongs_to_the_precision_of_its_encoder(tmp_path):
     kept = Embeddings(tmp_path, PipelineFolder.read(tmp_path), ())
-    assert [precision(device) for device in ("cpu", "cuda:1")] == [torch.float32, torch.bfloat16]
-    assert kept.path("a cat") == kept.path("a cat", precision("cpu")) != kept.path("a cat", precision("cuda"))
+    assert [encoder_dtype(device) for device in ("cpu", "cuda:1")] == [torch.float32, torch.bfloat16]
+    assert kept.path("a cat") == kept.path("a cat", encoder_dtype("cpu")) != kept.path("a cat", encoder_dtype("cuda"))
 
 
 def test_a_rare_character_is_spelt_as_the_tokenizers_file_says(wan_folder, tmp_path):

@@ -18,7 +18,7 @@ from huggingface_hub import constants
 from pdmd.benchmark.features import weights
 from pdmd.config import make_config
 from pdmd.errors import UserError
-from pdmd.io.files import without_path
+from pdmd.io.files import identity_without_path
 from pdmd.memory.sizes import find_size
 from pdmd.sample import load_model
 from pdmd.teachers import Lora
@@ -127,7 +127,7 @@ def test_a_hub_id_its_snapshot_and_a_copy_are_one_model(hub, wan_folder, tmp_pat
     teacher = load_teacher(MODEL)
     assert not [request for request in hub.requests if request.endswith(".bin")]
     for other in teacher.folder, folder:
-        assert without_path(load_teacher(str(other)).identity()) == without_path(teacher.identity())
+        assert identity_without_path(load_teacher(str(other)).identity()) == identity_without_path(teacher.identity())
 
 
 def test_a_new_process_finds_a_model(hub, tmp_path) -> None:
@@ -148,7 +148,7 @@ def test_a_mirror_without_a_listing_serves_the_same_model(hub, wan_folder, tmp_p
     folder = sharded(wan_folder, tmp_path / "files")
     hub.publish(MODEL, folder)
     hub.mirror, hub.faults = True, {"/api/": 404}
-    assert without_path(load_model(MODEL).identity) == without_path(load_model(str(folder)).identity)
+    assert identity_without_path(load_model(MODEL).identity) == identity_without_path(load_model(str(folder)).identity)
 
 
 def test_what_the_small_files_show_is_refused_before_the_weights(hub, wan_folder, tmp_path) -> None:

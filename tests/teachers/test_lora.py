@@ -16,7 +16,7 @@ from pdmd.teachers import Lora
 from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime.gradient_checkpointing import checkpoint_blocks
-from pdmd.teachers.runtime.lora import adapt, plain
+from pdmd.teachers.runtime.lora import adapt, copy_without_adapters
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
@@ -62,7 +62,7 @@ def test_gradients_are_those_of_three_separate_networks(tiny, name, checkpointin
     apart, shared = load_teacher(str(tiny(name))), load_teacher(str(tiny(name)))
     loras = {"expert": Lora("expert_0", 2, 6.0, 1), "fake": Lora("fake", 3, 1.5, 2)}
     adapters = {role: perturbed(apart, lora) for role, lora in loras.items()}
-    whole = {role: plain(net).requires_grad_(True) for role, net in adapters.items()}
+    whole = {role: copy_without_adapters(net).requires_grad_(True) for role, net in adapters.items()}
     expected = gradients(apart, whole["expert"], whole["fake"])
 
     if checkpointing:
@@ -122,7 +122,7 @@ def test_weights_held_are_at_most_a_tenth_more_than_one_transformer():
     nets = [adapt(base.requires_grad_(False), Lora(name, 1, 1, 0), layers) for name in names]
     held = {p.untyped_storage().data_ptr(): p.untyped_storage().nbytes() for p in base.parameters()}
     held |= {p.untyped_storage().data_ptr(): p.untyped_storage().nbytes() for net in nets for p in net.parameters()}
-    one = sum(p.untyped_storage().nbytes() for p in plain(base).parameters())
+    one = sum(p.untyped_storage().nbytes() for p in copy_without_adapters(base).parameters())
     assert one < sum(held.values()) <= 1.10 * one
 
 
@@ -132,9 +132,9 @@ def test_a_run_trains_adapters_alone(wan_folder, tmp_path):
     whole = Run.create(tmp_path / "run", make_config("phased", str(wan_folder), None, settings))
     task = prepare(whole.config)
     net = task.teacher.owner(1.0)
-    before = {k: v.clone() for k, v in plain(net).state_dict().items()}
+    before = {k: v.clone() for k, v in copy_without_adapters(net).state_dict().items()}
     train(whole, task, False, Reporter())
-    assert all(torch.equal(v, before[k]) for k, v in plain(net).state_dict().items())
+    assert all(torch.equal(v, before[k]) for k, v in copy_without_adapters(net).state_dict().items())
     assert all(p.grad is None or p.requires_grad for p in net.parameters())
 
     assert len(load_model(str(whole.folder)).experts) == 2

@@ -13,7 +13,7 @@ from pdmd.sample import noise
 from pdmd.teachers.families import pipeline as pipeline_family
 from pdmd.teachers.families import wan_i2v
 from pdmd.teachers.families.flux2_klein import Flux2Klein
-from pdmd.teachers.interface import aspect_ratio, other_shapes
+from pdmd.teachers.interface import aspect_ratio, shape_warning
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.load_pipeline import FAMILIES
 from pdmd.teachers.sources.model_source import find_model
@@ -162,7 +162,7 @@ def test_a_tall_first_frame_is_cropped_above_and_below():
 )
 def test_an_image_has_the_samples_shape_within_a_tenth(height, width, fits):
     """Others are stretched, so they get a warning."""
-    assert bool(other_shapes({"cat.png": aspect_ratio(picture(0, height, width))}, (32, 48))) != fits
+    assert bool(shape_warning({"cat.png": aspect_ratio(picture(0, height, width))}, (32, 48))) != fits
 
 
 def test_wans_shift_goes_by_the_area_and_not_by_one_side():

@@ -22,7 +22,7 @@ import cv2
 import numpy as np
 
 from pdmd.errors import UserError
-from pdmd.io.checksums import digest, state
+from pdmd.io.checksums import digest, file_state
 from pdmd.media import Frames, Size, read_through
 
 from ...artefacts.detectors import ItemRow, newly_pure_noise
@@ -209,7 +209,7 @@ def _flow(path: Path, size: Size, noise: float, estimator: FlowEstimator) -> flo
     """Return the mean flow of a clip with added `noise`, from the cache of scores if possible. Raises OSError or
     UserError if the flow cannot be measured."""
     scores = cache.ScoreCache({"flow": estimator.provenance(), "noise": noise})
-    cache_file = scores.named([digest(path), size], {path: state(path)})
+    cache_file = scores.named([digest(path), size], {path: file_state(path)})
     if row := cache.read(cache_file):
         return float(row["flow"])
     flow = read_through(path, lambda clip: mean_flow(NoisyFrames(clip, noise), estimator), moving=True, size=size)

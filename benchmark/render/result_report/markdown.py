@@ -13,7 +13,7 @@ import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
-from pdmd.io.files import relative_path, without_path
+from pdmd.io.files import identity_without_path, relative_path
 
 from ...metrics.table import title
 from ...results.saved import SavedResult
@@ -234,7 +234,7 @@ def facts(result: Result) -> dict[str, str]:
     if first_frames := generation.get("first_frames", {}).get("sha256"):
         prompts = prompts | {"first frames' sha256": first_frames}
     noise_notes = {"True": "; each prompt has its own noise", "False": "; all prompts share their noise"}
-    by_topic = {"model": _plain(without_path(generation.get("model", {})))}
+    by_topic = {"model": _plain(identity_without_path(generation.get("model", {})))}
     if "schedule" in generation:
         by_topic["its network got"] = _plain(generation["schedule"])
     if result.has_prompts:

@@ -17,7 +17,7 @@ from pdmd.sample.schedule import (
 )
 from pdmd.teachers.families.stock.arguments import guidance_argument
 from pdmd.teachers.sources.sampling import EULER
-from pdmd.teachers.sources.sampling_record import SamplingRecord, guides, numbers_in_words
+from pdmd.teachers.sources.sampling_record import SamplingRecord, numbers_in_words, uses_guidance
 
 #: Sampling may end at a sigma up to this. Stable Diffusion's lowest in training is 0.029.
 MAX_FINAL_SIGMA = 0.03
@@ -61,7 +61,7 @@ def _guidance_difference(record: SamplingRecord, schedule: Schedule) -> str:
     """Describe CFG that nobody asked for, or a stated guidance that has no effect. Returns "" if all is well."""
     assert record.guidance is not None
     has_cfg = schedule.guidance == GuidanceKind.CFG
-    if not guides(record.guidance):
+    if not uses_guidance(record.guidance):
         return "states no guidance, but its pipeline takes several passes for a step" if has_cfg else ""
     sets_embedded_scale = guidance_argument(record.pipeline_class) == "guidance_scale"
     if has_cfg or (schedule.guidance == GuidanceKind.EMBEDDED and sets_embedded_scale):

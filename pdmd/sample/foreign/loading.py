@@ -25,7 +25,7 @@ from pdmd.sample.samplers import OFFLOADED
 from pdmd.teachers.families.stock.recording import in_float32
 from pdmd.teachers.families.stock.tiles import enable_tiles
 from pdmd.teachers.runtime.embeddings import load_encoder, model_class
-from pdmd.teachers.runtime.reading import AUTOENCODER, complete, read_pipeline
+from pdmd.teachers.runtime.reading import AUTOENCODER, finish_loading_part, read_pipeline
 from pdmd.teachers.runtime.runner import fit_on
 from pdmd.teachers.sources.pipeline_folder import (
     LIBRARIES,
@@ -77,7 +77,7 @@ def fill_modular_pipeline(pipeline: Any, files: PipelineFolder, dtype: torch.dty
         part_dtype = torch.float32 if part == AUTOENCODER else dtype
         with explained(f"cannot load the {part} of {name}"):
             parts[part] = _read_part(library, class_name, folder.path / subfolder, weights, part_dtype)
-            complete(parts[part], folder, subfolder, weights)
+            finish_loading_part(parts[part], folder, subfolder, weights)
         if folder is not files:
             weight_files = [folder.path / file for file in weights if file.endswith(WEIGHT_SUFFIXES)]
             outside_checksums += [cached_sha256(file) for file in weight_files]

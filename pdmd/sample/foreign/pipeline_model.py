@@ -60,7 +60,7 @@ from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.published import with_overrides
 from pdmd.teachers.sources.sampling import LEVELS, lora_file
-from pdmd.teachers.sources.sampling_record import SamplingRecord, guides, in_words
+from pdmd.teachers.sources.sampling_record import SamplingRecord, in_words, uses_guidance
 
 #: The names of the parts that denoise.
 DENOISER = re.compile(r"(.+_)?(unet|transformer)(_\d)?")
@@ -321,7 +321,7 @@ def _default_frames(pipeline_type: Any) -> int:
     length = length_argument(pipeline_type)
     if not length:
         return 1
-    return arguments.default(pipeline_type, length) or 0
+    return arguments.default_of_argument(pipeline_type, length) or 0
 
 
 def _has_scheduler(pipeline: Any) -> bool:
@@ -455,12 +455,12 @@ def _set_guidance(pipeline: Any, name: str, stated: SamplingRecord, settings: Se
     if stated.guidance is not None and not isinstance(settings.guidance, Sequence):
         guiders = arguments.stock_parts(pipeline, settings.guidance)
         takes_guidance = guiders or arguments.guidance_argument(type(pipeline))
-        if guides(settings.guidance) and not takes_guidance:
+        if uses_guidance(settings.guidance) and not takes_guidance:
             raise OptionError(f"{name}: {type(pipeline).__name__} takes no guidance; leave it out")
         for part, guider in guiders.items():
             setattr(pipeline, part, guider)
     _warn_of_ignored_scale(pipeline, name, settings)
-    if guides(settings.guidance):
+    if uses_guidance(settings.guidance):
         return settings
     if stated.negative_prompt:
         warn(f"{name} samples without guidance, so its negative prompt has no effect; set a guidance above 1")
@@ -478,6 +478,6 @@ def _warn_of_ignored_scale(pipeline: Any, name: str, settings: Settings) -> None
         return
     configs = [getattr(net, "config", {}) for net in denoisers(pipeline)]
     is_ignored = any(config.get("guidance_embeds") is False for config in configs)
-    if is_ignored and (guides(scale) or guides(settings.guidance)):
+    if is_ignored and (uses_guidance(scale) or uses_guidance(settings.guidance)):
         advice = 'to set its CFG, use --guidance or the key "guidance"'
         warn(f"{name} is not guidance-distilled, so the guidance_scale in its call has no effect; {advice}")

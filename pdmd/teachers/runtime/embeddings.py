@@ -5,7 +5,7 @@ encode. A teacher (families/pipeline.py) asks `Embeddings.rows` for its prompts,
 called only for the prompts that are not cached.
 
 The embedding of one prompt is a dict of named tensors, called `Rows`. A part is a component of a pipeline, such as
-"text_encoder". The functions from `precision` on load such a part, with or without its weights.
+"text_encoder". The functions from `encoder_dtype` on load such a part, with or without its weights.
 """
 
 from __future__ import annotations
@@ -138,7 +138,7 @@ class Embeddings:
         decides the precision. `changes` is put before each prompt in its cache key, and identifies what LoRAs have
         changed in the encoders. Raises UserError if the cache cannot be written.
         """
-        paths = {prompt: self.path(changes + prompt, precision(device)) for prompt in prompts}
+        paths = {prompt: self.path(changes + prompt, encoder_dtype(device)) for prompt in prompts}
         cached = {prompt: self._read_cached(path) for prompt, path in paths.items()}
         embeddings = {prompt: rows for prompt, rows in cached.items() if rows is not None}
         missing = {prompt: path for prompt, path in paths.items() if prompt not in embeddings}
@@ -158,7 +158,7 @@ class Embeddings:
         The arguments are those of `rows`. All ranks must call this, and they share the work. `progress` is told how
         many prompts this rank has encoded, and how many its share has.
         """
-        paths = {prompt: self.path(changes + prompt, precision(device)) for prompt in prompts}
+        paths = {prompt: self.path(changes + prompt, encoder_dtype(device)) for prompt in prompts}
         missing = [prompt for prompt, path in paths.items() if not path.exists()]
         share = {prompt: paths[prompt] for prompt in processes.own_share(missing, self.folder, OTHER_FOLDER)}
         for i, _ in enumerate(self._encode(share, embed), start=1):
@@ -192,7 +192,7 @@ class Embeddings:
 
     def load(self, part: str, device: torch.device) -> nn.Module:
         """Load a text encoder onto the device. The GPU report overrides this to use random weights."""
-        return load_encoder(self.files, part, precision(device)).to(device)
+        return load_encoder(self.files, part, encoder_dtype(device)).to(device)
 
     @contextmanager
     def loaded(self, pipeline: Any, device: torch.device) -> Iterator[None]:
@@ -254,7 +254,7 @@ def _header_and_checksum(content: bytes) -> tuple[bytes, str]:
     return content[8:header_end], hashlib.sha256(content[header_end:]).hexdigest()
 
 
-def precision(device: torch.device | str) -> torch.dtype:
+def encoder_dtype(device: torch.device | str) -> torch.dtype:
     """Return the dtype of a text encoder on this device.
 
     Large encoders are published and run in bfloat16, but that is slow on a CPU.

@@ -1,7 +1,7 @@
 """LoRA adapters on a frozen transformer, and the merging of LoRAs into a network's weights.
 
-The first half of this file merges. A `FineTune` holds what LoRA files change in a network, and `changed` adds such a
-change to a weight without losing it to rounding.
+The first half of this file merges. A `FineTune` holds what LoRA files change in a network, and `add_to_weight` adds
+such a change to a weight without losing it to rounding.
 
 The second half, from `Adapted` on, lets the teacher, the student and the critic share one copy of the weights. `adapt`
 uses PEFT to put an adapter on the frozen transformer, which is called the base, and returns an `Adapted` network. An
@@ -82,14 +82,14 @@ def product(a: Tensor, b: Tensor) -> Tensor:
     return (b.flatten(1) @ a.flatten(1)).reshape(len(b), *a.shape[1:])
 
 
-def changed(weight: Tensor, difference: Tensor) -> Tensor:
+def add_to_weight(weight: Tensor, difference: Tensor) -> Tensor:
     """Return weight + difference, in the weight's dtype. Every merge of a LoRA goes through here.
 
     If the GPU has no room for the sum, it is computed on the CPU and then overwrites `weight`.
     """
 
     def add(weight: Tensor, difference: Tensor) -> Tensor:
-        return rounded(weight.float() + difference, weight.dtype)
+        return round_merged_weight(weight.float() + difference, weight.dtype)
 
     result = _where_it_fits(add, weight.device, weight, difference)
     return result if result.device == weight.device else weight.copy_(result)
@@ -102,7 +102,7 @@ def _where_it_fits(compute: Callable[..., Tensor], device: torch.device, *inputs
     return compute(*(x.cpu() for x in inputs))
 
 
-def rounded(x: Tensor, dtype: torch.dtype) -> Tensor:
+def round_merged_weight(x: Tensor, dtype: torch.dtype) -> Tensor:
     """Convert the float32 weight x, into which a LoRA has been merged, to a dtype.
 
     Rounding to the nearest bfloat16 would undo most changes below a thousandth of the weight. So x is rounded
@@ -122,11 +122,11 @@ def rounded(x: Tensor, dtype: torch.dtype) -> Tensor:
 def with_change(name: str, weight: Tensor, change: FineTune) -> Tensor:
     """Return the parameter `weight` with the change applied. `name` is the parameter's name in its network."""
     if name in change.others:
-        weight = changed(weight, change.others[name])
+        weight = add_to_weight(weight, change.others[name])
     path = name.removesuffix(".weight")
     if name.endswith(".weight") and path in change.factors:
         a, b = (factor.to(weight.device) for factor in change.factors[path])
-        weight = changed(weight, product(a, b))
+        weight = add_to_weight(weight, product(a, b))
     return weight
 
 
@@ -134,7 +134,7 @@ def merge_factors(net: nn.Module, factors: Factors) -> None:
     """Merge low-rank changes into the weights of a network that has no adapters."""
     for path, (a, b) in factors.items():
         weight = net.get_parameter(f"{path}.weight")
-        weight.data = changed(weight.data, _where_it_fits(product, weight.device, a, b))
+        weight.data = add_to_weight(weight.data, _where_it_fits(product, weight.device, a, b))
 
 
 def change_encoder(encoder: nn.Module, change: FineTune) -> None:
@@ -142,7 +142,7 @@ def change_encoder(encoder: nn.Module, change: FineTune) -> None:
 
     def add(name: str, difference: Tensor) -> None:
         weight = encoder_parameter(encoder, name)
-        weight.data = changed(weight.data, difference)
+        weight.data = add_to_weight(weight.data, difference)
 
     for path, (a, b) in change.factors.items():
         add(f"{path}.weight", product(a, b))
@@ -268,7 +268,7 @@ def adapters_of(base: nn.Module) -> list[nn.Module]:
     return modules
 
 
-def plain(net: nn.Module, dtype: torch.dtype = torch.float32) -> nn.Module:
+def copy_without_adapters(net: nn.Module, dtype: torch.dtype = torch.float32) -> nn.Module:
     """Return a copy of a network without adapters, in a dtype. The adapter of an `Adapted` is merged into the copy."""
     merged = without_adapters(copy.deepcopy(base_of(net)))
     for p in merged.parameters():

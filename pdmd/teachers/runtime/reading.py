@@ -40,11 +40,11 @@ def read_pipeline(
         )
     for name, part in pipeline.components.items():
         if name not in given_parts:
-            complete(part, files, name, files.weights_of(name))
+            finish_loading_part(part, files, name, files.weights_of(name))
     return pipeline
 
 
-def complete(part: Any, files: PipelineFolder, subfolder: str, weights: list[str]) -> None:
+def finish_loading_part(part: Any, files: PipelineFolder, subfolder: str, weights: list[str]) -> None:
     """Finish loading one part of a pipeline, which lies in `subfolder`.
 
     A network is checked against `weights`, the files that it was read from. A T5 tokenizer is made to follow its

@@ -28,7 +28,7 @@ from pdmd.io.modes import autocast_dtypes
 from pdmd.plan import expert_at
 from pdmd.teachers.interface import Compute, Lora, Teacher
 from pdmd.teachers.runtime.gradient_checkpointing import checkpoint_blocks
-from pdmd.teachers.runtime.lora import adapt, adapters_of, base_of, plain, remove
+from pdmd.teachers.runtime.lora import adapt, adapters_of, base_of, copy_without_adapters, remove
 
 #: Where offloaded networks are kept.
 CPU = torch.device("cpu")
@@ -319,7 +319,7 @@ class Runner(Teacher):
 
     def _copy(self, net: nn.Module) -> nn.Module:
         """Return a trainable copy of an expert. The copy of a sharded expert is sharded too."""
-        net = sharding.sharded_copy(net, self.device) if sharding.is_sharded(net) else plain(net)
+        net = sharding.sharded_copy(net, self.device) if sharding.is_sharded(net) else copy_without_adapters(net)
         return self.prepare(net.requires_grad_(True))
 
     @property

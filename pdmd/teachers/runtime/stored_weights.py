@@ -20,12 +20,12 @@ from diffusers import ModelMixin
 from torch import nn
 
 from pdmd.libraries.differences import dtype_option
-from pdmd.teachers.runtime.lora import encoder_parameter, rounded
+from pdmd.teachers.runtime.lora import encoder_parameter, round_merged_weight
 from pdmd.teachers.sources.headers import (
     NEEDS_SPARSE_ATTENTION,
     QUANTISATION_MARK,
     SPARSE_GATE,
-    listed,
+    first_and_count,
     scales_in,
     tensor_files,
     warn_of_unused,
@@ -60,7 +60,7 @@ def round_stochastically(net: nn.Module, folder: Path) -> None:
     stored = tensor_files(_weight_files(folder))
     for name, p in net.named_parameters():
         if p.dtype == torch.bfloat16:
-            p.data = rounded(read_weight(name, stored, {}).float(), p.dtype)
+            p.data = round_merged_weight(read_weight(name, stored, {}).float(), p.dtype)
 
 
 def complete_network(net: Any, files: Sequence[Path]) -> None:
@@ -87,7 +87,9 @@ def complete_network(net: Any, files: Sequence[Path]) -> None:
 
     extra_layers = [name for name in unused if name.endswith(".weight") and not CHANGES_WEIGHTS.search(name)]
     if extra_layers and not is_autoencoder:
-        raise ValueError(f"{class_name}: its files have {listed(extra_layers)}, for which its config.json has no place")
+        raise ValueError(
+            f"{class_name}: its files have {first_and_count(extra_layers)}, for which its config.json has no place"
+        )
     _check_unused(class_name, unused, stored)
 
 
@@ -131,7 +133,7 @@ def _check_unused(class_name: str, names: Collection[str], stored: Mapping[str, 
     unused = [name for name in names if not QUANTISATION_MARK.search(name)]
     if needed := [name for name in unused if CHANGES_WEIGHTS.search(name)]:
         raise ValueError(
-            f"{class_name}: its files have {listed(needed)}; save it with plain weights, with adapters merged"
+            f"{class_name}: its files have {first_and_count(needed)}; save it with plain weights, with adapters merged"
         )
     if unused and stored:
         first_file = next(iter(stored.values()))

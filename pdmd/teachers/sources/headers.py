@@ -69,7 +69,7 @@ def scales_in(names: Collection[str]) -> dict[str, str]:
     return scales
 
 
-def listed(names: Iterable[str]) -> str:
+def first_and_count(names: Iterable[str]) -> str:
     """Return tensor names for a message: the first in alphabetical order, and a count, as in "a.bias and 2 more"."""
     first, *others = sorted(names)
     return f"{first} and {len(others)} more" if others else first
@@ -81,7 +81,7 @@ def has_scales(files: Iterable[Path]) -> bool:
 
 
 def warn_of_unused(place: Path, names: Iterable[str]) -> None:
-    warn_once(f"{place} has tensors that are not used: {listed(names)}")
+    warn_once(f"{place} has tensors that are not used: {first_and_count(names)}")
 
 
 @dataclass(frozen=True)

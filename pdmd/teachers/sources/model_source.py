@@ -65,7 +65,7 @@ from pdmd.teachers.sources.run_layout import (
     names_checkpoint,
     run_of_checkpoint,
 )
-from pdmd.teachers.sources.sampling import Layer, Origin, check_lora, merged, split_keys
+from pdmd.teachers.sources.sampling import Layer, Origin, check_lora, merge_layers, split_keys
 
 #: The classes of pipelines that make images without a prompt, with a U-Net.
 UNET_PIPELINES = ("DDPMPipeline", "DDIMPipeline")
@@ -296,7 +296,7 @@ class ModelSource:
     @property
     def options(self) -> dict[str, Any]:
         """The sampling settings of all `layers`, merged."""
-        return merged(self.layers)
+        return merge_layers(self.layers)
 
     @property
     def loras(self) -> list[str]:

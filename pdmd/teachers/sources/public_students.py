@@ -34,7 +34,7 @@ class PublicStudent:
     loras     for a LoRA, the files that `hub_id` stands for; empty for a whole model
     base      the hub id of the model that it was distilled from, if that is public
     obstacle  why pdmd cannot sample it; empty if it can
-    in_name   the settings in the name of the user's LoRA file, such as "8steps". `recognised` fills this in
+    in_name   the settings in the name of the user's LoRA file, such as "8steps", from `recognise_public_student`
     """
 
     hub_id: str
@@ -167,7 +167,7 @@ def lora_by_hub_id(name: str) -> PublicStudent | None:
     return None
 
 
-def recognised(model: str, pipeline_class: str, loras: Sequence[str]) -> PublicStudent | None:
+def recognise_public_student(model: str, pipeline_class: str, loras: Sequence[str]) -> PublicStudent | None:
     """Return the public student that the model named `model` is, with these `loras` merged in; None if it is unknown.
 
     The names of the LoRAs are tried first, then the class of the model's pipeline, and then the model's name.
@@ -205,5 +205,5 @@ def student_of(base: str) -> PublicStudent | None:
 
 def needs_few_steps(name: str) -> bool:
     """Return whether the name of a model or a LoRA file says that it is distilled already."""
-    is_public = recognised(name, "", [name])
+    is_public = recognise_public_student(name, "", [name])
     return bool(is_public or FEW_STEP_WORDS.search(short_name(name)))

@@ -1,8 +1,8 @@
 """The settings that only `pdmd sample` and `pdmd bench` follow, and the LoRA files that these settings name.
 
 A setting can be stated in several places, such as the model's pdmd.json and the command line. The settings from one
-place form a `Layer`, which remembers its `Origin` so that pdmd can tell the user where each value comes from. `merged`
-combines the layers.
+place form a `Layer`, which remembers its `Origin` so that pdmd can tell the user where each value comes from.
+`merge_layers` combines the layers.
 
 A LoRA is named by a path, or as owner/name or owner/name/FILE.safetensors on the hub. `lora_file` turns such a name
 into a file on the disk.
@@ -81,7 +81,7 @@ class Layer:
         return Layer(self.origin, {key: value for key, value in self.values.items() if key in keys})
 
 
-def merged(layers: Sequence[Layer]) -> dict[str, Any]:
+def merge_layers(layers: Sequence[Layer]) -> dict[str, Any]:
     """Return the settings of all layers. A later layer overrides an earlier one, but the LoRAs of all are kept."""
     values: dict[str, Any] = {}
     loras: list[str] = []

@@ -105,7 +105,7 @@ class SamplingRecord:
             del values["shift"]
         if self.scheduler and (self.timesteps or self.sigmas):
             values["scheduler"] = {name: x for name, x in self.scheduler.items() if name not in SPACING_OPTIONS}
-        if not guides(self.guidance or 1):
+        if not uses_guidance(self.guidance or 1):
             del values["negative_prompt"]
 
         # A value that no source states is a default.
@@ -157,7 +157,7 @@ def _normalised(stated: Mapping[str, Any]) -> dict[str, Any]:
     values["scheduler"] = scheduler
     values["sampler"] = values.get("sampler") or scheduler.get("_class_name")
     if values.get("guidance") is not None:
-        values["guidance"] = _as_list(values["guidance"]) if guides(values["guidance"]) else [1.0]
+        values["guidance"] = _as_list(values["guidance"]) if uses_guidance(values["guidance"]) else [1.0]
     if values.get("lora_strength") == 1:
         del values["lora_strength"]
     for key in "grid", "timesteps", "sigmas", "lora_strength":
@@ -225,7 +225,7 @@ def _phrase(setting: Setting) -> str:
         case "steps":
             return f"{value} step" if value == 1 else f"{value} steps"
         case "guidance":
-            return f"guidance {numbers_in_words(value)}" if guides(value) else "no guidance"
+            return f"guidance {numbers_in_words(value)}" if uses_guidance(value) else "no guidance"
         case "grid":
             return f"noise levels {numbers_in_words([round(t, 2) for t in value])}"
         case "lora":
@@ -236,7 +236,7 @@ def _phrase(setting: Setting) -> str:
     return f"{setting.key.replace('_', ' ')} {value_in_words}"
 
 
-def guides(guidance: Guidance) -> bool:
+def uses_guidance(guidance: Guidance) -> bool:
     """Return whether a guidance scale turns CFG on. With one scale for each expert, any of them is enough."""
     return any(w not in GUIDANCE_OFF for w in _as_list(guidance))
 

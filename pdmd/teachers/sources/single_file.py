@@ -21,7 +21,7 @@ from pdmd.io.files import cache_folder, parse_json, refuse_pointers, whole_folde
 from pdmd.libraries.differences import dtype_option
 from pdmd.teachers.sources.checkpoint_sampling import CheckpointSampling, read_sampling
 from pdmd.teachers.sources.download import small_files
-from pdmd.teachers.sources.headers import listed, open_tensors, scales_in, warn_of_unused
+from pdmd.teachers.sources.headers import first_and_count, open_tensors, scales_in, warn_of_unused
 from pdmd.teachers.sources.pipeline_folder import CONVERTED
 
 #: The prefixes of the U-Net's tensors, and of those of the other networks.
@@ -143,8 +143,8 @@ def converted(file: Path) -> Path:
     unused = _unused_tensors(file, checkpoint, folder)
     if in_unet := [name for name in unused if name.startswith(UNET)]:
         raise UserError(
-            f"{file} has {listed(in_unet)}, for which its base's U-Net has no place; give the model as a folder in "
-            "diffusers' format"
+            f"{file} has {first_and_count(in_unet)}, for which its base's U-Net has no place; give the model as a "
+            "folder in diffusers' format"
         )
     if unused:
         warn_of_unused(file, unused)

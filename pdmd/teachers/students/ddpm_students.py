@@ -23,7 +23,7 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
-from pdmd.io.files import without_path
+from pdmd.io.files import identity_without_path
 from pdmd.plan import expert_at
 from pdmd.teachers.families.ddpm import Ddpm, check_compute, load, read_schedule, read_unet
 from pdmd.teachers.families.ddpm_schedule import Schedule
@@ -69,7 +69,9 @@ def save(teacher: Ddpm, experts: Sequence[nn.Module], grid: Sequence[float], ste
 
     # student.json gets the noise levels at which the saved scheduler samples.
     levels = Schedule.read(scheduler.config, None).levels[scheduler.timesteps.numpy()]
-    identity = without_path(teacher.identity()) | {"name": public_name(teacher.source.spec)} | pin_record(teacher.pin)
+    identity = (
+        identity_without_path(teacher.identity()) | {"name": public_name(teacher.source.spec)} | pin_record(teacher.pin)
+    )
     student = StudentFile([*levels.tolist(), 0.0], list(steps), identity)
     student.write(to)
     card = unconditional_card(student, teacher.shape(1), expert_names(len(experts)), licence_in(teacher.source.folder))

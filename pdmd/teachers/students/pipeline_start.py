@@ -21,7 +21,7 @@ from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.family import copy_weights
 from pdmd.teachers.fine_tune import changes_encoders, converter, merge_file
 from pdmd.teachers.interface import Teacher
-from pdmd.teachers.runtime.lora import Adapted, FineTune, base_of, product, rounded
+from pdmd.teachers.runtime.lora import Adapted, FineTune, base_of, product, round_merged_weight
 from pdmd.teachers.runtime.stored_weights import load_network, round_stochastically
 from pdmd.teachers.sources.model_files import MERGED
 from pdmd.teachers.sources.model_source import ModelSource
@@ -123,7 +123,7 @@ def _apply_change(teacher: PipelineTeacher, net: nn.Module, change: FineTune) ->
     differences = {f"{path}.weight": product(a, b) for path, (a, b) in change.factors.items()}
     for name, difference in (*differences.items(), *change.others.items()):
         weight = net.get_parameter(name).data
-        weight.copy_(rounded(weight + difference.to(weight), teacher.experts[0].get_parameter(name).dtype))
+        weight.copy_(round_merged_weight(weight + difference.to(weight), teacher.experts[0].get_parameter(name).dtype))
 
 
 def _fill_adapter(net: Adapted, change: FineTune) -> None:

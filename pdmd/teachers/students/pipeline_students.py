@@ -29,7 +29,7 @@ from torch import Tensor, nn
 
 from pdmd.errors import UserError, explained, warn_once
 from pdmd.flow import shift_of
-from pdmd.io.files import without_path
+from pdmd.io.files import identity_without_path
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.fine_tune import merge_file
 from pdmd.teachers.interface import CONFIGURATION, Lora
@@ -92,7 +92,7 @@ def _has_scaled_weights(teacher: PipelineTeacher) -> bool:
 
 def _without_private_path(student: StudentFile) -> StudentFile:
     """Return the student's description with its teacher's name in place of the teacher's path."""
-    teacher = without_path(student.teacher) | {"name": stated_name(student.teacher)}
+    teacher = identity_without_path(student.teacher) | {"name": stated_name(student.teacher)}
     return StudentFile(student.grid, student.experts, teacher, changes=student.changes)
 
 

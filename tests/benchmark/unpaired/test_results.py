@@ -15,7 +15,7 @@ from pdmd.benchmark.metrics.sets.jackknife import SMOOTH, pseudo_values
 from pdmd.benchmark.metrics.sets.kernel_distance import kernel_distance
 from pdmd.benchmark.results.schema import load, load_all
 from pdmd.benchmark.stats import t_interval
-from pdmd.io.markers import owned
+from pdmd.io.markers import ownership_of
 from tests.support.embeddings import draw
 from tests.support.tiny_pipelines import unconditional
 
@@ -83,7 +83,7 @@ def test_students_of_the_mixture_are_gated_by_their_modes(cli, tmp_path):
     points = pdmd.results(tmp_path / "bench/mixture/mixture")
     assert "mode_weights" not in points  # prompts.csv has only its pseudo-values
     assert np.std(points["x0"]) == pytest.approx(1, abs=0.1)
-    assert all(owned(tmp_path / name).is_disposable for name in ("modes.json", "bench/mixture/groups.png"))
+    assert all(ownership_of(tmp_path / name).is_disposable for name in ("modes.json", "bench/mixture/groups.png"))
     (tmp_path / "untrained/student/expert_0.safetensors").write_bytes(b"damaged")
     assert cli("bench", "--model", "untrained", "--with-teacher") == 2
     assert [file.parent.name for file in tmp_path.rglob("stale.txt")] == ["untrained"]

@@ -23,7 +23,7 @@ from pdmd.benchmark.unpaired.ladder import Ladder
 from pdmd.benchmark.unpaired.reference import SECOND_DRAW
 from pdmd.benchmark.unpaired.result import KERNEL, PAIRED_KERNEL, SET_METRICS, score_set
 from pdmd.errors import UserError
-from pdmd.io.markers import COMPARISON, owned
+from pdmd.io.markers import COMPARISON, ownership_of
 from pdmd.media import write_png
 from pdmd.sample import Sampler
 from tests.support.embeddings import draw
@@ -128,7 +128,9 @@ def test_bench_measures_a_student_beside_the_ladder_and_caches_its_samples(cli, 
     assert len(batches) == 2  # to time the student and the teacher
     assert json.loads((tmp_path / "bench/unconditional/sets.json").read_text())["sets"] == first["sets"]
     assert not list(tmp_path.rglob("*earlier"))
-    assert all(owned(file).is_disposable for file in [tmp_path / "first.json", *tmp_path.glob("bench/**/report.*")])
+    assert all(
+        ownership_of(file).is_disposable for file in [tmp_path / "first.json", *tmp_path.glob("bench/**/report.*")]
+    )
     sample = tmp_path / "bench/unconditional/teacher/media" / f"{SECOND_DRAW}.png"
     earlier_sample = sample.read_bytes()
     monkeypatch.setattr(Sampler, "generate", generate)
@@ -191,7 +193,7 @@ def test_unrelated_folders_are_compared_as_sets(cli, tmp_path, encoder, capfd):
     coverage = f"{answer['sets']['narrow']['coverage']['value']:.2f} ("
     for page in "a.md", "bench/diversity/compare-sets.html":
         assert coverage in (tmp_path / page).read_text()
-    assert all(owned(tmp_path / name).kind == COMPARISON for name in ("a.json", "a.xml", "a.md"))
+    assert all(ownership_of(tmp_path / name).kind == COMPARISON for name in ("a.json", "a.xml", "a.md"))
     assert cli("compare", "base", "narow") == 2
     assert (tmp_path / "bench/diversity/compare-sets.html").exists()
     assert cli("compare", "base", "narrow", "--as", "set") == 2

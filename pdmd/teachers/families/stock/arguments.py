@@ -69,7 +69,7 @@ def default_settings(pipeline: Any) -> Settings:
         height=0,
         width=0,
         guidance=_default_guidance(pipeline),
-        steps=default(pipeline_class, "num_inference_steps") or 50,
+        steps=default_of_argument(pipeline_class, "num_inference_steps") or 50,
         image=needs_image,
         call={},
     )
@@ -80,7 +80,7 @@ def default_settings(pipeline: Any) -> Settings:
     return settings
 
 
-def default(pipeline_class: Any, name: str | None) -> Any:
+def default_of_argument(pipeline_class: Any, name: str | None) -> Any:
     """Return the default value of the stock call's argument `name`.
 
     Return None if there is no argument or no default.
@@ -93,7 +93,7 @@ def _default_fps(pipeline_class: Any) -> int:
     """Return the default frame rate in the stock call, or else the rate in its docstring's example. Images have 1."""
     if not length_argument(pipeline_class):
         return 1
-    if fps := default(pipeline_class, "frame_rate") or default(pipeline_class, "fps"):
+    if fps := default_of_argument(pipeline_class, "frame_rate") or default_of_argument(pipeline_class, "fps"):
         return int(fps)
     example = re.search(r"fps=(\d+)", pipeline_class.__call__.__doc__ or "")
     return int(example[1]) if example else DEFAULT_FPS
@@ -105,7 +105,7 @@ def _default_guidance(pipeline: Any) -> float:
         if not guider.config.get("enabled", True):
             return 1.0
         return float(guider.config.get("guidance_scale", 1.0))
-    weight = default(type(pipeline), guidance_argument(type(pipeline)))
+    weight = default_of_argument(type(pipeline), guidance_argument(type(pipeline)))
     return 1.0 if weight is None else float(weight)
 
 
@@ -262,7 +262,7 @@ def guidance_note(pipeline_class: Any, guidance: float, call: Collection[str]) -
         class_name = pipeline_class.__name__
         return f"guidance {guidance:g} is {class_name}'s guidance_scale={scale:g}; add 1 to the value in a card"
     has_both_arguments = set(GUIDANCE_ARGUMENTS).issubset(call_parameters(pipeline_class))
-    embedded = default(pipeline_class, "guidance_scale")  # with both, this is an input of the network
+    embedded = default_of_argument(pipeline_class, "guidance_scale")  # with both, this is an input of the network
     if has_both_arguments and embedded:
         return (
             f"guidance {guidance:g} is the pipeline's true_cfg_scale, and doubles the NFE; its "

@@ -90,7 +90,7 @@ def _arguments_to_try(survey: Survey, defaults: Settings) -> Iterator[tuple[str,
     guidance_works = loop.passes > 1 or survey.settings.guidance in GUIDANCE_OFF
     guidance_argument = arguments.guidance_argument(pipeline_class)
     for name, value in loop.arguments.items():
-        default = default_arguments.get(name, arguments.default(pipeline_class, name))
+        default = default_arguments.get(name, arguments.default_of_argument(pipeline_class, name))
         is_blank = name == "negative_prompt" and not value.strip()
         if value == default or is_blank or NOT_TRIED.fullmatch(name):
             continue
