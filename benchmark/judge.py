@@ -213,8 +213,9 @@ def margin_of(gate: Gate, paired: PairedValues) -> float:
     base whose mean is 0 has no share to lose, so the plain margin applies."""
     if gate.relative_margin is None or not len(paired.base):
         return gate.margin
-    base = 1.0 if paired.scale.name == Ratio.name else abs(float(paired.base.mean()))  # a ratio is a share already
-    return min(gate.margin, gate.relative_margin * base) or gate.margin
+    base_mean = 1.0 if paired.scale.name == Ratio.name else abs(float(paired.base.mean()))  # a ratio is a share already
+    smaller_margin = min(gate.margin, gate.relative_margin * base_mean)
+    return smaller_margin or gate.margin
 
 
 def status_of(interval: Interval | None, margin: float) -> str:
@@ -242,8 +243,10 @@ def _without_doubtful_gain(outcome: Outcome, gates: Gates, aligned: Aligned) -> 
     if code is None or code.states_direction or not outcome.rows:
         return outcome
     swapped = {values.metric: replace(values, base=values.student, student=values.base) for values in aligned.values}
-    status = next(gate.status for gate in decide(gates, {name: swapped[name]}, {}) if gate.metric == name)
-    if WORST_FIRST.index(status) >= WORST_FIRST.index(outcome.status):  # the other direction is no worse
+    swapped_outcomes = decide(gates, {name: swapped[name]}, {})
+    status = next(other.status for other in swapped_outcomes if other.metric == name)
+    swapped_is_worse = WORST_FIRST.index(status) < WORST_FIRST.index(outcome.status)
+    if not swapped_is_worse:
         return outcome
     line = f'{name} = MetricSpec(unit="no unit", direction=..., of_sample={name})'
     question = f'{name} may have risen, so its gate needs the better direction, "higher" or "lower"; write {line}'
@@ -262,8 +265,7 @@ def _against_both_baselines(aligned: Aligned, first: Aligned | str, gates: Gates
     if isinstance(first, str):
         return without_first(comparison, first)
     try:
-        return with_first(
-            comparison, apply_rules(first, gates_for_first_baseline(gates, first.results)), gates.is_early
-        )
+        against_first = apply_rules(first, gates_for_first_baseline(gates, first.results))
+        return with_first(comparison, against_first, gates.is_early)
     except UserError as error:
         return without_first(comparison, str(error))

@@ -164,10 +164,9 @@ def check_same_model(generation: Generation, out: Path, rank: int) -> None:
     if not record.is_file():
         raise UserError(f"rank {rank} does not see {record}: the processes do not share one folder")
     recorded = parse_json(record.read_bytes())["model"]
-    identity = parse_json(
-        json.dumps(identity_without_path(generation.model.identity))
-    )  # tuples become lists, as in the file
-    for key, value in identity.items():
+    own_json = json.dumps(identity_without_path(generation.model.identity))
+    own_identity = parse_json(own_json)  # tuples become lists, as in the file
+    for key, value in own_identity.items():
         if recorded.get(key) != value:
             raise UserError(
                 f"rank {rank} has another {generation.model.name} than rank 0: its {key} differs; give all processes "

@@ -209,13 +209,14 @@ def decide_with_groups(gates: Gates, counts: Mapping[str, PairedCounts]) -> tupl
     """
     judged = [name for name in counts if not gates.allows(name)]
     total_failures, counts = _discount_hidden_artefacts(judged, counts)
-    statuses = {name: _status_of_count([name], paired, counts, gates) for name, paired in counts.items()}
+    statuses = {name: _status_of_count([name], count, counts, gates) for name, count in counts.items()}
     joint: list[str] = []
     for group in *_artefact_groups(judged), *_groups_with_total_failures(judged, total_failures, counts):
         together = PairedCounts.together([counts[name] for name in group])
         status = _status_of_count(group, together, counts, gates)
         worst_so_far = worst(statuses[name] for name in judged)
-        if WORST_FIRST.index(status) < WORST_FIRST.index(worst_so_far):
+        group_is_worse = WORST_FIRST.index(status) < WORST_FIRST.index(worst_so_far)
+        if group_is_worse:
             joint = _main_artefacts(group, together, counts)
             statuses |= dict.fromkeys(joint, status)
     return statuses, joint
@@ -233,7 +234,7 @@ def _discount_hidden_artefacts(
     for failure in TOTAL_FAILURES:  # in this order, since a blank clip hides that it stands still
         if failure in judged and not counts[failure].better:
             total_failures.append(failure)
-            counts = {name: paired.without_falls_in(counts[failure]) for name, paired in counts.items()}
+            counts = {name: count.without_falls_in(counts[failure]) for name, count in counts.items()}
     return total_failures, counts
 
 
@@ -246,10 +247,10 @@ def _artefact_groups(names: Sequence[str]) -> list[list[str]]:
     if BRIGHT in names:  # the partner of a bright sample is dim, which would cancel it
         names = [name for name in names if name != "dim"]
     detector_of = detectors()
-    single = [name for name in names if not detector_of[name].in_twos]
-    absolute = [name for name in single if not detector_of[name].paired]
-    unambiguous = [name for name in absolute if detector_of[name].unambiguous]
-    return [group for group in (unambiguous, absolute, single, list(names)) if len(group) > 1]
+    not_in_twos = [name for name in names if not detector_of[name].in_twos]
+    not_paired = [name for name in not_in_twos if not detector_of[name].paired]
+    unambiguous = [name for name in not_paired if detector_of[name].unambiguous]
+    return [group for group in (unambiguous, not_paired, not_in_twos, list(names)) if len(group) > 1]
 
 
 def _groups_with_total_failures(
@@ -269,32 +270,32 @@ def _groups_with_total_failures(
 
 
 def _status_of_count(
-    names: Sequence[str], paired: PairedCounts, counts: Mapping[str, PairedCounts], gates: Gates
+    names: Sequence[str], tested: PairedCounts, counts: Mapping[str, PairedCounts], gates: Gates
 ) -> str:
-    """Return the status of `paired`, the count of the samples that have any of the artefacts `names` (rules 4 and 9).
+    """Return the status of `tested`, the count of the samples that have any of the artefacts `names` (rules 4 and 9).
 
     `counts` has the counts of all artefacts. A rise is proven if nearly all samples have the artefact, or by a sign
     test over prompts.
     """
     detector_of = detectors()
-    alpha = _false_alarm_rate(names, paired, counts, gates)
-    is_obvious = paired.rise > OBVIOUS_RISE
-    is_proven = paired.p <= alpha or of_nearly_all(paired.base, paired.student)
+    alpha = _false_alarm_rate(names, tested, counts, gates)
+    is_obvious = tested.rise > OBVIOUS_RISE
+    is_proven = tested.p <= alpha or of_nearly_all(tested.base, tested.student)
     needs_no_proof = is_obvious and all(detector_of[name].unambiguous for name in names)
-    allowance = max(ALLOWED_RISE, ALLOWED_GROWTH * paired.base.mean())
-    if paired.rise > allowance - ROUNDING and (is_proven or needs_no_proof):
-        if gates.is_early and _p_of_allowed_rise(paired) > alpha:
+    allowance = max(ALLOWED_RISE, ALLOWED_GROWTH * tested.base.mean())
+    if tested.rise > allowance - ROUNDING and (is_proven or needs_no_proof):
+        if gates.is_early and _p_of_allowed_rise(tested) > alpha:
             return UNDECIDED
         return FAILED
     if is_obvious:
         return UNDECIDED
-    if gates.is_early and _may_rise_too_far(names, paired, allowance, 1 - gates.level):
+    if gates.is_early and _may_rise_too_far(names, tested, allowance, 1 - gates.level):
         return UNDECIDED
     return PASSED
 
 
 def _false_alarm_rate(
-    names: Sequence[str], paired: PairedCounts, counts: Mapping[str, PairedCounts], gates: Gates
+    names: Sequence[str], tested: PairedCounts, counts: Mapping[str, PairedCounts], gates: Gates
 ) -> float:
     """Return the p-value at or below which the rise of a count is proven.
 
@@ -303,7 +304,7 @@ def _false_alarm_rate(
     An obvious rise gets the whole rate.
     """
     alpha = gates.share * (1 - gates.level)
-    if paired.rise > OBVIOUS_RISE:
+    if tested.rise > OBVIOUS_RISE:
         return alpha
     detector_of = detectors()
     is_paired = any(detector_of[name].paired for name in names)
@@ -313,26 +314,26 @@ def _false_alarm_rate(
     return alpha * (share_of_kind / (1 + len(by_chance)))
 
 
-def _p_of_allowed_rise(paired: PairedCounts) -> float:
+def _p_of_allowed_rise(tested: PairedCounts) -> float:
     """Return the p-value of "the count has risen by no more than is allowed".
 
     ALLOWED_RISE and ALLOWED_GROWTH each get a binomial test. Both tests must reject, so the larger p-value counts.
     """
-    in_base, in_student = int(paired.base.sum()), int(paired.student.sum())
-    n_base, n_student = len(paired.base), len(paired.student)
+    in_base, in_student = int(tested.base.sum()), int(tested.student.sum())
+    n_base, n_student = len(tested.base), len(tested.student)
     # Does the student have too few clean samples for a rise of only ALLOWED_RISE?
-    p_of_rise = at_most(n_student - in_student, n_student, 1 - paired.base.mean() - ALLOWED_RISE)
+    p_of_rise = at_most(n_student - in_student, n_student, 1 - tested.base.mean() - ALLOWED_RISE)
     # Are too few of all affected samples the base's for a growth of only ALLOWED_GROWTH?
     p_of_growth = at_most(in_base, in_base + in_student, n_base / (n_base + (1 + ALLOWED_GROWTH) * n_student))
     return max(p_of_rise, p_of_growth)
 
 
-def _may_rise_too_far(names: Sequence[str], paired: PairedCounts, allowance: float, alpha: float) -> bool:
+def _may_rise_too_far(names: Sequence[str], tested: PairedCounts, allowance: float, alpha: float) -> bool:
     """Return whether a count that would pass an early round has a real chance to fail with more prompts (rule 9)."""
-    if paired.worse and set(names) <= set(TOTAL_FAILURES):
+    if tested.worse and set(names) <= set(TOTAL_FAILURES):
         return True
-    too_frequent = paired.base.mean() + 2 * allowance
-    return paired.rise > 0 and at_most(int(paired.student.sum()), len(paired.student), too_frequent) > alpha
+    too_frequent = tested.base.mean() + 2 * allowance
+    return tested.rise > 0 and at_most(int(tested.student.sum()), len(tested.student), too_frequent) > alpha
 
 
 def _main_artefacts(names: Sequence[str], together: PairedCounts, counts: Mapping[str, PairedCounts]) -> list[str]:

@@ -62,7 +62,8 @@ def _write_with_pillow(path: Path, frames: Frames, fps: Fraction) -> None:
     name, options = IMAGE_FORMATS[path.suffix.lower()]
     first, *others = (Image.fromarray(frame) for frame in frames)
     if others:
-        if name not in TIME_UNIT:
+        can_be_animated = name in TIME_UNIT
+        if not can_be_animated:
             raise UserError(f"cannot write {path}: {name} holds one image, not {len(frames)} frames; name an .mp4")
         durations = _durations(len(frames), fps, TIME_UNIT[name])
         options = options | {"save_all": True, "append_images": others, "duration": durations, "loop": 0}

@@ -91,7 +91,7 @@ def compare_flow_leads(part: Part, subset: Mapping[str, Row], others: Mapping[st
     prompts is Welch's. A verdict needs equal fidelity in both groups. Claims about "dmd" are skipped, and so is a claim
     for which one group has no legible clips.
     """
-    family = []
+    orderings = []
     for pair in part.pairs:
         if "dmd" in pair:
             continue
@@ -113,8 +113,8 @@ def compare_flow_leads(part: Part, subset: Mapping[str, Row], others: Mapping[st
             p_over_seeds=t_test(by_seed),
             reason=reason,
         )
-        family.append(ordering)
-    return with_verdicts(family)
+        orderings.append(ordering)
+    return with_verdicts(orderings)
 
 
 def equal_fidelity_only(results: Sequence[PartResult], options: ReproduceOptions) -> list[Section]:

@@ -207,7 +207,8 @@ def _with_settings(model: PlannedModel, settings: Settings) -> PlannedModel:
     ignores_guidance = model.source.pipeline.files.index.get("is_distilled") and not takes_euler_steps
     has_cfg = not ignores_guidance and (architecture is None or architecture.guided)
     identity = model.identity | {"steps": steps}
-    if identity["kind"] == "teacher":
+    is_student = identity["kind"] != "teacher"
+    if not is_student:
         identity |= _sampling_identity(model.source, record, settings)
     return replace(
         model,

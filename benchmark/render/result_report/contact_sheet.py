@@ -33,7 +33,8 @@ def write_picture(saved: SavedResult, out: Path) -> list[str]:
     """Write the picture into the folder `out`. Return the lines of Markdown that show it, or [] if there is none."""
     if not saved.result.has_prompts:
         return []  # a benchmark of unconditional models has a separate report, which shows all models side by side
-    file_name, caption, rows = _sheet_of_images(saved) if saved.prompts else _sheet_of_clips(saved)
+    is_motion_suite = not saved.prompts  # the motion suites write no prompts.csv
+    file_name, caption, rows = _sheet_of_clips(saved) if is_motion_suite else _sheet_of_images(saved)
     if not rows:
         return []
     write_png(out / file_name, _draw(rows))

@@ -131,7 +131,8 @@ def _failed(comparison: Comparison) -> Headline:
     cause, *others = ranked_failures(comparison)
     after, since = _after_round(comparison), since_words(cause)
     failure = f": {_describe_failure(cause, comparison)}{since}"
-    if isinstance(cause.evidence, Outcome):
+    cause_is_gate = isinstance(cause.evidence, Outcome)
+    if cause_is_gate:
         addition = _missing_clause(comparison, "and")
     else:
         addition = _second_artefact(others[0]) if others else ""
@@ -168,10 +169,10 @@ def _further_failures(failures: Sequence[Check], cause: Check) -> list[Remark]:
     The first few artefact counts get a remark each, with their numbers. One remark before them lists all other failures
     by title. A failure since the first baseline is left out if the same check is already mentioned.
     """
-    current = [check for check in failures if not check.since_first]
-    named_counts = [check for check in current if isinstance(check.evidence, ArtefactCount)][:NAMED_COUNTS]
-    titles = [words.check_title(check) for check in current if check not in named_counts]
-    mentioned = {check.name for check in (cause, *current)}
+    against_base = [check for check in failures if not check.since_first]
+    named_counts = [check for check in against_base if isinstance(check.evidence, ArtefactCount)][:NAMED_COUNTS]
+    titles = [words.check_title(check) for check in against_base if check not in named_counts]
+    mentioned = {check.name for check in (cause, *against_base)}
     for check in failures:
         if check.since_first and check.name not in mentioned:
             titles.append(words.check_title(check) + SINCE_FIRST)
@@ -189,20 +190,20 @@ def _passed(comparison: Comparison) -> Headline:
     """Say what the student keeps, and add the remarks after a "but". If both do not fit, the caveats have priority."""
     after, remarks = _after_round(comparison), _remarks(comparison)
     is_unchanged = comparison.results.is_unchanged
-    figure = words.UNCHANGED if is_unchanged else kept_words(comparison)
-    with_figure = f"{after}: {figure}" if figure else after
+    what_is_kept = words.UNCHANGED if is_unchanged else kept_words(comparison)
+    without_remarks = f"{after}: {what_is_kept}" if what_is_kept else after
     if not remarks:
-        return Headline(PASSED, with_figure, [])
+        return Headline(PASSED, without_remarks, [])
     all_remarks = with_and([remark.text for remark in remarks])
-    if _fits(f"{with_figure}, but {all_remarks}"):
-        return Headline(PASSED, f"{with_figure}, but {all_remarks}", [])
+    if _fits(f"{without_remarks}, but {all_remarks}"):
+        return Headline(PASSED, f"{without_remarks}, but {all_remarks}", [])
 
     # The figure has no room beside the remarks. That the student is unchanged must still be said, below the headline.
     unchanged = [Remark(words.UNCHANGED)] if is_unchanged else []
     if _fits(f"{after}, but {all_remarks}"):
         return Headline(PASSED, f"{after}, but {all_remarks}", unchanged)
     if all(remark.is_tone for remark in remarks):
-        return Headline(PASSED, with_figure, [*remarks, *unchanged])
+        return Headline(PASSED, without_remarks, [*remarks, *unchanged])
     reason, left_over = _short_caveats(after, remarks)
     return Headline(PASSED, reason, [*left_over, *unchanged])
 
@@ -213,14 +214,14 @@ def _short_caveats(after: str, remarks: Sequence[Remark]) -> tuple[str, Sequence
     The reason begins with `after`. A caveat that it names without the cause follows again in full.
     """
     caveats = [remark for remark in remarks if not remark.is_tone]  # they precede the remark on tone
-    for count in range(len(caveats), 0, -1):
-        short_forms = dict.fromkeys(caveat.short or caveat.text for caveat in caveats[:count])
+    for included in range(len(caveats), 0, -1):
+        short_forms = dict.fromkeys(caveat.short or caveat.text for caveat in caveats[:included])
         reason = f"{after}, but {with_and(list(short_forms))}"
-        if count < len(caveats):
+        if included < len(caveats):
             reason += ", among other caveats"
         if _fits(reason):
-            shortened = [caveat for caveat in caveats[:count] if caveat.short]
-            return reason, [*shortened, *remarks[count:]]
+            shortened = [caveat for caveat in caveats[:included] if caveat.short]
+            return reason, [*shortened, *remarks[included:]]
     return f"{after}, but with caveats", remarks
 
 
@@ -270,7 +271,8 @@ def _undecided_with_count(
         reason = _fullest(f": {seen}, and {loss}", f": {seen}; {loss}")
         if _fits(reason):
             return Headline(UNDECIDED, reason, [*remarks, *_also_undecided(estimates[1:], in_headline=[worst])])
-    if check.blocks_pass and check.fault and check.fault.advice:  # more prompts would not decide such a count
+    more_prompts_cannot_decide = check.blocks_pass and check.fault and check.fault.advice
+    if more_prompts_cannot_decide:
         endings = [f"; look at the {comparison.results.what}"]
     else:
         prompt_count = max((change.n for change in comparison.changes), default=0)
@@ -307,12 +309,12 @@ def _also_undecided(estimates: Sequence[Estimate], in_headline: Sequence[Estimat
     return remarks
 
 
-def _too_few_endings(count: int, comparison: Comparison) -> list[str]:
-    """Return endings that say that `count` prompts are too few, from the fullest down to an empty ending.
+def _too_few_endings(prompt_count: int, comparison: Comparison) -> list[str]:
+    """Return endings that say that `prompt_count` prompts are too few, from the fullest down to an empty ending.
 
     Only the first ending begins with "but". The first two also say how many seeds to try, if more seeds are advised.
     """
-    too_few = f"{counted(count, comparison.units)} {'is not enough' if count == 1 else 'are too few'}"
+    too_few = f"{counted(prompt_count, comparison.units)} {'is not enough' if prompt_count == 1 else 'are too few'}"
     seeds = advised_seeds(comparison)
     try_seeds = f" (try {seeds} seeds)" if seeds else ""
     return [

@@ -60,8 +60,8 @@ def share_kept(change: Change) -> ShareOfBase | None:
     if exceeds_sound_rises(spec, 1 + row.change) or exceeds_sound_rises(spec, 1 + change.of_means.judged.change):
         return None
     is_ratio = change.scale == Ratio.name
-    base = 1.0 if is_ratio else change.base  # a ratio is already relative to the base
-    share, low, high = (max(0.0, 1 + value / base) for value in (row.change, row.interval.low, row.interval.high))
+    divisor = 1.0 if is_ratio else change.base  # a ratio is already relative to the base
+    share, low, high = (max(0.0, 1 + value / divisor) for value in (row.change, row.interval.low, row.interval.high))
     # Unless it is a ratio, the metric's scale ends at 1, so an upper bound beyond that value says nothing.
     exceeds_scale = not is_ratio and high > max(1.0, share) and high * change.base > 1
     if exceeds_scale or words.is_open_ended(share - 1, low - 1, high - 1):

@@ -128,7 +128,8 @@ def _rows_to_show(change: Change, outcome: Outcome | None) -> list[ChangeRow]:
     Both rows of flow are always of interest. Sharpness shows both rows only if the contrast matters for its loss.
     """
     leading = with_leading_row(change).judged
-    if any(row.name == TYPICAL for row in change.rows):
+    has_flow_rows = any(row.name == TYPICAL for row in change.rows)
+    if has_flow_rows:
         return sorted(change.rows, key=lambda row: row.name == TYPICAL)
     if leading.name == AT_EQUAL_CONTRAST or (outcome and is_from_contrast(change, outcome)):
         return sorted(change.rows, key=lambda row: row.name)
@@ -141,11 +142,12 @@ def _table_row(change: Change, row: ChangeRow, outcome: Outcome | None) -> Table
     if row.name:
         name += f", {row.name.removesuffix(' prompt')}"
     ungated = TableRow(name, (change.base, change.student), change.scale, row.change, row.interval)
+    is_flow_row = row.name in (MEAN, TYPICAL)
     if change.has_still_base:
         ungated = replace(ungated, change=None, interval=None)
     elif row.name == TYPICAL:  # each pair has its own floor for the flow, so no two means would give this change
         ungated = replace(ungated, means=None)
-    elif row.name != MEAN:
+    elif not is_flow_row:
         ungated = replace(ungated, means=(row.base, row.student), is_geometric=change.scale == Ratio.name)
     if outcome is None:
         return ungated
@@ -213,7 +215,8 @@ def legend(comparison: Comparison, has_means: bool = True) -> str:
     """Explain how to read the main table. `has_means` is False if the table is shown without its columns of means."""
     sentences = [about_intervals(comparison)]
     rows = table_rows(comparison)
-    if any(row.means is None for row in rows):
+    has_typical_row = any(row.means is None for row in rows)
+    if has_typical_row:
         sentences.append(TYPICAL_LEGEND)
     if ungated := [row for row in rows if row.allowed is None]:
         intervals = [row.interval for row in ungated if row.interval]
@@ -281,7 +284,8 @@ def sensitivity(outcome: Outcome, scale: str) -> str:
 
     For a non-inferior gate, the cell says how often the gate passes an unchanged model.
     """
-    if outcome.unchanged is not None:
+    is_non_inferior = outcome.unchanged is not None
+    if is_non_inferior:
         return unchanged_words(outcome)
     return "–" if outcome.detectable is None else amount(outcome.detectable, scale)
 
@@ -291,7 +295,8 @@ def gate_in_words(outcome: Outcome, scale: str) -> str:
     if outcome.bound is None:
         return ""
     loss = f"the loss is {loss_text(outcome, scale)}" if outcome.bound > 0 else "no loss is shown"
-    if outcome.unchanged is not None:
+    is_non_inferior = outcome.unchanged is not None
+    if is_non_inferior:
         return f"{loss}; the gate {unchanged_words(outcome)}"
     if outcome.detectable is None:
         return loss

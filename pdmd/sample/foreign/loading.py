@@ -78,7 +78,8 @@ def fill_modular_pipeline(pipeline: Any, files: PipelineFolder, dtype: torch.dty
         with explained(f"cannot load the {part} of {name}"):
             parts[part] = _read_part(library, class_name, folder.path / subfolder, weights, part_dtype)
             finish_loading_part(parts[part], folder, subfolder, weights)
-        if folder is not files:
+        is_from_another_model = folder is not files
+        if is_from_another_model:
             weight_files = [folder.path / file for file in weights if file.endswith(WEIGHT_SUFFIXES)]
             outside_checksums += [cached_sha256(file) for file in weight_files]
     options = {key: value for key, value in files.options.items() if key in pipeline.config}

@@ -355,9 +355,10 @@ class PipelineTeacher(Runner):
         """Add the missing prompts and the negative prompt to the disk cache. Return False if there is no such cache."""
         if self.embeddings is None:
             return False
-        changes = self.embeddings_tag + self.tuned_encoders_sha256
-        self.embeddings.add([*prompts, self.negative_prompt_text], self._embed_alone, self.device, progress, changes)
-        (negative,) = self.embeddings.rows([self.negative_prompt_text], self._embed_alone, self.device, changes)
+        cache_tag = self.embeddings_tag + self.tuned_encoders_sha256
+        with_negative = [*prompts, self.negative_prompt_text]
+        self.embeddings.add(with_negative, self._embed_alone, self.device, progress, cache_tag)
+        (negative,) = self.embeddings.rows([self.negative_prompt_text], self._embed_alone, self.device, cache_tag)
         self._check_width(negative)
         return True
 
@@ -369,10 +370,10 @@ class PipelineTeacher(Runner):
         batch that `encode_ahead` has not encoded.
         """
         if self.embeddings is not None:
-            changes = self.embeddings_tag + self.tuned_encoders_sha256
+            cache_tag = self.embeddings_tag + self.tuned_encoders_sha256
             # The negative prompt is cached along with the others, so that the encoder need not be loaded again for it.
             with_negative = [*prompts, self.negative_prompt_text]
-            rows = self.embeddings.rows(with_negative, self._embed_alone, self.device, changes)[:-1]
+            rows = self.embeddings.rows(with_negative, self._embed_alone, self.device, cache_tag)[:-1]
         elif encoded_ahead := self.encoded.get(tuple(prompts)):
             rows = encoded_ahead
         else:
@@ -430,7 +431,8 @@ class PipelineTeacher(Runner):
             self.tuned_encoders.append((name, change))
             self.tuned_encoders_sha256 = changes_sha256(self.tuned_encoders)
             encoder = getattr(self.pipeline, name)
-            if encoder is not None and place(encoder).type != "meta":
+            is_in_memory = encoder is not None and place(encoder).type != "meta"
+            if is_in_memory:
                 change_encoder(encoder, change)
 
     def _embed_batches(self, batches: Sequence[Sequence[str]]) -> list[list[Rows]]:
@@ -531,24 +533,25 @@ class PipelineTeacher(Runner):
     def earlier_identities(self) -> Iterator[dict[str, Any]]:
         """Yield the keys of `identity` that earlier versions computed differently, with the values that they had."""
         files = self.source.files
-        keys = self._configuration(files.earlier_configuration_sha256)
-        yield keys
+        earlier_values = self._configuration(files.earlier_configuration_sha256)
+        yield earlier_values
         # With "own_copies", each LoRA has its own copy of the transformer. Earlier versions added such LoRAs up, which
         # is another model.
         if self.fine_tune and "own_copies" not in self.fine_tune:
             # Of LoRA files with one name, only the last was recorded, and no configuration of PEFT.
             by_name = {Path(name).name: checksum for name, checksum in self.fine_tune["files"].items()}
-            keys = keys | {"fine_tune": {"strength": self.fine_tune["strength"], "files": by_name}}
-            yield keys
+            earlier_values = earlier_values | {"fine_tune": {"strength": self.fine_tune["strength"], "files": by_name}}
+            yield earlier_values
         for sha256 in files.earlier_sha256s():
-            yield keys | {"sha256": sha256}
+            yield earlier_values | {"sha256": sha256}
 
     def _configuration(self, options_sha256: str) -> dict[str, Any]:
         """Return the identity's entry for the configuration: one hash of the parts' options and the samples' size.
 
         A built-in teacher needs no such entry, because its configuration never changes.
         """
-        if self.folder in SHIPPED.values():
+        is_built_in = self.folder in SHIPPED.values()
+        if is_built_in:
             return {}
         return {CONFIGURATION: json_sha256([options_sha256, *self.size, self.frames])}
 

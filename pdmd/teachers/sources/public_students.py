@@ -58,7 +58,8 @@ class PublicStudent:
         If several students share a repository, the hub id stands for the first. The others need --model and --lora.
         """
         first = lora_by_hub_id(self.hub_id)
-        if first is None or first.base == self.base:
+        hub_id_suffices = first is None or first.base == self.base
+        if hub_id_suffices:
             return self.hub_id
         return " ".join([f"--model {self.base}", *(f"--lora {file}" for file in self.loras)])
 

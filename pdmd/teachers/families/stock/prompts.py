@@ -132,5 +132,6 @@ def _call_sha256(teacher: PipelineTeacher, survey: Survey) -> str:
     for config in options, getattr(pipeline, teacher.denoiser).config:
         configs.append({key: value for key, value in config.items() if not key.startswith("_")})
     calls = {loop.name: loop.arguments for loop in (survey.guided, survey.unguided)}
-    code = [diffusers.__version__, type(pipeline).__name__, survey.example.prompt]
-    return json_sha256([code, configs, calls, teacher.size, changes_sha256(teacher.tuned_encoders)], sort_keys=True)
+    software_and_example = [diffusers.__version__, type(pipeline).__name__, survey.example.prompt]
+    encoder_loras = changes_sha256(teacher.tuned_encoders)
+    return json_sha256([software_and_example, configs, calls, teacher.size, encoder_loras], sort_keys=True)
