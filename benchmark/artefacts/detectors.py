@@ -293,17 +293,15 @@ def bright(samples: Samples) -> np.ndarray:
 def tinted(samples: Samples) -> np.ndarray:
     """Find samples in which grey is green or purple, unlike in their partners. Daylight and lamps only make grey blue
     or orange."""
-    return (abs(samples.column("green") - samples.partner_column("green")) > 0.45) & (
-        abs(samples.column("green")) > 0.35
-    )
+    green, partner_green = samples.column("green"), samples.partner_column("green")
+    return (abs(green - partner_green) > 0.45) & (abs(green) > 0.35)
 
 
 def pale(samples: Samples) -> np.ndarray:
     """Find samples with less than half of their partners' colour. If a partner is garish, the limit is a quarter."""
     colour, partner_colour = samples.column("colour"), samples.partner_column("colour")
-    fewer_hues = (2 * samples.column("hues") < samples.partner_column("hues")) & (
-        samples.partner_column("hues") < VIVID
-    )
+    hues, partner_hues = samples.column("hues"), samples.partner_column("hues")
+    fewer_hues = (2 * hues < partner_hues) & (partner_hues < VIVID)
     lost_half = (2 * colour < partner_colour) & fewer_hues
     lost_most = 4 * colour < partner_colour
     return (lost_half | lost_most) & (partner_colour > 20) & ~dim(samples)

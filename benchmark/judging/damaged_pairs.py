@@ -130,7 +130,8 @@ class _Pairs:
         evidence = PairEvidence()
         if np.mean([pair.is_same_scene for pair in resemblances]) >= MIN_SURVEYED_SHARE:
             evidence = self._damaged_pairs()
-        if np.mean([len(base) != len(student) for base, student in surveyed]) > 1 / 2:
+        most_lengths_differ = np.mean([len(base) != len(student) for base, student in surveyed]) > 1 / 2
+        if most_lengths_differ:
             return evidence  # for clips of different lengths, only the beginnings could be compared
         if np.median([pair.in_the_middle for pair in resemblances]) > CLOSE:
             return replace(evidence, follows_its_base=True)
@@ -150,7 +151,8 @@ class _Pairs:
             pair = self._signatures(base_row, student_row)
             damage = self._damage_of_pair(*pair) if pair else []
             all_damage.append(damage)
-            if damage and damage[0].fault.name == SCENE:
+            shows_other_scene = bool(damage) and damage[0].fault.name == SCENE
+            if shows_other_scene:
                 same_scene_damage.append([])
                 other_scene_files.append(student_row["file"])
             else:
@@ -160,7 +162,8 @@ class _Pairs:
             return PairEvidence()
 
         damaged_same_scenes = [damage for damage in same_scene_damage if damage]
-        counted = all_damage if 2 * len(damaged_same_scenes) > same_scenes else same_scene_damage
+        most_are_damaged = 2 * len(damaged_same_scenes) > same_scenes
+        counted = all_damage if most_are_damaged else same_scene_damage
         checks = self._count(DAMAGED, counted, name_cause_from=same_scene_damage)
         note = f"unlike the other {self.results.what}, these do not show the base's scene: {listed(other_scene_files)}"
         return PairEvidence(checks, _main_cause(same_scene_damage), notes=(note,) if other_scene_files else ())
@@ -176,7 +179,8 @@ class _Pairs:
         original = _failing_damage(base, student, allowed)
         causes = {damage.cause for damage in original}
         remaining = original
-        if "region" in causes and SCENE not in causes and base.cells.shape == student.cells.shape:
+        things_may_have_moved = "region" in causes and SCENE not in causes
+        if things_may_have_moved and base.cells.shape == student.cells.shape:
             student = with_things_in_place(base, student, self._stuck_cells[base.cells.shape[1:]])
             remaining = _failing_damage(base, student, allowed)
         if remaining and _largest_excess(remaining) <= GROSS_TOLERANCE and len(base) == len(student):
@@ -247,7 +251,8 @@ class _Pairs:
         excess = np.array([_largest_excess(damage) for damage in damage_by_sample])
         causes = Counter(damage[0].words for damage in name_cause_from if damage)
         [(cause, times)] = causes.most_common(1)
-        if 2 * times <= np.count_nonzero(excess):
+        explains_most = 2 * times > np.count_nonzero(excess)
+        if not explains_most:
             cause = f"{cause}, among other faults"
 
         is_gross = excess > GROSS_TOLERANCE

@@ -91,7 +91,8 @@ def generate_and_time(
     with timing(model, rounds.stopwatch) as stopwatch:
         batches_before = len(stopwatch.batches)
         generate(generation, out, progress, shard, continues=True, is_warm=rounds.is_warm)
-    if len(stopwatch.batches) > batches_before:
+    has_new_batches = len(stopwatch.batches) > batches_before
+    if has_new_batches:
         rounds.speed = replace(
             speed_of(model, stopwatch, generation.batch_size, rounds.speed.first_sample),
             unbatched_denoising_seconds=rounds.speed.unbatched_denoising_seconds,

@@ -47,7 +47,8 @@ def rounds_until_decided(session: Session, gates: Gates | None) -> Iterator[Work
     for round in rounds:
         models = dict.fromkeys(students, round)
         if is_base_sampled and prompts_of_base < round.prompts:
-            models[base] = round if prompts_of_base else _first_round_of_base(session, rounds)
+            base_has_begun = prompts_of_base > 0
+            models[base] = round if base_has_begun else _first_round_of_base(session, rounds)
             prompts_of_base = models[base].prompts
         yield Work(models, session.folders if round is rounds[0] else [])
         undecided = _judge_students(session, students, gates)

@@ -92,7 +92,8 @@ def images_that_count(
     images, and so does every metric in a test world, which has no safety checker.
     """
     is_built_in = metric.spec is BUILT_IN.get(metric.name)
-    if not is_built_in or folder.reader:
+    is_test_world = bool(folder.reader)
+    if not is_built_in or is_test_world:
         return list(items), list(pictures)
     is_counted = _is_not_black(items)
     return list(compress(items, is_counted)), list(compress(pictures, is_counted))

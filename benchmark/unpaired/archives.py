@@ -69,7 +69,8 @@ class Batch:
         """Return an image as uint8 (H, W, 3). Ascending indices are fastest, because the array may be compressed."""
         self.array.seek(self.start + index * self.image_bytes)
         image = np.frombuffer(self.array.read(self.image_bytes), np.uint8).reshape(self.shape)
-        if self.shape[-1] not in (1, 3):
+        has_channels_first = self.shape[-1] not in (1, 3)
+        if has_channels_first:
             image = image.transpose(1, 2, 0)
         return np.broadcast_to(image, (*image.shape[:2], 3)).copy()
 

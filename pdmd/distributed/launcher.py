@@ -73,7 +73,8 @@ def _wait(workers: Sequence[subprocess.Popen[bytes]]) -> list[int]:
     """Wait for all workers and return their exit codes. Workers that still hang after another has failed are killed."""
     deadline = float("inf")
     while None in [worker.poll() for worker in workers]:
-        if any(worker.returncode not in (None, 0, INTERRUPTED) for worker in workers):
+        one_has_failed = any(worker.returncode not in (None, 0, INTERRUPTED) for worker in workers)
+        if one_has_failed:
             deadline = min(deadline, time.monotonic() + GRACE_SECONDS)
         if time.monotonic() > deadline:
             for worker in workers:

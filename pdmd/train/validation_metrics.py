@@ -191,7 +191,8 @@ def standard_error(values: np.ndarray) -> float:
     A prompt with a NaN is left out.
     """
     values = values[np.isfinite(values).all(axis=1)]
-    if values.size <= len(values):  # no prompt has two seeds
+    has_several_seeds = values.size > len(values)
+    if not has_several_seeds:
         return 0.0
     return math.sqrt(values.var(axis=1, ddof=1).mean() / values.size)
 

@@ -153,7 +153,8 @@ def differences(comparison: Comparison) -> list[str]:
     """
     lines = []
     for change in map(words.with_leading_row, further_changes(comparison)):
-        if not (change.judged.interval or change.judged.stopped > 0):
+        has_frozen_prompts = change.judged.stopped > 0
+        if not (change.judged.interval or has_frozen_prompts):
             continue
         line = f"{title(change.metric)}: {words.change_words(change)}"
         _, most_loss = change.losses

@@ -307,9 +307,10 @@ def _plausible_choices(base: FolderState, student: FolderState) -> list[_Choice]
         subsets = list(product(_subsets(base_columns), _subsets(student_columns)))
     for in_base, in_student in subsets[1:]:
         choice = _try_ignoring(base, student, in_base, in_student)
-        pairs_most = 2 * choice.common_keys > min(len(base.groups(in_base)), len(student.groups(in_student)))
-        is_rival = 2 * choice.common_keys >= max(earlier.common_keys for earlier in choices)
-        if pairs_most and is_rival and _may_ignore(base, in_base) and _may_ignore(student, in_student):
+        prompt_count = min(len(base.groups(in_base)), len(student.groups(in_student)))
+        pairs_most = 2 * choice.common_keys > prompt_count
+        keeps_up = 2 * choice.common_keys >= max(earlier.common_keys for earlier in choices)
+        if pairs_most and keeps_up and _may_ignore(base, in_base) and _may_ignore(student, in_student):
             choices.append(choice)
     return choices
 
@@ -386,9 +387,9 @@ def _ignore_incidental(sides: Sequence[FolderState]) -> None:
     A counter that is the names' last number is left to rule 5.
     """
     for side in sides:
-        suspects = [column for column in side.prompt_columns if column.kind in INCIDENTAL]
-        suspects += [column for column in side.prompt_columns if column.counts_files and not column.is_last]
-        for column in suspects:
+        candidates = [column for column in side.prompt_columns if column.kind in INCIDENTAL]
+        candidates += [column for column in side.prompt_columns if column.counts_files and not column.is_last]
+        for column in candidates:
             columns = _with_counterpart(sides, side, column)
             if column in side.prompt_columns and _needed_by_no_side(sides, columns):
                 _ignore_unless_pairs_are_lost(sides, columns)
@@ -456,7 +457,10 @@ def _look_like_samples(side: FolderState, columns: Set[NameColumn]) -> bool:
     only_times_vary = all(column.kind == "time" for column in columns if not column.constant)
     if only_times_vary:
         return len(groups) > 1 or side.folder.reads_like_prompts
-    if len(groups) == 1 or min(groups.values()) > max(MAX_SAMPLES, len(groups)):
+    if len(groups) == 1:
+        return False
+    are_categories = min(groups.values()) > max(MAX_SAMPLES, len(groups))
+    if are_categories:
         return False
     run_on = any(column.kind == "id" or (column.is_last and column.counts_files) for column in columns)
     return not (side.folder.only_numbers and run_on)
