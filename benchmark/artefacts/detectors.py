@@ -1,14 +1,16 @@
 """Detectors of visible artefacts, such as a clip that stands still. Each returns which samples have it, as bool (n,).
 
-A detector reads no pixels. It works on the statistics in items.csv, a result's table with a row for each sample. Many
-detectors compare a sample with its partner, which is the other result's sample for the same prompt. faults.py has a row
-for each detector, and runs them all.
+A detector reads no pixels. A "result" is the stored benchmark of one model, and its table items.csv has a row of
+statistics for each sample. Two results are compared: the student's, and that of a base model. Many detectors compare a
+sample with its partner, which is the other result's sample for the same prompt. faults.py lists and runs the detectors.
 
 frame_statistics.py and clip_statistics.py define the statistics. These are the ones with the least obvious names:
 
 look                a thumbnail of 8 x 8 pixels
 stopped             the share of a clip that comes after its last visible change
 own_change          the share of a clip's change that no move of the camera explains
+unrest              how much a clip oscillates, relative to how much it moves forward
+drift               how much the colour of the light changes from a clip's start to its end
 fineness, softness  both rise with blur; `fineness` looks at distances of 1 to 2 pixels, and `softness` at 2 to 4
 sudden              how hard the edges are
 coarse_...          the same statistic in a reduced copy of a large picture
@@ -47,7 +49,8 @@ SOFTNESS_STEP, FINENESS_STEP = 0.12, 0.05  # textures differ if `softness` or `f
 PURE_NOISE = 25  # `noise` of a sample that shows nothing else
 VIVID = 55  # `hues` of a film with very strong colours
 STANDS_STILL, STOPS_EARLY = 0.9, 0.2  # shares of a clip after its last change
-#: An artefact that rises by more than this share of the samples needs no statistical test, from this many samples on.
+#: An artefact needs no statistical test if the student's share of samples with it exceeds the base's share by more than
+#: NEARLY_ALL. That takes at least MIN_SAMPLES samples.
 NEARLY_ALL, MIN_SAMPLES = 0.8, 4
 THUMBNAIL = re.compile("[0-9a-f]{64}")
 NUMBER = re.compile(r"-?\d+(\.\d+)?(e[-+]\d+)?")
@@ -105,7 +108,10 @@ class Samples:
 
 
 def _number_in(row: ItemRow, column: str) -> float:
-    """Return the number in a row's column, or NaN. A column of flow is also found under its name for DIS."""
+    """Return the number in a row's column, or NaN.
+
+    A column of optical flow has the suffix DIS in its name if OpenCV's DIS has measured it. Both names are tried.
+    """
     text = row.get(column) or row.get(column + DIS) or ""
     return float(text) if NUMBER.fullmatch(text) else np.nan
 
@@ -119,15 +125,14 @@ def thumbnails_of(rows: Sequence[ItemRow]) -> np.ndarray:
 
 @dataclass(frozen=True)
 class Detector:
-    """How one visible artefact is found, and how much its count proves. The base is the model that the student is
-    compared with.
+    """How one visible artefact is found, and how much its count proves.
 
     find         returns which samples have the artefact, bool (n,)
-    paired       the artefact is detected relative to the partner, so two good samples may differ in this way too
+    paired       `find` compares a sample with its partner, so chance differences between good samples can trigger it
     in_base      replaces `find` for the base's samples; None if `find` suits both models
     unambiguous  no good sample looks like this, so no statistical test is needed if most samples have the artefact
     rare         good samples hardly ever have the artefact, so two cases are reported if the base has none
-    in_twos      samples have the artefact in pairs, so two of them are only one piece of evidence
+    in_twos      the artefact always affects two samples, as a duplicate does, so two cases are one piece of evidence
     needs        a column that older results lack. Unless both results have it, the artefact is not counted
     """
 
@@ -194,7 +199,10 @@ def newly_pure_noise(samples: Samples) -> np.ndarray:
 
 
 def judged_by_thumbnail(samples: Samples) -> np.ndarray:
-    """Find samples that may be coarse noise, and whose partners have no `picture_score` since their result is older."""
+    """Find samples that may be coarse noise, and whose partners have to be judged by their thumbnails.
+
+    `picture_score` is about 0 for noise and about 1 for a photograph. An older result lacks the statistics for it.
+    """
     return (picture_score(samples.column) < MAX_NOISE_SCORE) & np.isnan(picture_score(samples.partner_column))
 
 
@@ -203,9 +211,9 @@ def _is_coarse_noise(samples: Samples) -> np.ndarray:
     score = picture_score(samples.column)
     partner_score = picture_score(samples.partner_column)
 
-    # A partner from an older result has no score, so the layout of its thumbnail stands in. That is skipped if the
-    # sample has the same layout or the same texture. Grain averages out in a thumbnail, so faint light on a texture
-    # would pass for a picture.
+    # A partner from an older result has no score, so a score is estimated from its thumbnail. That estimate can be too
+    # high: grain averages out in a thumbnail, so a faintly lit texture passes for a picture. It is therefore only used
+    # if the sample differs from its partner both in texture and in its thumbnail.
     same_softness = abs(samples.column("softness") - samples.partner_column("softness")) <= SOFTNESS_STEP
     same_fineness = abs(samples.column("fineness") - samples.partner_column("fineness")) <= FINENESS_STEP
     same_texture = same_softness & same_fineness
@@ -217,7 +225,7 @@ def _is_coarse_noise(samples: Samples) -> np.ndarray:
 
 
 def unsteady(samples: Samples) -> np.ndarray:
-    """Find clips that shake or boil: they go back and forth more than their partners, and more than quick motion does.
+    """Find clips that shake, or whose texture churns: they oscillate more than their partners and than quick motion.
 
     Noise, flicker, cuts and changing light have the same effect, so clips with any of those do not count.
     """
@@ -245,6 +253,7 @@ def soft(samples: Samples) -> np.ndarray:
 def hard(samples: Samples) -> np.ndarray:
     """Find samples with harder edges than their partners, unless that is because the partners are blurred."""
     hardness, partner_hardness = samples.column("sudden"), samples.partner_column("sudden")
+    # A blurred partner has a low hardness, which pulls the sum down.
     return (hardness > partner_hardness + 0.25) & (hardness + partner_hardness > 1.95)
 
 
@@ -291,14 +300,19 @@ def bright(samples: Samples) -> np.ndarray:
 
 
 def tinted(samples: Samples) -> np.ndarray:
-    """Find samples in which grey is green or purple, unlike in their partners. Daylight and lamps only make grey blue
-    or orange."""
+    """Find samples in which grey is green or purple, unlike in their partners.
+
+    A blue or orange tint does not count, because daylight and lamps cause it too.
+    """
     green, partner_green = samples.column("green"), samples.partner_column("green")
     return (abs(green - partner_green) > 0.45) & (abs(green) > 0.35)
 
 
 def pale(samples: Samples) -> np.ndarray:
-    """Find samples with less than half of their partners' colour. If a partner is garish, the limit is a quarter."""
+    """Find samples with less than half of their partners' colour and hues, or less than a quarter of their colour.
+
+    If a partner is very colourful itself (VIVID), only the quarter counts. Samples that are `dim` are left out.
+    """
     colour, partner_colour = samples.column("colour"), samples.partner_column("colour")
     hues, partner_hues = samples.column("hues"), samples.partner_column("hues")
     fewer_hues = (2 * hues < partner_hues) & (partner_hues < VIVID)
@@ -312,6 +326,7 @@ def twins(samples: Samples) -> np.ndarray:
     prompts = samples.prompt_numbers
 
     def has_twin(rows: np.ndarray, cosines: np.ndarray) -> np.ndarray:
+        """Judge the samples at the indices `rows`, given their correlations with all samples (len(rows), n)."""
         other_prompt = prompts[rows][:, None] != prompts
         return np.where(other_prompt, cosines, -1).max(axis=1) > SAME_LOOK
 
@@ -337,6 +352,7 @@ def strangers(samples: Samples) -> np.ndarray:
     prompts = samples.prompt_numbers
 
     def is_stranger(rows: np.ndarray, cosines: np.ndarray) -> np.ndarray:
+        """Judge the samples at the indices `rows`, given their correlations with all partners (len(rows), n)."""
         same_prompt = prompts[rows][:, None] == prompts
         like_other_prompt = np.where(same_prompt, -1, cosines).max(axis=1)
         like_own_prompt = np.where(same_prompt, cosines, -1).max(axis=1)

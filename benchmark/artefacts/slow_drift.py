@@ -16,7 +16,7 @@ from ..metrics.dynamic_degree import still_threshold
 from ..metrics.optical_flow import MAX_SLOW_DRIFT
 from ..metrics.table import DIS, FLOW
 
-#: Even the fastest pixels of such a clip stay below this share of VBench's threshold for motion.
+#: In slow drift, even the fastest pixels stay below this share of VBench's threshold for motion.
 THRESHOLD_SHARE = 1 / 6
 #: Drift fills the frame. If the fastest pixels move this many times as far as the mean, a small object moves.
 MAX_CONCENTRATION = 4
@@ -41,7 +41,10 @@ class _Motion:
 
 
 def only_drift_slowly(row: Mapping[str, str], partner: Mapping[str, str]) -> bool:
-    """Return whether the faster of two clips only drifts slowly, so that neither clip has motion that anybody sees."""
+    """Return whether neither of two clips has motion that anybody sees. `partner` is the row of the other model's clip.
+
+    Both clips must be slow. The faster clip's motion must also fill the frame, and must not add up to a visible pan.
+    """
     first, second = _motion(row), _motion(partner)
     if first is None or second is None:
         return False

@@ -1,5 +1,4 @@
-"""Reads the text in an image with PP-OCRv6, so that the metric `words_right` can check the words that a prompt asks
-for.
+"""Reads the text in an image with PP-OCRv6, for the metric `words_right`, which checks the words that a prompt quotes.
 
 The model runs in rapidocr, whose package has the weights. Only the suite `text` needs rapidocr and onnxruntime, so they
 are imported when the first image is read.
@@ -38,18 +37,20 @@ class Ocr(Estimator):
     @cached_property
     def characters(self) -> frozenset[str]:
         """All characters that the model can read."""
-        # The engine's recogniser lists them, but is only loaded once there is some text to read.
+        # The engine's recogniser lists them, but is only loaded once it has text to read. So have it read one word.
         white = np.full((64, 256, 3), 255, np.uint8)
         self.engine(cv2.putText(white, "word", (60, 44), cv2.FONT_HERSHEY_DUPLEX, 1.5, (0, 0, 0)))
         return frozenset(self.engine.text_rec.postprocess_op.character)
 
     def label(self, height: int, width: int) -> str:
+        """Return the reader's name and version, which are the same for images of any size."""
         return f"PP-OCRv6 small, rapidocr {version('rapidocr')}"
 
     def provenance(self) -> dict[str, Any]:
         return {"name": "PP-OCRv6 small", "rapidocr": version("rapidocr")}
 
     def try_on(self, frames: np.ndarray) -> None:
+        """Read one frame, only to see that the model runs."""
         self.read(frames[0])
 
     def read(self, image: np.ndarray) -> list[str]:
@@ -60,8 +61,8 @@ class Ocr(Estimator):
     def words_right(self, prompt: str, image: np.ndarray, facts: dict[str, Any]) -> float:
         """Return the share of the prompt's quoted words that can be read in the image.
 
-        What was read is stored in `facts["read"]`, which becomes a column of items.csv. Raises ValueError if the prompt
-        quotes no word, or if it asks for a letter that the model does not know.
+        What was read is stored in `facts["read"]`, which becomes a column in the result's table of samples. Raises
+        ValueError if the prompt quotes no word, or if it asks for a letter that the model does not know.
         """
         facts["read"] = ""
         words = asked_words(prompt)

@@ -6,7 +6,12 @@ module runs the detectors, and decides which counts are worth reporting. The oth
 `ArtefactCount` too.
 
 A sample's partner is the other model's sample for the same prompt. A paired artefact, such as blur, is detected by
-comparing a sample with its partner.
+comparing a sample with its partner. The `gates` are the user's rules for passing, and may allow some artefacts. The
+"headline" is the line of a report that gives the verdict.
+
+A `PairedCounts` says which samples of each model have an artefact, whether that artefact is paired or not. Its `rise`
+is the student's share of such samples minus the base's share. `worse` and `better` count the prompts in which the
+student has more and fewer of them, and `p` is the p-value of a sign test on these two counts.
 """
 
 from __future__ import annotations
@@ -26,12 +31,12 @@ from .gate_files import Gates
 from .gates import ALLOWED_GROWTH, ALLOWED_RISE, decide_artefacts, decide_with_groups
 from .paired_tests import PairedCounts
 
-#: Good samples differ in a paired artefact by chance. So it is only listed if the sign test's p is at most LISTED_P
-#: (four prompts against none). If it rose by LISTED_RISE, LISTED_P_IF_FREQUENT is enough (three against none).
+#: Good samples differ in a paired artefact by chance. So it is only listed if p is at most LISTED_P, which takes four
+#: worse prompts and no better one. With a rise of LISTED_RISE, LISTED_P_IF_FREQUENT is enough, or three worse prompts.
 LISTED_P, LISTED_P_IF_FREQUENT, LISTED_RISE = 0.07, 0.13, 1 / 6
 #: If the base does not have an artefact at all, the headline also names a rise that is not significant. That takes
-#: HEADLINE_PROMPTS prompts and the share HEADLINE_RISE of the samples, or less for an artefact that is rare in good
-#: samples. See reports/artefacts.
+#: HEADLINE_PROMPTS worse prompts and a rise of HEADLINE_RISE, or less for an artefact that is rare in good samples. See
+#: reports/artefacts.
 HEADLINE_PROMPTS, HEADLINE_RISE, HEADLINE_PROMPTS_IF_RARE = 4, 0.25, 2
 NAMED_PARTS = 2  # a joint count names at most this many of its artefacts
 
@@ -49,7 +54,8 @@ class ArtefactCount:
     p              the one-sided p-value of the increase
     notable        whether the headline of the verdict mentions the count
     status         "passed", "undecided" or "failed"
-    joint          if the count only has its status together with other artefacts, the count of samples with any of them
+    joint          usually None. Several artefacts may be too infrequent to matter alone, and yet get a worse status
+                   when counted together. Each then has that status, and `joint` counts the samples with any of them
     """
 
     name: str
@@ -64,14 +70,14 @@ class ArtefactCount:
     status: str
     joint: ArtefactCount | None = None
 
-    old, new = property(attrgetter("base")), property(attrgetter("student"))  # as in the JSON
+    old, new = property(attrgetter("base")), property(attrgetter("student"))  # their names in the JSON
 
     def __str__(self) -> str:
         return f"{self.student} of {self.of} {self.what} {self.says}"
 
     @property
     def as_judged(self) -> ArtefactCount:
-        """The count that its status rests on."""
+        """The count that has decided the status: the joint count if there is one, and otherwise this count."""
         return self.joint or self
 
     @property
@@ -90,8 +96,10 @@ class ArtefactCount:
         return self.student > self.base and (self.notable or not self.base)
 
     def as_check(self) -> Check:
-        """Return the count as a check, before the gates' `allow` applies. The check's text adds the base's count and
-        the first prompts."""
+        """Return the count as a finding for the verdict. Its text adds the base's count and the first prompts.
+
+        The check keeps the count's status even if the gates allow the artefact. That is applied later.
+        """
         text = f"{self} (base: {self.base}): {listed(self.prompts)}"
         if self.joint:
             text += f"; counted together, {self.brief}"
@@ -103,9 +111,10 @@ def count_artefacts(
 ) -> tuple[ArtefactCount, ...]:
     """Return the count and the status of each artefact that any sample has, except chance findings of paired artefacts.
 
-    There are no counts if a result lacks the artefacts' statistics. `decays`, bool (n,), says which of the student's
-    clips decay (decaying_clips.py), if that is known. Any other clip then only counts as drifting in colour if its
-    partner drifts too.
+    There are no counts if a result lacks the artefacts' statistics.
+
+    `decays`, bool (n,), says which of the student's clips decay (decaying_clips.py). If it is given, a clip's drift in
+    colour only counts if the clip decays, or if its partner drifts too.
     """
     base, student = results.samples
     detected = _detect(base, student, decays)
@@ -140,7 +149,7 @@ def count_artefacts(
 def _joint_count(
     names: list[str], detected: dict[str, PairedCounts], statuses: dict[str, str], results: AlignedResults
 ) -> ArtefactCount:
-    """Return the count of the samples that have any of the artefacts `names`, which begin with the largest rise."""
+    """Return the count of the samples that have any of the artefacts `names`. The first name has the largest rise."""
     student = results.student_samples
     parts = [detected[name] for name in names]
     in_base = np.any([part.base for part in parts], axis=0)
@@ -215,7 +224,8 @@ def _detect(base: Samples, student: Samples, decays: np.ndarray | None) -> dict[
         paired = PairedCounts(
             in_base[name], in_student[name], base.prompt_numbers, student.prompt_numbers, detector.in_twos
         )
-        if name == BRIGHT and paired.worse <= paired.better:  # these pairs are counted as `dim`
+        # If the base is the brighter side at least as often, the student is too dark, which the artefact `dim` counts.
+        if name == BRIGHT and paired.worse <= paired.better:
             continue
         detected[name] = paired
     return detected
@@ -224,8 +234,8 @@ def _detect(base: Samples, student: Samples, decays: np.ndarray | None) -> dict[
 def _deserves_headline(paired: PairedCounts, detector: Detector) -> bool:
     """Return whether the headline names a count although it has passed.
 
-    It does if an artefact that no good sample has, such as a blank sample, has grown by more than ALLOWED_GROWTH. It
-    also does if an artefact is frequent in the student and absent from the base.
+    It does in two cases. An artefact that no good sample has, such as a blank sample, has risen by more than
+    ALLOWED_GROWTH times the base's share. Or an artefact is frequent in the student, and absent from the base.
     """
     if detector.unambiguous and paired.rise > ALLOWED_GROWTH * float(paired.base.mean()):
         return True

@@ -3,12 +3,17 @@
 judge.py calls `judge_pairs`, which uses two kinds of reference:
 
 - The sample's partner, which is the base model's sample for the same prompt. This only works if both models draw the
-  same scenes, as a quantised model or a model with a cache does.
+  same scenes, as a quantised model does, or a "cache": a model that reuses activations to save time.
 - In image-to-video, the input image, which a clip's first frame should show.
 
-Each pair is judged by the rule in artefacts/same_sample.py, which returns a `Damage` for each kind of difference. Its
-`excess` is the difference divided by its limit. No sample is opened. The results have stored a signature of each
-sample, which holds its first, middle and last frame as coarse grids of cells, and a timeline of all frames.
+No sample is opened. Each benchmark result has stored a "signature" of each sample. It holds the key frames (the first,
+the middle and the last) as coarse grids of `cells`, and a `timeline` of all frames. Its length is the number of frames.
+
+artefacts/same_sample.py compares two signatures, and returns a `Damage` for each kind of difference. A Damage has a
+`fault` (an entry of FAULTS), that fault's `cause`, such as "blur", and an `excess`: the difference over its limit.
+
+Each count becomes a `Check`, a finding whose status is passed, undecided or failed. The `gates` are the user's rules
+for that status, and may allow some faults.
 """
 
 from __future__ import annotations
@@ -42,9 +47,10 @@ from .gate_files import Gates
 from .gates import decide_majority
 from .sound_changes import changed_cells, stuck_cells, with_things_in_place, with_tone_of
 
-#: Multiples of the limits in same_sample.py. A good cache changes more than another kernel does: its median pair
-#: reaches 1.2. A pair above TOLERANCE is damaged, and a majority of such pairs makes the verdict undecided. A majority
-#: above GROSS_TOLERANCE fails it. Swapped colours or a flash reach 4.
+#: Multiples of the limits in same_sample.py. Those limits allow for another GPU kernel, but a good cache changes more:
+#: its median pair reaches 1.2 times the limits, whereas swapped colours or a flash reach 4. Damage above TOLERANCE is
+#: mild, and leaves the verdict undecided if most pairs have it. Damage above GROSS_TOLERANCE is gross, and fails the
+#: verdict if most pairs have it.
 TOLERANCE, GROSS_TOLERANCE = 1.7, 3.0
 #: The causes of damage that are ignored here, because the gates on motion judge them.
 JUDGED_ELSEWHERE = ("speed",)
@@ -70,7 +76,7 @@ class PairEvidence:
     caveats              what could not be checked
     notes                a line on the pairs that show different scenes, if there are any
     follows_its_base     whether the student draws nearly the same frames as the base
-    shares_first_frames  whether only the beginnings of its clips are the base's
+    shares_first_frames  whether its clips begin like the base's, but then go their own way
     """
 
     checks: tuple[Check, ...] = ()
@@ -121,7 +127,8 @@ class _Pairs:
         """Survey a few pairs to see how closely the student follows the base, and judge all pairs if it does."""
         surveyed = list(self._usable_signatures(evenly(self.rows, SURVEYED_PAIRS)))
         if not surveyed:
-            # The thumbnails in the column `look` show whether the check would have applied.
+            # Missing signatures are only worth a caveat if both models draw the same scenes. The samples' thumbnails,
+            # which are stored in the column `look`, still show whether they do.
             if self.results.student_samples.has("look") and not self.results.show_other_scenes:
                 return self._caveat_on_missing_signatures(DAMAGED, "the check for damaged samples did not run")
             return PairEvidence()
@@ -141,8 +148,9 @@ class _Pairs:
     def _damaged_pairs(self) -> PairEvidence:
         """Count the damaged pairs among all pairs. The evidence is empty if most pairs show different scenes.
 
-        A good cache draws another scene now and then, so such pairs are usually only named in a note. But if most of
-        the remaining pairs are damaged, they count as damaged too, so that they cannot dilute that majority.
+        A good cache draws another scene now and then. So a pair with different scenes usually counts as undamaged, and
+        is only named in a note. But if most of the other pairs are damaged, it counts as damaged too. Otherwise such
+        pairs could push the damaged share below one half, and let a broken model pass.
         """
         all_damage = []  # of each pair
         same_scene_damage: list[list[Damage]] = []  # likewise, but empty for a pair that shows different scenes
@@ -169,11 +177,15 @@ class _Pairs:
         return PairEvidence(checks, _main_cause(same_scene_damage), notes=(note,) if other_scene_files else ())
 
     def _damage_of_pair(self, base: Signature, student: Signature) -> list[Damage]:
-        """Return a pair's damage, or an empty list if none remains once the harmless changes are undone.
+        """Return a pair's damage, or an empty list if harmless changes explain all of it.
 
-        Two changes are harmless (sound_changes.py). Things may be in other places, since a model's input may fix the
-        background but not where things go. The tone may differ unless the damage is gross, since the report shows the
-        tone separately.
+        Two harmless changes are undone (sound_changes.py), and the pair is judged again after each:
+
+        - Things are in other places. A model's input may fix the background, but not where things go.
+        - The tone (brightness, contrast and amount of colour) differs. The report shows the tone separately. This
+          change is only undone if the damage is mild.
+
+        If any damage remains, the result is the original damage, from before anything was undone.
         """
         allowed = *JUDGED_ELSEWHERE, *self.gates.allowed_causes
         original = _failing_damage(base, student, allowed)
@@ -189,7 +201,10 @@ class _Pairs:
 
     @cached_property
     def _stuck_cells(self) -> dict[tuple[int, ...], np.ndarray]:
-        """The cells in which most pairs differ throughout, as with a decoder's broken tile, for each shape of grid."""
+        """For each shape of grid, a mask of the cells in which most pairs differ in every key frame.
+
+        Such a place is a defect, such as a decoder's broken tile, and must not be excused as a thing that has moved.
+        """
         changed: dict[tuple[int, ...], list[np.ndarray]] = {}
         for base, student in self._usable_signatures(self.rows):
             if base.cells.shape == student.cells.shape:
@@ -243,8 +258,9 @@ class _Pairs:
     ) -> tuple[Check, ...]:
         """Return one check that counts the samples with any damage as the fault `name`, or no check if there are none.
 
-        The check names the most frequent cause in `name_cause_from`. A caller can leave out the pairs that look like
-        different scenes there: heavy damage makes a pair look like that, which says nothing about its cause.
+        The check's text names the most frequent cause in `name_cause_from`. That is a separate argument so that pairs
+        with different scenes can be counted without naming the cause. Any heavy damage makes a sample look like another
+        scene, so such pairs say nothing about what went wrong.
         """
         if not any(damage_by_sample):
             return ()
@@ -259,7 +275,7 @@ class _Pairs:
         status = decide_majority(is_gross, self.gates)
         if status != FAILED and decide_majority(excess > 0, self.gates) != PASSED:
             status = UNDECIDED  # mild damage cannot fail a model, but it keeps the model from passing
-        notable = status != PASSED or is_gross.mean() >= 1 / 4
+        notable = status != PASSED or is_gross.mean() >= 1 / 4  # the verdict's headline mentions a notable count
         count = count_of(name, f"{FAULTS[name].description} ({cause})", excess, self.results, status, notable)
         return (count.as_check(),)
 
@@ -304,7 +320,7 @@ def _resemblance(base: Signature, student: Signature) -> _Resemblance:
 
 
 def _main_cause(damage_by_sample: Sequence[Sequence[Damage]]) -> str:
-    """Return the cause that comes first in more than half of the damaged samples, or an empty string if none does."""
+    """Return the most telling cause that more than half of the damaged samples share, or else an empty string."""
     causes = Counter(damage[0].cause for damage in damage_by_sample if damage)
     for cause, times in causes.items():
         if 2 * times > causes.total():
@@ -378,6 +394,7 @@ def _mild_if_mirrored(failed: list[Damage]) -> list[Damage]:
     """
     if not (failed and failed[0].fault.name == MIRRORED):
         return failed
+    # An excess of 1 lies just at TOLERANCE, and so counts as mild.
     return [replace(failed[0], excess=1.0), *(damage for damage in failed if damage.cause == "colour")]
 
 
@@ -397,5 +414,8 @@ def _wrong_start(reference: Signature | None, clip: Signature | None, is_input: 
 
 
 def _largest_excess(failed: Sequence[Damage]) -> float:
-    """Return the largest damage as a multiple of the plain limits, without TOLERANCE; 0 if there is no damage."""
+    """Return the largest damage as a multiple of the limits in same_sample.py; 0 if there is no damage.
+
+    `_failing_damage` has multiplied these limits by TOLERANCE, so each `excess` is scaled back here.
+    """
     return TOLERANCE * max((damage.excess for damage in failed), default=0.0)

@@ -1,9 +1,11 @@
 """Finds metrics that have risen too far to be believed.
 
 Artefacts can look like gains: blotches multiply the sharpness, and boiling (texture that churns from frame to frame)
-multiplies the optical flow. Such metrics state the largest rise over the base that a good student shows
-(`MetricSpec.max_sound_rise`). judge.py passes all changes through `mark_inflated`, so that a larger rise is reported as
-undecided and not as an improvement.
+multiplies the optical flow. Such metrics state the largest rise that a good student shows over the base, the model that
+it is compared with (`MetricSpec.max_sound_rise`). A larger rise is "inflated".
+
+A `Change` says how one metric differs between the base and the student. judge.py passes all changes through
+`mark_inflated`, so that an inflated metric is reported as undecided and not as an improvement.
 """
 
 from __future__ import annotations
@@ -23,8 +25,8 @@ from .comparison import Change, ChangeRow
 from .gates import MEAN, is_inflated
 
 #: A student may restore the motion that its base had lost. So up to the factor MAX_RESTORED, more flow is only
-#: suspicious if the steadiness has fallen too, as it does in boiling clips. MAX_STEADINESS_LOSS is the default gate's
-#: margin for that fall.
+#: suspicious if the metric "steadiness" has fallen too, as it does in boiling clips. It may fall by
+#: MAX_STEADINESS_LOSS, which is also the default limit for a student to pass.
 MAX_RESTORED, MAX_STEADINESS_LOSS = 4.0, 0.05
 
 
@@ -38,6 +40,7 @@ def mark_inflated(changes: Sequence[Change], results: AlignedResults) -> tuple[t
     for change in changes:
         if _is_suspicious(change, changes, results):
             phrases.append(_rise_in_words(change))
+            # A negative loss is a gain. The prompts are sorted by loss, so this lists the largest gains first.
             risen_prompts += [prompt.id for prompt in reversed(change.prompts) if prompt.loss < 0]
             change = replace(change, verdict=UNDECIDED)
         marked.append(change)
@@ -71,7 +74,10 @@ def _is_suspicious(change: Change, all_changes: Sequence[Change], results: Align
 
 
 def _main_row(change: Change) -> ChangeRow:
-    """Return a metric's plain relative change. For optical flow, which has two, this is the change of the mean."""
+    """Return the row with a metric's relative change, whose `change` is 0.5 for a rise of 50 %.
+
+    A row is one way of measuring the change. Most metrics' main row has no name. That of optical flow is named MEAN.
+    """
     return next(row for row in change.rows if row.name in ("", MEAN))
 
 

@@ -1,11 +1,12 @@
-"""Dynamic degree is the share of clips that move. It is one of the paper's four metrics.
+"""Dynamic degree is the share of clips that move. It is one of the four metrics in the paper on Phased DMD.
 
 A clip is thinned to about 8 frames a second, the "kept" frames. Each pair of consecutive kept frames gets a score: the
 mean length of the longest 5 % of its flow vectors. The clip is dynamic if about a quarter of its pairs score above a
 threshold. This follows VBench (vbench/dynamic_degree.py) to the letter.
 
-RAFT also reports motion in blank frames, which have nothing to follow. The metric counts that motion, as VBench does,
-but `DynamicDegree` also notes what the verdict would be without it.
+RAFT, the network that estimates the flow, also reports motion in blank frames, which have nothing to follow. The metric
+counts that motion, as VBench does, but `DynamicDegree` also notes what the verdict would be without it. Such notes go
+into a clip's `facts`, which become columns of items.csv, the table with a row for each clip.
 """
 
 from __future__ import annotations
@@ -70,8 +71,9 @@ def kept_interval(fps: Fraction | None) -> int:
 
 
 def pair_score(padded: np.ndarray) -> float:
-    """Return VBench's score of a pair: the mean length of the int(0.05 h w) longest vectors of the padded flow (h, w,
-    2).
+    """Return VBench's score of a pair: the mean length of its longest int(0.05 h w) flow vectors.
+
+    `padded` is the flow (h, w, 2) with the estimator's padding, which VBench scores too.
 
     Raises ValueError for NaN, which VBench lets pass and takes for a static clip.
     """
@@ -79,7 +81,7 @@ def pair_score(padded: np.ndarray) -> float:
     count = int(lengths.size * TOP_SHARE)
     if count == 0:
         raise ValueError(f"{lengths.size} pixels are too few: 5 % of them are less than one pixel")
-    # Sorting all lengths would be slow. So a sample gives a rough cutoff, and only the lengths above it are sorted.
+    # Sorting all lengths would be slow. So a subset gives a rough cutoff, and only the lengths above it are sorted.
     sample = np.sort(lengths[::SUBSAMPLING])
     cutoff = sample[-2 * sample.size * count // lengths.size]  # about twice `count` vectors are longer
     candidates = lengths[~(lengths < cutoff)]  # unlike >=, this keeps NaN
@@ -93,8 +95,7 @@ def still_threshold(height: int, width: int) -> float:
 
 
 def needed_pairs(kept_frames: int) -> int:
-    """Return how many pairs have to move in a dynamic clip: a quarter of the kept frames, written as VBench writes
-    it."""
+    """Return how many pairs have to move in a dynamic clip: a quarter of the kept frames, by VBench's own formula."""
     return round(4 * kept_frames / 16)
 
 
@@ -126,8 +127,9 @@ def quirk(kept_frames: int) -> str | None:
 class DynamicDegree:
     """Measures whether one clip is dynamic, from its flow pair by pair.
 
-    `scores_without_blank` has 0 for each blank pair. `moves_without_blank` says whether any consecutive frames that are
-    not blank have some flow.
+    `add` gets pairs of two kinds, told apart by their `stride`, the distance between their frames. Pairs of kept frames
+    give the `scores`. `scores_without_blank` is the same list with 0 for each blank pair. Pairs of adjacent frames set
+    `moves_without_blank`, which says whether any such pair that is not blank has some flow.
     """
 
     def __init__(self, clip: ClipView) -> None:
@@ -152,7 +154,8 @@ class DynamicDegree:
     def value(self) -> float:
         """Return 1 for a dynamic clip and 0 for a still clip. Raises ValueError for a clip without a frame rate.
 
-        The clip's facts get the pairs' scores, and the verdict without blank pairs if those are marked.
+        This also stores the pairs' scores in the clip's facts. If the flow estimator marks blank pairs, it stores the
+        verdict without those pairs too.
         """
         clip = self.clip
         by_vbench = clip.reference and clip.frames > 1  # with --dynamic-degree vbench, VBench's own class decides
@@ -161,7 +164,8 @@ class DynamicDegree:
         if not clip.fps and clip.frames > 1:
             raise ValueError(NO_FRAME_RATE)
         if clip.marks_blank_pairs:
-            # VBench calls every clip of two frames dynamic, so the scores alone cannot tell.
+            # A clip of two kept frames is dynamic whatever its score, even if it is blank. So the verdict without blank
+            # pairs also requires `moves_without_blank`.
             without_blank = dynamic(self.scores_without_blank, clip.height, clip.width)
             clip.facts[WITHOUT_BLANK] = float(verdict.dynamic and self.moves_without_blank and without_blank.dynamic)
         return float(verdict.dynamic)

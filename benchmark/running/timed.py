@@ -1,8 +1,10 @@
 """Times a model while it generates a suite's samples, to give the speed that its result reports.
 
+A suite is a benchmark's set of prompts and seeds, and a `Generation` says which of its samples a model has to make.
 session.py calls `generate_and_time` in place of a plain `generate`. Only the batches that are really generated are
-timed, and never the samples that are reused from an earlier run. With --until-decided, a model is sampled in several
-rounds, and its speed is taken over all of them.
+timed, and never the samples that are reused from an earlier run.
+
+With --until-decided, a run samples a model in several "rounds" of further prompts, and the speed covers all rounds.
 """
 
 from __future__ import annotations
@@ -41,7 +43,7 @@ class Timed(Protocol):
     device: torch.device
 
     @property
-    def identity(self) -> dict[str, Any]: ...
+    def identity(self) -> dict[str, Any]: ...  # what a result records about the model, such as its dtype
 
     @property
     def network_calls(self) -> int | None:
@@ -73,8 +75,9 @@ def generate_and_time(
 ) -> Speed | None:
     """Generate the missing samples, and return the model's speed.
 
-    `earlier` is the speed in the folder's last result. A benchmark of several rounds passes the same `rounds` each
-    time, which is updated here, and gets the speed over all rounds so far.
+    `earlier` is the speed that a previous run has stored in the folder `out`. `rounds` belongs to this run: a benchmark
+    of several rounds passes the same object each time, which is updated here, and gets the speed over all rounds so
+    far. `shard` is this process's place in a distributed run.
 
     Returns None on all ranks but the first, and for a model that is not `Timed`.
     """
@@ -113,8 +116,8 @@ def _time_first_round(
 ) -> Speed:
     """Generate the missing samples of a whole run or of its first round, and return the model's speed.
 
-    If no sample is missing, the first batch is generated again, only to time it. That is skipped if the `earlier` speed
-    still holds, and shows that a batch takes long.
+    If no sample is missing, the first batch is generated again, only to time it. If a batch takes long by the `earlier`
+    speed, and neither the model nor the hardware has changed, that speed is returned instead.
     """
     from pdmd.sample.stopwatch import hardware  # imports torch
 
@@ -129,8 +132,8 @@ def _time_first_round(
             still_holds = earlier and earlier.first_sample == first_sample and earlier.hardware == device
             if earlier and still_holds and earlier.seconds * earlier.batch_size > LONGEST_RETIMING_SECONDS:
                 return earlier
-            next(generate_batches(generation, [first_batch]))
-            record_schedule(generation, out, log)
+            next(generate_batches(generation, [first_batch]))  # the stopwatch times it, and the pixels are dropped
+            record_schedule(generation, out, log)  # saves the timesteps and the guidance that this batch has used
     rounds.is_warm = True
     speed = speed_of(model, stopwatch, generation.batch_size, first_sample)
     return speed if generation.batch_size == 1 else _with_unbatched(speed, generation, model)
@@ -145,7 +148,7 @@ def _with_unbatched(speed: Speed, generation: Generation, model: Timed) -> Speed
     singles = [[sample] for sample in generation.samples()[:count]]
     with timing(model) as stopwatch:
         for _ in generate_batches(replace(generation, batch_size=1), singles):
-            pass
+            pass  # only the times are needed
     seconds = stopwatch.seconds_a_sample()
     return replace(
         speed, unbatched_denoising_seconds=seconds[DENOISING], unbatched_decoder_seconds=seconds.get(DECODER)

@@ -31,8 +31,9 @@ from .session import Session, Work
 def rounds_until_decided(session: Session, gates: Gates | None) -> Iterator[Work]:
     """Yield the work of each round. The caller must do that work before it asks for the next round.
 
-    A base that is sampled in this run gets no more prompts than its students need. Folders of other tools are scored
-    whole, in the first round. The models' reports are written after the last round.
+    The base is either one of the run's models, or has been sampled already. In the first case it is sampled only as far
+    as its students need. Folders of samples from other tools (`session.folders`) are scored whole, in the first round.
+    The models' reports are written after the last round.
     """
     request = session.request
     base = str(request.base)
@@ -57,23 +58,24 @@ def rounds_until_decided(session: Session, gates: Gates | None) -> Iterator[Work
             break
     if request.shard.rank == 0 and request.reports:
         for name in session.generations:
-            with ordinary_modes():
+            with ordinary_modes():  # undoes any global modes that a user's code has set, such as autocast
                 write_report(session.results[name], request.out / name)
 
 
 def _first_round_of_base(session: Session, rounds: Sequence[Round]) -> Round:
     """Return the round with which a sampled base starts.
 
-    The results of other students may depend on the base's earlier result, so that result should not shrink. The base
-    therefore starts with the largest round whose samples it still has. Samples that are gone, or that another model has
-    made, do not count.
+    An earlier run may have measured the base on more prompts than the first round has, and students of that run may
+    still be compared with that result. So that the result does not shrink, the base starts with the largest round for
+    which it still has all samples.
     """
     request = session.request
     name = str(request.base)
-    if request.media:  # these folders are judged on all prompts
+    if request.media:  # folders from other tools are judged on all prompts, so the base needs them all
         return rounds[-1]
     with session.progress_bars() as bars:
-        session.generate(Work({name: rounds[0]}), bars)  # this sets aside what another model has left
+        # Generating sets aside any samples that another model has left in the base's folder, so they are not counted.
+        session.generate(Work({name: rounds[0]}), bars)
     prompts_with_samples = request.shard.gather(session.prompts_with_samples(name))[0]
     for round in reversed(rounds):
         if round.prompts <= prompts_with_samples:
@@ -126,7 +128,7 @@ def _plan(rounds: Sequence[Round], base: str) -> str:
 
 
 def _open_checks(comparison: Comparison) -> str:
-    """Return the checks that hold up a verdict, such as "optical flow, flicker"."""
+    """Return what keeps a student from passing: checks such as "optical flow, flicker", or that it is too early."""
     if TOO_EARLY in comparison.checks:
         return TOO_EARLY.text
     names = [check_title(check) for check in comparison.checks if check.blocks_pass]

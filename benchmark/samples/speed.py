@@ -19,14 +19,14 @@ import numpy as np
 from pdmd.errors import UserError
 from pdmd.io.strict import Count, Range, read
 
-#: The key of a model's speed in a result's provenance, and the name of the gate on it.
+#: The key under which a result stores a model's speed. It also names the gate (the pass-or-fail rule) on the speed.
 SPEED = "speed"
 #: Reports only name a part of sampling that takes more than this share of the time. Some models have no text encoder.
 MIN_SHARE_SHOWN = 0.001
 #: A time is unreliable if sampling waited for a CPU for more than this share of it, or if the standard deviation of the
 #: batches' times is more than this share of their mean.
 MAX_WAITING_SHARE, MAX_BATCH_SPREAD = 0.1, 0.2
-#: The value of `Speed.doubt` if that standard deviation even exceeds the mean.
+#: The value of `Speed.doubt` if the standard deviation of the batches' times even exceeds their mean.
 STALLED = "a few batches took most of the time"
 Seconds = Annotated[float, Range(0, 10**9)]
 
@@ -38,7 +38,8 @@ class Speed:
     network_calls  the NFE
     samples        the number of samples that were timed
     measured       the date of the timing
-    first_sample   the hash of everything that determines the suite's first sample, including the model
+    first_sample   a hash of everything that determines the first sample, including the model and its settings. A later
+                   run can tell by it whether this speed still holds
     waiting_share  the share of the denoising time in which other programs had the CPU; None on a GPU
     batch_spread   the standard deviation of the batches' denoising times over their mean; None for a single batch
     unbatched_...  the seconds with batches of 1. Many models take no batches, so a model that sampled in batches is
@@ -144,7 +145,8 @@ class Speedup:
     network_calls  the ratio of the NFE; None if either model is a user's function
     denoising      the ratio of the denoising times. If either model is a user's function, it equals `end_to_end`
     end_to_end     the ratio of the times from prompt to pixels
-    problem        if the models were timed under different conditions, it names both, and the ratios of times are None
+    problem        empty, unless the models were timed under different conditions. It then names these conditions, and
+                   both ratios of times are None
     doubt          why the times are unreliable; empty if nothing suggests that they are
     """
 
@@ -171,6 +173,7 @@ class Speedup:
         return _with_doubt(f"{calls}, {faster}" if calls else faster, self.doubt)
 
     def nfe_in_words(self, nfe: str) -> str:
+        """Return a phrase such as "20 times fewer NFE", with `nfe` as its last word; empty if the ratio is unknown."""
         if self.network_calls is None:
             return ""
         if self.network_calls == 1:

@@ -1,8 +1,12 @@
 """Helps score.py with the suites that score images: it reads each image, and says which of a prompt's images count.
 
-These suites give a value to each prompt, from the prompt's images for several seeds. If pdmd has generated the samples,
-a prompt needs all of them. A clip in such a suite is represented by its middle frame. The exception is a built-in test
-world, whose reader (which recognises what a sample shows) and encoder look at the whole clip.
+A suite is a benchmark's set of prompts and metrics. The suites for images give a value to each prompt, from the
+prompt's images for several seeds. If pdmd has generated the samples, a prompt needs all of them. An `Item` holds what
+has been measured of one sample, and becomes a row of items.csv.
+
+A clip in such a suite is represented by its middle frame. The exception is a "test world", one of pdmd's built-in
+synthetic domains, whose metrics look at the whole clip. Only a test world has a reader (`folder.reader`), which
+recognises a sample's "factors": the attributes that a prompt can ask for, such as a colour.
 """
 
 from __future__ import annotations
@@ -39,7 +43,7 @@ def read(
 
     def pick_frames(clip: Clip) -> tuple[np.ndarray | None, np.ndarray, list[np.ndarray]]:
         """Return all frames (None outside a test world), the middle frame and the key frames."""
-        kept = KeptFrames(clip, scorer)  # DINOv2 and the reports take their frames from this pass too
+        kept = KeptFrames(clip, scorer)  # saves a few frames, so that DINOv2 and the reports need not decode them again
         middle_index = len(clip) // 2
         key_indices = key_frame_indices(len(clip))
         indices = sorted({middle_index, *key_indices, *kept.indices})
@@ -59,7 +63,7 @@ def read(
 
     collector = image_statistics(image)
     statistics = collector.values()
-    item.signature = collector.signature().as_text()
+    item.signature = collector.signature().as_text()  # a coarse summary, by which samples are compared later
     if folder.reader and all_frames is not None:
         # In items.csv, the world's factors replace any statistics of the same name, such as "colour".
         for factor in folder.reader.choices(folder.clips):
@@ -73,7 +77,7 @@ def why_incomplete(items: Sequence[Item], seeds: int) -> str | None:
     """Return why a prompt's samples cannot be compared with each other, or None if they can. The prompt should have
     `seeds` samples, all readable and of one size."""
     for item in items:
-        if "image" in item.problems:
+        if "image" in item.problems:  # the file could not be read
             return f"sample {item.id}-{item.seed}: {item.problems['image']}"
     if len(items) < seeds:
         return f"{seeds - len(items)} of {seeds} samples are missing"

@@ -76,8 +76,11 @@ class Batch:
 
 
 class Zipped:
-    """The image files in a .zip. `left_out` names the other files with the reason, except for text and audio. `scratch`
-    is a temporary folder into which one file at a time is unpacked."""
+    """The image files in a .zip.
+
+    `left_out` names the other files, each with the reason. Text and audio are not mentioned. `scratch` is a temporary
+    folder into which one file at a time is unpacked.
+    """
 
     def __init__(self, path: Path, archive: zipfile.ZipFile, scratch: Path) -> None:
         self.path, self.archive, self.scratch = path, archive, scratch
@@ -87,7 +90,7 @@ class Zipped:
         # Leave out what the names and sizes rule out, and check the total size before anything is unpacked.
         to_open = []
         for member in sorted(archive.infolist(), key=lambda member: member.filename):
-            if member.is_dir() or EARLIER_FILE.fullmatch(member.filename):
+            if member.is_dir() or EARLIER_FILE.fullmatch(member.filename):  # an old output, such as a.png.earlier
                 continue
             if any(map(is_clutter, PurePosixPath(member.filename).parts)):
                 continue
@@ -105,7 +108,7 @@ class Zipped:
             kind = "image" if _suffix(member) in IMAGE_SUFFIXES else kind_of(self._unpacked(member))
             if kind == "image":
                 self.members.append(member)
-            elif kind != "nothing":  # text and audio are not worth a mention
+            elif kind != "nothing":  # "nothing" is the kind of text and audio, which are skipped silently
                 self.left_out.append(f"{member.filename} is not an image")
         self.count = len(self.members)
 
@@ -118,7 +121,7 @@ class Zipped:
             if kind_of(file) == "video":
                 raise UserError(f"{file} is a video")
             return read_video(file).frames[0]
-        except UserError as error:
+        except UserError as error:  # the message should name the archive's member, and not the scratch file
             raise UserError(str(error).replace(str(file), f"{self.path}: {member.filename}")) from error
 
     def _unpacked(self, member: zipfile.ZipInfo) -> Path:

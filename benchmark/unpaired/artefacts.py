@@ -1,9 +1,11 @@
-"""Finds visible artefacts, such as blank or noisy images, that nearly all of a student's images have. folders.py fails
-a comparison of two unpaired sets for them.
+"""Finds visible artefacts, such as blank or noisy images, that nearly all of a student's images have.
+
+folders.py compares two sets of images that are not paired by prompt: the student's, and those of a base model. Such an
+artefact fails that comparison.
 
 The detectors in ../artefacts/ compare a sample's statistics with those of its partner, the base's sample for the same
-prompt. Sets have no partners. So each image is compared with a typical image of the base instead, whose statistics are
-the medians of the base's statistics.
+prompt. Here an image has no partner. So each image is compared with an imagined typical image of the base instead,
+which has the base's median of each statistic.
 """
 
 from __future__ import annotations
@@ -20,7 +22,10 @@ from ..judging.checks import FAILED, Check
 
 
 def _statistics(image: np.ndarray, number: int) -> ItemRow:
-    """Return the statistics of an image, uint8 (H, W, 3), as the row of items.csv that the detectors expect."""
+    """Return the statistics of an image, uint8 (H, W, 3), as the detectors expect them: as texts, by their names.
+
+    The image's `number` stands in for the id of its prompt, so every image counts as a separate prompt.
+    """
     return {"id": str(number)} | {name: str(value) for name, value in image_statistics(image).values().items()}
 
 
@@ -34,6 +39,7 @@ def artefacts_of_nearly_all(base: Sequence[np.ndarray], student: Sequence[np.nda
     in_student = find_artefacts(Samples(student_rows, [typical] * len(student_rows)))
     checks = []
     for name in _widespread(in_base, in_student):
+        # The usual description of duplicates ("twin") speaks of prompts, which these sets do not have.
         description = "look like another image of their set" if name == "twin" else FAULTS[name].description
         counted = f"{in_student[name].sum()} of {len(student)} checked images"
         text = f"{counted} {description} (base: {in_base[name].sum()} of {len(base)})"

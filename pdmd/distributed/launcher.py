@@ -42,10 +42,12 @@ def launch(arguments: Sequence[str], count: int) -> int:
 
     for name in "SIGINT", "SIGTERM", "SIGHUP":
         number = getattr(signal, name, None)  # Windows has no SIGHUP
-        if number and signal.getsignal(number) != signal.SIG_IGN:  # under nohup the run should continue
+        # A signal that is ignored stays ignored, so that a run under nohup survives SIGHUP.
+        if number and signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, stop_workers)
 
     for rank in range(count):
+        # Later entries win, so a user's own OMP_NUM_THREADS replaces the default.
         environment = default_threads | os.environ | job_variables | {"RANK": str(rank), "LOCAL_RANK": str(rank)}
         workers.append(subprocess.Popen([sys.executable, "-m", "pdmd", *arguments], env=environment))
     codes = _wait(workers)

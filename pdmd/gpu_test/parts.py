@@ -1,7 +1,8 @@
-"""Three parts of the GPU test, and the helpers with which all parts measure.
+"""Three parts of the GPU test, which checks and times pdmd on a user's GPU, and the helpers that all parts share.
 
 A part is a function that __main__.py runs in a separate process. It yields the rows of a table in the report, and uses
-tiny sizes if `tiny` is set. The parts here are `kernels`, `networks` and `student`.
+tiny sizes if `tiny` is set. It ignores the keyword arguments that it does not need. The parts here are `kernels`,
+`networks` and `student`.
 
 Each part imports what it needs when it runs. So the first part answers within seconds, and a missing package stops only
 the parts that need it.
@@ -30,15 +31,15 @@ from pdmd.memory.machine import peak_flops
 from pdmd.teachers import check_device
 
 #: A row of the report, or some of its cells, by the name of the column. `what` is the row's label. A row that has the
-#: column `passed` is a check.
+#: column `passed` is a check, which can fail. Any other row only reports numbers.
 Measurement = dict[str, Any]
 
 #: The side of the square matrices that are multiplied.
 MATRIX_SIDE, TINY_MATRIX_SIDE = 8192, 64
 #: The attention's heads, tokens and head dimension, as in Wan2.1-14B.
 ATTENTION_SHAPE, TINY_ATTENTION_SHAPE = (40, 32760, 128), (2, 64, 16)
-#: How far the benchmark's networks may be from the CPU's values, as a share of the largest one. By default a GPU's
-#: convolutions round their input to 10 bits (TF32).
+#: How far the outputs of the benchmark's networks may be from those on the CPU, as a share of the largest output. It is
+#: this loose because a GPU's convolutions round their input to 10 bits (TF32) by default.
 TOLERANCE = 1e-2
 #: The benchmark's result for the default student, trained on a CPU. Only a checkout of the repository has this folder.
 BASELINE = Path(__file__).parents[2] / "reports" / "baselines" / "motion"
@@ -88,7 +89,7 @@ def timed(run: Callable[[], object], device: str) -> Measurement:
 
 
 def speed(device: str, operations: float, seconds: float) -> Measurement:
-    """Return cells with the work and the speed. A known GPU also gets the share of the peak on its data sheet."""
+    """Return cells with the TFLOP and the TFLOP/s. For a known GPU, add the share of its data sheet's peak speed."""
     row = {"TFLOP": operations / 1e12, "TFLOP/s": operations / seconds / 1e12}
     peak = peak_flops(torch.cuda.get_device_name(device)) if device.startswith("cuda") else None
     if peak:
@@ -129,7 +130,7 @@ def kernels(device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
 
 
 def networks(device: str, **_: object) -> Iterator[Measurement]:
-    """Check that each of the benchmark's networks gives the same values on the device as on the CPU."""
+    """Check that each network behind the benchmark's metrics gives the same values on the device as on the CPU."""
     from pdmd.benchmark.features.dino import Dinov3
     from pdmd.benchmark.features.lpips import Lpips
     from pdmd.benchmark.features.raft import Raft
@@ -163,7 +164,7 @@ def _write_random_weights(folder: Path) -> list[Path]:
     raft = optical_flow.raft_large(weights=None)
     with torch.no_grad():
         for parameter in raft.update_block.flow_head.conv2.parameters():
-            parameter *= 0.1  # flows of a few pixels
+            parameter *= 0.1  # so that the random network gives flows of only a few pixels
     vit = timm.create_model("vit_small_patch16_dinov3", num_classes=0, global_pool="token")
     files = [folder / name for name in ("trunk.pth", "dinov3.pth", "raft.pth")]
     for net, file in zip((alexnet(weights=None), vit, raft), files, strict=True):
@@ -180,8 +181,9 @@ def _same_as_on_cpu(outputs_on: Callable[[str], np.ndarray], device: str) -> Mea
 def student(device: str, tiny: bool, seconds: float, **_: object) -> Iterator[Measurement]:
     """Train the default student of the built-in teacher `sprites`, and run the benchmark's motion suite on it.
 
-    The student gets fewer steps if the part's `seconds` are too short for all of them. For comparison, the last row has
-    the stored result of a student from a CPU.
+    `sprites` is a small test model that comes with pdmd. The student gets fewer training steps if the part's time limit
+    of `seconds` is too short for all of them. For comparison, the last row has the stored result of a student that was
+    trained on a CPU.
     """
     from pdmd.benchmark.results import schema
     from pdmd.benchmark.run import run_suite

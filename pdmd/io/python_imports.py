@@ -48,9 +48,9 @@ class Import(NamedTuple):
 def sha256_with_imports(file: Path) -> str:
     """Return one checksum of a Python file and of the modules below its folder that it imports.
 
-    Indirect imports and imports inside functions count too, but pdmd and installed libraries do not. For a file without
-    such modules, the checksum is the file's sha256. Call this after the file has run, because the file may extend
-    `sys.path`.
+    Indirect imports and imports inside functions count too, but pdmd and installed libraries do not. If the file
+    imports no such module, the checksum is simply its sha256. Call this after the file has run, because the file may
+    extend `sys.path`.
     """
     file = file.resolve()
     files = [file, *users_imports(file, below=file.parent)]
@@ -71,7 +71,7 @@ def users_imports(
     Args:
         below: Count only the modules below this folder.
         find: Finds a top-level module. By default, modules are found as Python would find them now.
-        imports: The file's imports to follow; by default all of them. The imports of other modules are all followed.
+        imports: Follow only these imports of `file` itself. In the modules that they lead to, all imports are followed.
         with_packages: Also count the packages along a dotted name, since Python runs them too. For `import a.b`, that
             is a/__init__.py besides a/b.py.
     """
@@ -122,8 +122,11 @@ def is_installed(module: Path) -> bool:
 
 
 def _is_users_module(module: Path, folder: Path | None) -> bool:
-    """Return whether a module is not installed, and lies below `folder` if one is given. The folder may hold a Python
-    environment, whose modules do not count."""
+    """Return whether a module is not installed, and lies below `folder` if one is given.
+
+    With a folder, only the path below it is searched for "site-packages". So a virtual environment inside the folder
+    counts as installed, but the folder itself may lie in site-packages.
+    """
     if folder is None:
         return not is_installed(module)
     if not module.is_relative_to(folder) or module.is_relative_to(STANDARD_LIBRARY):
@@ -143,9 +146,9 @@ def syntax_tree(file: Path) -> ast.Module:
 def source_of(node: ast.AST) -> str:
     """Return a syntax tree as text, in which its names and strings can be searched.
 
-    Python 3.11 cannot write an f-string whose braces hold an unprintable character, such as a no-break space. The
-    f-strings of such a tree are written as tuples of their parts. Any other tree must keep Python's own text, because
-    its words decide the checksums that baselines hold.
+    This is normally `ast.unparse`, and must stay so: the text decides checksums that users have stored in their
+    results. But Python 3.11 cannot unparse an f-string whose braces hold an unprintable character, such as a no-break
+    space. Only in such a tree are the f-strings written as tuples of their parts.
     """
     try:
         return ast.unparse(node)
@@ -210,7 +213,7 @@ def imports_of(file: Path) -> list[Import]:
 
 @lru_cache(maxsize=2**14)
 def _imports_of(file: Path, state: tuple[int, ...]) -> list[Import]:
-    """Return a file's imports. `file_state` only serves as a part of the key of the cache in memory.
+    """Return a file's imports. `state` is only there so that `lru_cache` misses once the file has changed.
 
     Parsing the checkout of a library takes seconds, so the imports of large files are also cached on disk.
     """
@@ -218,7 +221,7 @@ def _imports_of(file: Path, state: tuple[int, ...]) -> list[Import]:
         return imports_in(syntax_tree(file).body)
     key = json_sha256([sha256(file), sys.version])
     entry = cache_folder("imports") / key[:2] / f"{key}.json"
-    with suppress(OSError, ValueError, TypeError):
+    with suppress(OSError, ValueError, TypeError):  # a missing or damaged entry is computed again below
         return [Import(tuple(parts), level) for parts, level in json.loads(read_cached(entry))]
     imports = imports_in(syntax_tree(file).body)
     with suppress(OSError, UserError):

@@ -1,7 +1,7 @@
 """Works out which imports of a user's Python file would really run, without running the file.
 
-module_clash.py refuses a file that would import a wrong module. But a repository often has such an import in a function
-that pdmd never calls, such as its training loop, and that must not stop the job.
+module_clash.py refuses a file whose import would get the wrong one of two modules with the same name. But a repository
+often has such an import in a function that pdmd never calls, such as its training loop, and that must not stop the job.
 
 A statement is "reached" if code that runs mentions its name. The search begins with the file's top-level code and with
 the functions that pdmd calls, whose names are in `called`. It goes by words alone, so it is an estimate.
@@ -29,8 +29,9 @@ from pdmd.io.python_imports import (
 
 
 def statements_that_run(file: Path, called: Sequence[str]) -> list[ast.stmt]:
-    """Return a file's statements, without the functions that are neither `called` nor named by a remaining statement.
+    """Return a file's top-level statements, without the functions that cannot run.
 
+    A function can run if it is in `called`, or if the top-level code or another such function mentions its name.
     If `called` is empty, it is not known what pdmd calls, and all functions stay.
     """
     statements = without_main_block(syntax_tree(file))
@@ -52,11 +53,12 @@ def reached_modules(file: Path, folders: Sequence[Path], called: Sequence[str]) 
         name = module.parent.name if module.stem == "__init__" else module.stem
         triggers |= _triggers_by_statement(without_main_block(syntax_tree(module)), module_names={name})
 
-    own_packages = file.relative_to(package_root(file)).parts[:-1]  # a relative import runs them without naming them
+    # The packages that contain the file count as imported, since a relative import runs them without naming them.
+    own_packages = file.relative_to(package_root(file)).parts[:-1]
     first_names = called or words_in(statements)
     reached = without_unused(triggers, [*own_packages, *first_names], words_in)
     reached = _without_type_checking(reached)
-    imported_names = [parts[0] for parts, level in imports_in(reached) if not level]
+    imported_names = [parts[0] for parts, level in imports_in(reached) if not level]  # absolute imports have level 0
     return {*own_packages, *imported_names}
 
 
@@ -77,8 +79,9 @@ def _triggers_by_statement(statements: Sequence[ast.stmt], module_names: set[str
     A function's trigger is its name. Any other statement runs when its module is imported, so its triggers are the
     `module_names`. They are empty for the user's file itself, because a statement without triggers always runs.
 
-    The methods of a class are listed separately, unless the class has a base or a decorator. A base or a decorator may
-    call a method that the user's code never names, as torch calls `forward`.
+    Each method of a plain class is listed separately, like a function. A class with a base or a decorator is one
+    statement, so all its methods run when the module is imported. That is because a base or a decorator may call a
+    method that the user's code never names, as torch calls `forward`.
     """
     triggers: dict[ast.stmt, set[str]] = {}
     for statement in statements:

@@ -4,7 +4,9 @@ This lets `pdmd sample`, `bench` and `export`, and the setting `start_from`, use
 student is written into a temporary folder by the code that writes a run's finished student, and is then loaded like any
 other student. So a benchmark can go on after the run has removed the checkpoint. The run's folder is only read.
 
-A student consists of one or more networks, its "experts". In this file, `content` is the parsed config.json of the run.
+A student consists of one or more networks, its "experts", each for some of the sampling steps. A run trains them in
+"stages", and the `plan` says which experts each stage trains. An optional first stage, the warm start, uses regression.
+A "step" in this file is a training step. `content` is the parsed config.json of the run, and `config` its settings.
 """
 
 from __future__ import annotations
@@ -108,7 +110,10 @@ def _write_student(
 
 
 def _run_ended_at(step: int, run: Path, config: Config, content: Mapping[str, Any]) -> bool:
-    """Return whether this step is the run's last, or was its last before the run was given more updates."""
+    """Return whether this step is the run's last, or was its last before the run was extended.
+
+    An extended run keeps its earlier student in a folder such as student-001000.
+    """
     if step in (config.generator_steps, content.get("finished_at")):
         return True
     return (run / f"{STUDENT}-{step:06d}").is_dir()
@@ -123,11 +128,12 @@ def _load_teacher(
     moved: MovedTeacher | None,
 ) -> Teacher:
     """Return the run's teacher as it was in training. Raises UserError if the teacher is gone or has changed."""
-    begun_with = content.get("made_of") or {}
+    begun_with = content.get("made_of") or {}  # has the checksums of the teacher that the run began with
     own_module = find_module(module) if trains_module(content) else None
     source = own_module or find_teacher(config.teacher, recorded_teacher(content), run, moved)
     has_moved = moved is not None and source.name == moved.source.name
-    if has_moved:  # the run may have had a folder of settings on top of that model
+    if has_moved:
+        # The run's teacher may have been a folder of settings on top of this model, so apply the recorded settings.
         source = replace(source, overrides={**source.overrides, **recorded_teacher(content).get("settings", {})})
     check_fine_tune_is_there(run, config)
     try:
@@ -145,14 +151,17 @@ def _load_teacher(
 def _saved_groups(config: Config, teacher: Teacher, step: int, ended_here: bool) -> list[str]:
     """Return for each expert the group of the checkpoint's tensors that holds its weights, such as "experts.0".
 
-    The student takes the EMA of the weights. An expert that is in training has its EMA in the group "average". A stage
-    of training ends by putting the EMA in place of the latest weights, so a frozen expert has its EMA in the group
-    "experts.K". The same holds for all experts if the run `ended_here`.
+    The student takes the EMA of the weights, and a checkpoint has that in one of two groups:
+
+    - "average" (or "average.K") while expert K is being trained.
+    - "experts.K" otherwise, because a stage ends by putting the EMA in place of the latest weights. If the run
+      `ended_here`, its last stage has ended too.
     """
     plan = config.plan()
     stage, _ = stage_of(config, step)
     groups = [f"experts.{k}" for k in range(max(plan.experts) + 1)]
-    if stage == WARM_START:  # one network learns the steps of several experts
+    if stage == WARM_START:
+        # One network, the learner, is trained for the sampling steps of several experts. They all take its weights.
         for expert, learner in zip(plan.experts, warm_start_plan(plan, teacher.bounds).experts, strict=True):
             groups[expert] = f"experts.{learner}"
     elif plan.ema and not ended_here:

@@ -3,8 +3,9 @@
 Training checks the loaded teacher: preparation.py calls `check_samples` and `fit_to_teacher`. A dry run calls
 `check_without_weights`, which makes the same checks, as far as it can, on a teacher without weights.
 
-A "grid" lists the noise levels of the student's sampling steps. The setting `context` is the number of processes that
-share the tokens of one sample (context parallelism).
+A "grid" lists the noise levels of the student's sampling steps. A teacher's "experts" are its networks, each for a
+range of noise levels. The setting `context` is the number of processes that share the tokens of one sample (context
+parallelism).
 """
 
 from __future__ import annotations
@@ -45,8 +46,8 @@ def fit_to_teacher(config: Config, teacher: Teacher) -> Config:
 def on_teachers_grid(config: Config, teacher: Teacher) -> Config:
     """Return the configuration with a grid at which the teacher's pipeline can sample a student.
 
-    Usually the pipeline accepts the method's noise levels, and the setting `grid` is left empty. Otherwise `grid` gets
-    the pipeline's noise levels. Raises UserError if `grid` is set already, to other noise levels.
+    The distillation method proposes a grid. Usually the pipeline accepts it, and the setting `grid` is left empty.
+    Otherwise `grid` gets the pipeline's noise levels. Raises UserError if the user has set `grid` to anything else.
     """
     method_grid = replace(config, grid=()).plan().grid
     teacher_grid = teacher.student_grid(method_grid)
@@ -90,17 +91,17 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
 
     If the run `has_begun`, its prompts and its `start_from` were accepted then, and are not checked again.
     """
-    from pdmd.teachers.fine_tune import check_fit  # both load diffusers
+    from pdmd.teachers.fine_tune import check_fit  # both imports load diffusers
     from pdmd.teachers.load_planned import planned_teacher
 
     check_sampling_keys(source)
     guidance = {} if config.guidance_weights is None else {"guidance": config.guidance_weights}
     first_size = size_settings(config, source)[0]
-    teacher = planned_teacher(source, first_size | guidance)
+    teacher = planned_teacher(source, first_size | guidance)  # has no weights
     check_aspect_ratio(config, teacher)
-    if has_own_code(source):
+    if has_own_code(source):  # pdmd has dedicated code for this family of models, as it has for Wan
         check_samples(config, teacher)
-        fit_to_teacher(config, teacher)
+        fit_to_teacher(config, teacher)  # only for its errors
         check_fit(teacher.pipeline, teacher.experts, config.lora_files, teacher.name)
     elif config.context > 1:  # any other pipeline shows its sizes and noise levels only when it runs
         check_tokens(teacher, config, [teacher.frames])
@@ -120,7 +121,7 @@ def _check_start(config: Config) -> None:
                 raise UserError(f"cannot read start_from {file}: there is no such file")
         return
     check_name(name)
-    if not Path(name).is_dir() or names_checkpoint(name):  # only a finished student on this machine is checked
+    if not Path(name).is_dir() or names_checkpoint(name):  # a model on the hub or a checkpoint is not examined further
         return
     student = find_model(name).student
     if student and not student.lora and config.student == "lora":
@@ -139,8 +140,8 @@ def _check_prompts(config: Config, teacher: Teacher, warn: Log) -> None:
         images = prompts_by_frames[teacher.frames].images
         if isinstance(images, ImageFiles):
             images.check_present()
-    elif teacher.first_frames:
+    elif teacher.first_frames:  # each prompt needs an image
         try:
-            teacher.training_prompts(1, config.seed, False)
+            teacher.training_prompts(1, config.seed, False)  # raises if the teacher has no default prompts with images
         except UserError as error:
             warn(str(error))

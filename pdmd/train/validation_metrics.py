@@ -5,7 +5,10 @@ generates samples of the student and of the teacher, and measures them with the 
 are the "reference": a student is judged by the ratio of each metric to the teacher's. The run's metrics.jsonl has the
 student's metrics under `probe/`, and the teacher's under `teacher/`.
 
-The end of the file has two checks of the critic: whether it diverges, and how far it lags behind the student.
+The "built-in" teachers `pans` and `sprites` are small test models that come with pdmd.
+
+The end of the file has two checks of the critic (the fake score network): whether it diverges, and how far it lags
+behind the student.
 """
 
 from __future__ import annotations
@@ -29,12 +32,12 @@ from pdmd.trainees import Nets, nothing
 GREY_LEVEL = 1 / 255
 #: A change of up to this many grey levels does not count as motion: an autoencoder makes still clips flicker that much.
 FLICKER = 16
-#: Below these values of the teacher, a loss of `motion` or of `following` cannot be judged.
+#: If the teacher's `motion` or `following` is below this value, there is too little of it for the student to lose.
 CLEAR_MOTION, CLEAR_FOLLOWING = 0.1 * GREY_LEVEL, 0.3
 #: A difference from the teacher counts only if it exceeds this many standard errors (reports/gates/validation.md).
 STANDARD_ERRORS = 1.5
-#: This entry in the log's row of the teacher's metrics says that `motion` is measured in pixels. Up to version 0.4.0 it
-#: was measured in latents, and the row had no such mark. The mark is a number, like every value in the log.
+#: A mark that is logged with the teacher's metrics, to say that `motion` is measured in pixels. Up to version 0.4.0 it
+#: was measured in latents, and there was no mark. The mark is a number, like every value in the log.
 MOTION_IN = {"teacher/motion_in_pixels": 1}
 #: The same mark as version 0.5.0 wrote it.
 MOTION_IN_AS_TEXT = {"teacher/motion_in": "pixels"}
@@ -51,7 +54,7 @@ class Limits:
     label  the metric's name in the warning
     low    the lowest acceptable ratio; `below` says what the student may be doing if the ratio is lower
     high   the highest acceptable ratio; `above` says the same for a higher ratio
-    floor  a teacher's value under this is too small to divide by
+    floor  the smallest value of the teacher to divide by; `_ratio` raises a smaller value to this floor
     """
 
     label: str
@@ -62,9 +65,9 @@ class Limits:
     floor: float = GREY_LEVEL
 
 
-#: The limits of each metric. For scale, the method SGTS keeps about half of the motion, on the built-in teacher `pans`
-#: and in Phased DMD's paper. Good students of the built-in teacher `sprites` reach 1.44 times the colour, because they
-#: choose other scenes (the pictures in reports/paper at commit 9f7d2f62).
+#: The limits of each metric. For scale: training with SGTS (rollouts that stop after a random number of steps) keeps
+#: only about half of the motion, both on `pans` and in Phased DMD's paper. Good students of `sprites` reach 1.44 times
+#: the colour, because they choose other scenes (the pictures in reports/paper at commit 9f7d2f62).
 LIMITS = {
     "distance": Limits("diversity", 0.6, "collapsing", 1.75, "adding grain"),
     "motion": Limits("motion", 0.6, "slowing down", 3.0, "flickering or adding grain", CLEAR_MOTION),
@@ -85,8 +88,9 @@ class ValidationMetrics:
     motion     the mean change of a pixel from frame to frame, without flicker, from 0 to 1; 0 for images
     colour     the mean difference between a pixel's largest and smallest channel, from 0 to 1
     contrast   the mean standard deviation of a frame's grey values, from 0 to 1
-    fidelity   the share of the prompts' attributes that the samples show; None outside the built-in world
-    following  how well the samples follow their prompts by the teacher's judgement; 0 if they ignore them
+    fidelity   the share of the prompts' attributes that the samples show; None outside the built-in test world
+    following  how well the samples follow their prompts, as the teacher judges it: 0 if they ignore them, 1 for the
+               teacher's samples without CFG, and more with CFG
     errors     the standard errors of these metrics, by name; runs that began before version 0.7.0 have none
     """
 
@@ -119,7 +123,7 @@ class ValidationMetrics:
         except KeyError:
             return None
         has_pixel_mark = MOTION_IN.items() <= row.items() or MOTION_IN_AS_TEXT.items() <= row.items()
-        if motion and not has_pixel_mark:
+        if motion and not has_pixel_mark:  # a motion of 0, as images have, needs no mark
             return None
         fidelity, following = row.get(f"{prefix}/fidelity"), row.get(f"{prefix}/following")
         errors = {name: row[f"{prefix}/{name}_error"] for name in LIMITS if f"{prefix}/{name}_error" in row}
@@ -153,6 +157,7 @@ class ValidationMetrics:
             limits = LIMITS[name]
             if limits.low <= ratio <= limits.high:
                 continue
+            # The warning quotes the plain quotient, without the adjustments that `_ratio` makes for `following`.
             share = max(self.values[name], 0.0) / max(reference.values[name], limits.floor)
             if ratio < 1:
                 amount, cause = f"{share:.0%} of", limits.below
@@ -178,9 +183,13 @@ class ValidationMetrics:
 def _ratio(name: str, value: float, expected: float) -> float:
     """Return the student's `value` of a metric, divided by the teacher's `expected` value."""
     floor = LIMITS[name].floor
-    if expected < floor:  # too small to divide by, so only a student above the floor differs from the teacher
+    if expected < floor:
+        # The teacher's value is too small to divide by. With both values raised to the floor, the ratio is 1 unless the
+        # student is above the floor.
         value, expected = max(value, floor), floor
-    if name == "following":  # anything between the teacher without CFG, which has 1, and with CFG is sound
+    if name == "following":
+        # Any value between the teacher's without CFG (1) and with CFG (`expected`) is fine, and gets the ratio 1. A
+        # value outside this range is compared with the nearer end.
         expected = float(np.clip(value, min(expected, 1.0), max(expected, 1.0)))
     return value / expected
 
@@ -225,7 +234,7 @@ def pixel_motion(clip: np.ndarray) -> float:
 
 
 class CriticMonitor:
-    """Detects that the critic diverges before its loss becomes infinite, and reports it once per stage."""
+    """Detects that the critic diverges before its loss becomes infinite, and reports it once per training stage."""
 
     def __init__(self) -> None:
         self.losses = deque[float](maxlen=LOSS_WINDOW)
@@ -248,7 +257,10 @@ class CriticMonitor:
 def critic_lag(
     nets: Nets, plan: Plan, phase: Phase, batch: Batch, parts: int = 1, before_part: Callable[[], None] = nothing
 ) -> float:
-    """Return how far the critic lags behind the student: its mean `loss.critic_gap` on fresh samples, over all ranks.
+    """Return how far the critic lags behind the student, as a mean over fresh samples on all ranks.
+
+    The lag is the squared error of the critic's velocity against the velocity that the student's own estimate of x0
+    implies (`loss.critic_gap`).
 
     The batch is split into `parts` micro-batches. `before_part` is called before each, and may raise to stop the run.
     """

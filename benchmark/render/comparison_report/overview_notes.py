@@ -1,6 +1,9 @@
 """Writes the lines around the overview, which is the table of several models that `pdmd bench` prints.
 
-The overview's first row is the base, and each other row shows the shares of the base's metrics that a model keeps.
+The overview's first row is the base, the model that all others are compared with. Each other row shows what a model
+"keeps": for each topic, such as motion, its metric as a share of the base's. A row also has a verdict, which is passed,
+failed or undecided. NFE is the number of network calls for one sample.
+
 overview_rows.py and report.py call one function for each kind of line:
 
 advice_for           what to do about the models that did not pass
@@ -57,7 +60,8 @@ def advice_for(comparisons: Mapping[str, Comparison], command: str, pace: float)
 def _neediest_of_benchmark(comparisons: Mapping[str, Comparison], command: str) -> dict[str, str]:
     """Map each model that needs more seeds to the model of the same benchmark that needs the most, both by label.
 
-    A benchmark has a single --seeds, so all its undecided models get the advice of that neediest model.
+    More seeds can settle an undecided verdict. But the command that repeats a benchmark has one --seeds for all its
+    models, so they all get the advice of the model that needs the most.
     """
     seeds = {label: advised_seeds(comparison) for label, comparison in comparisons.items()}
     undecided = [label for label in seeds if seeds[label]]
@@ -149,21 +153,27 @@ def _nfe(row: ModelRow) -> int:
 def differences(comparison: Comparison) -> list[str]:
     """Return a line on the change in each metric that has no share in the overview.
 
-    A metric is skipped if it has too few prompts for an interval, unless some prompts have lost all motion.
+    A metric is skipped if it has too few prompts for a confidence interval, unless some prompts have lost all motion.
     """
     lines = []
+    # A metric's change may be measured in several ways. `with_leading_row` puts the one to quote into `change.judged`.
     for change in map(words.with_leading_row, further_changes(comparison)):
         has_frozen_prompts = change.judged.stopped > 0
         if not (change.judged.interval or has_frozen_prompts):
             continue
         line = f"{title(change.metric)}: {words.change_words(change)}"
-        _, most_loss = change.losses
+
+        # Artefacts can raise a metric. So a gain gets a caveat if the model fails on quality.
+        _, most_loss = change.losses  # the ends of the confidence interval; a loss is positive if the model is worse
         is_clear_gain = most_loss < 0
         measures_quality = spec_in(comparison.results.student.result, change.metric).is_guard
         if comparison.fails_on_quality and is_clear_gain and not measures_quality:
             line += f", but {words.ARTEFACT_CAVEAT}"
+
+        # LIKENESS is the similarity of the model's samples to the base's. It belongs to neither result alone, so the
+        # report's page has no values of it, and the least similar prompts are named here.
         worst = [prompt.id for prompt in change.prompts[:NAMED_PROMPTS] if prompt.loss > 0]
-        if change.metric == LIKENESS and worst:  # it belongs to two results, so the page has no values of this metric
+        if change.metric == LIKENESS and worst:
             line += f"; least in {', '.join(worst)}"
         lines.append(line)
     return lines

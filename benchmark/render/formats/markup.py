@@ -34,7 +34,7 @@ COMMAND = re.compile(r": ((?:pdmd|python -m pdmd|hf) [^;]+|\(to=.+; done\))(?:; 
 
 
 def split_commands(text: str) -> tuple[list[tuple[str, str]], str]:
-    """Return each command that a text suggests as (the words before it, the command), and the rest of the text.
+    """Split a text at the commands that it suggests. Return a list of (preceding words, command), and the rest.
 
     For example, "to check, run: pdmd doctor; then retry" gives [("to check, run", "pdmd doctor")] and "then retry".
     """
@@ -90,7 +90,7 @@ def _environment() -> Environment:
     env.globals |= {
         "spec": spec,
         "figure": charts.figure,
-        "answer": charts.prompt_figure,
+        "answer": charts.prompt_figure,  # formats one prompt's value, which may be "yes" or "no"
         "tick_text": charts.tick_text,
     }
     return env
@@ -105,7 +105,7 @@ def render(template: str, linked: bool = False, style: str = "style.css.j2", scr
     inline = {"style": _environment().get_template(style).render()}
     if script:
         inline["script"] = _environment().get_template(script).render()
-    context |= {kind: Markup(text) for kind, text in inline.items()}
+    context |= {kind: Markup(text) for kind, text in inline.items()}  # Markup keeps them from being escaped
     return _environment().get_template(template).render(policy=_policy(inline, linked), linked=linked, **context)
 
 

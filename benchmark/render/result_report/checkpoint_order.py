@@ -32,8 +32,8 @@ def checkpoints_among(names: Sequence[str]) -> dict[str, Checkpoint]:
     A run only counts if it has at least two checkpoints, and each was measured once.
 
     pdmd's own checkpoints are known by their names. If there are none, names that differ only in their numbers are
-    taken for another trainer's checkpoints, such as checkpoint-500 and checkpoint-1000. They must make up half of all
-    names, because a few commit hashes in a long history may look alike too.
+    taken for another trainer's checkpoints, such as checkpoint-500 and checkpoint-1000. Such names must make up at
+    least half of all names. Otherwise a few commit hashes that happen to differ only in digits would pass for a run.
     """
     if checkpoints := _of_pdmd(names):
         return checkpoints
@@ -42,7 +42,7 @@ def checkpoints_among(names: Sequence[str]) -> dict[str, Checkpoint]:
 
 
 def names_finished_student(name: str, checkpoints: Sequence[Checkpoint]) -> bool:
-    """Return whether a model is named like the student that the run of one of these checkpoints ended with."""
+    """Return whether a name looks like that of a run's final student: it ends in FINISHED, or is the run's own name."""
     return bool(FINISHED.search(name)) or any(name == checkpoint.run for checkpoint in checkpoints)
 
 
@@ -62,7 +62,8 @@ def _of_pdmd(names: Sequence[str]) -> dict[str, Checkpoint]:
             for name, step in steps.items():
                 checkpoints[name] = Checkpoint(run, step, f"update {step}" if is_single_run else name)
 
-    if checkpoints and is_single_run:  # the name of a saved student does not say which run it is from
+    # A name such as best-000500 does not say which run it is from. So it can only be placed if there is a single run.
+    if checkpoints and is_single_run:
         (run,) = steps_by_run
         for name in names:
             if match := SAVED_STUDENT.fullmatch(name):
@@ -71,7 +72,7 @@ def _of_pdmd(names: Sequence[str]) -> dict[str, Checkpoint]:
 
 
 def _of_other_trainers(names: Sequence[str]) -> dict[str, Checkpoint]:
-    """Return the checkpoints among names that differ only in their numbers. Their run is called like "checkpoint-#"."""
+    """Return the checkpoints among names that differ only in their numbers. Their run is named like "checkpoint-#"."""
     by_run: dict[str, list[str]] = {}
     for name in names:
         by_run.setdefault(NUMBER.sub("#", name), []).append(name)

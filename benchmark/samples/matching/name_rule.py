@@ -1,17 +1,24 @@
 """Decides what each number in a folder's file names means: it identifies the prompt, is a seed, or means nothing.
 
-pairing.py calls `read_names` with the files of one folder, or of the two folders of a comparison, the base's and the
-student's. It then pairs the files by what is left of their names. These terms are used throughout:
+pairing.py calls `read_names` with the files of one folder, or of the two folders of a comparison: the student's, and
+that of the base model that it is compared with. It then pairs the files by what is left of their names. These terms
+are used throughout:
 
-    side    the state of one folder (name_sides.py)
-    column  a position at which most names of a folder have a number (name_columns.py)
-    key     what is left of a name without the ignored columns; files with the same key show the same prompt
-    group   the files of a folder that have the same key
+    side         a folder's names (`side.folder`), and what has been decided about them so far (name_sides.py)
+    column       a position at which most names of a folder have a number (name_columns.py). Its `values` are these
+                 numbers, file by file, and `distinct` is their set. A side's `prompt_columns` are not ignored so far
+    kind         what a column's numbers look like, such as "time", "id", "process" (rank0), "counter" (ComfyUI's
+                 running number) or "plain" (a bare number). Times, ids and processes are the INCIDENTAL kinds
+    key          what is left of a name without the ignored columns; files with the same key show the same prompt
+    group        the files of a folder that have the same key. `side.groups(columns)` gives the size of each group if
+                 these columns are ignored too
+    partner      a file with the same key in the other folder
+    known texts  the ids and texts of a folder's prompts, where a manifest or a suite states them
 
 A number identifies the prompt, unless one of these rules makes pdmd ignore it. They apply in this order:
 
-1. The word "seed" marks it as a seed, as in cat_seed42. So does an "s", if the prompts share these numbers.
-   name_columns.py has applied this rule already.
+1. The name marks it as a seed, as cat_seed42 does. cat_s42 does too, if several names share each such number.
+   name_columns.py has applied this rule already, and keeps these "marked seeds" in `side.folder.seeds`.
 2. It is the same in all names of a folder, and the other folder does not have it, such as step500 in all the student's
    names. The same goes for words.
 3. The folders disagree on it: without it, clearly more names have a partner in the other folder.
@@ -39,7 +46,7 @@ from .name_sides import DEPTHS, FolderState
 CLEAR_FACTOR, CHANCE_MATCHES = 1.25, 2
 #: At most this many of a folder's columns are tried in all combinations.
 MAX_TRIED_COLUMNS = 5
-#: If a few groups have more files each than this, they are categories of prompts, and not samples of one prompt.
+#: A few groups that each have more files than this are categories of prompts, and not samples of one prompt.
 MAX_SAMPLES = 16
 
 
@@ -69,9 +76,9 @@ def read_names(
 ) -> NameLabels:
     """Apply the rules to the file names of one folder or of two, and return a label for each file.
 
-    `known` has the ids and texts of each folder's prompts, where a manifest or a suite states them. With `grouped`, the
-    caller knows that the last number tells the samples of one prompt apart. `others` are the files with which a single
-    folder will be compared later; they help to tell Unix times from seeds.
+    `known` has the known texts of each folder. With `grouped`, the caller knows that the last number tells the samples
+    of one prompt apart. `others` are the files with which a single folder will be compared later; they help to tell
+    Unix times from seeds.
     """
     signed = any(_signs_matter(files) for files in folders)
     sides = []
@@ -123,8 +130,9 @@ def shared_words(texts: Sequence[Collection[str]], other_texts: Sequence[Collect
     These are the words that all `texts` have, minus the words that all `other_texts` have. For example, "student cat"
     and "student dog" against "cat" and "dog" give {"student"}.
 
-    If the `texts` differ only in numbers, all their words are common to them, including the prompt's. The words of the
-    most similar other text are then subtracted instead.
+    Texts that differ only in numbers, such as "student cat 0" and "student cat 1", show a single prompt. They all have
+    the word "cat", although the folder has not added it. In that case, the words that are subtracted are those of the
+    most similar other text, here "cat".
     """
     if not texts or not other_texts:
         return set()
@@ -189,13 +197,17 @@ def _only_counted(base: FolderState, student: FolderState) -> bool:
     base_values, student_values = base_column.distinct - {""}, student_column.distinct - {""}
     if base_column.kind == "time":
         return base_values.isdisjoint(student_values)
+    # Two counters can be paired by their numbers if one includes the other, or if both start at the same number.
     if base_values <= student_values or student_values <= base_values:
         return False
     return min(base_values, key=int) != min(student_values, key=int)
 
 
 def _counting_column(side: FolderState) -> NameColumn | None:
-    """Return the column of times or of ComfyUI's counter, if nothing else tells a folder's files apart; else None."""
+    """Return the column of times or of ComfyUI's counter, if nothing else tells a folder's files apart; else None.
+
+    Times do not qualify if the rest of the name is a prompt, since the files are then the samples of that prompt.
+    """
     varying = [column for column in side.folder.columns if not column.constant]
     has_one_text = len(side.groups(without=set(varying))) == 1
     seeds_vary = side.folder.seeds is not None and not side.folder.seeds.constant
@@ -237,8 +249,10 @@ def _counted_from_0_and_1(base: FolderState, student: FolderState) -> bool:
 class _Choice:
     """A choice of columns to ignore in each folder, and how well the folders then agree.
 
-    common_keys  the number of keys that both folders then have
-    suspects     the number of remaining columns that may agree only because both runs wrote their files in one order
+    in_base, in_student  the columns to ignore
+    common_keys          the number of keys that both folders then have
+    suspects             the number of remaining columns that only follow the order in which the files were written:
+                         times, processes and consecutive numbers. Such columns may agree whatever the files show
     """
 
     in_base: frozenset[NameColumn]
@@ -257,6 +271,9 @@ def _ignore_disagreeing(base: FolderState, student: FolderState) -> str:
     most_common_keys = max(choice.common_keys for choice in choices)
     close_choices = [choice for choice in choices if _is_close(choice.common_keys, most_common_keys)]
     best = min(close_choices, key=lambda choice: (choice.suspects, -choice.common_keys))
+
+    # The choice is unclear if a serious rival pairs the files differently. A rival is serious if it is about as good.
+    # If the best choice relies on a suspect column, every rival is serious.
     doubt = ""
     for rival in choices:
         is_as_good = rival in close_choices and rival.suspects == 0
@@ -270,9 +287,10 @@ def _ignore_disagreeing(base: FolderState, student: FolderState) -> str:
 
 
 def _doubt_about_ignored(side: FolderState, ignored: Set[NameColumn]) -> str:
-    """Return a warning if rule 3 has ignored a column that may matter, and other columns decide the pairs instead.
+    """Return a warning if rule 3 has ignored a column that may matter; otherwise an empty string.
 
-    Times, ids, processes and counters are expected to differ between folders. For them, the result is empty.
+    Times, ids, processes and counters do not matter, since they are expected to differ between folders. A warning also
+    needs a second varying column, which then decides the pairs in place of the ignored column.
     """
     varying = [column for column in side.folder.columns if not column.constant and column.kind not in INCIDENTAL]
     if len(varying) < 2:
@@ -293,7 +311,8 @@ def _is_close(count: int, best_count: int) -> bool:
 def _plausible_choices(base: FolderState, student: FolderState) -> list[_Choice]:
     """Return the choices of columns to ignore that are worth considering. The first choice ignores nothing.
 
-    Any other choice has to pair most prompts of the smaller folder, and at least half as many as each earlier choice.
+    The other choices are tried in turn. A choice is kept if it pairs more than half of the smaller folder's prompts,
+    and at least half as many as the best choice so far. It must not merge the files of different prompts.
     """
     nothing = frozenset[NameColumn]()
     choices = [_try_ignoring(base, student, nothing, nothing)]
@@ -324,9 +343,11 @@ def _try_ignoring(
     with_seeds = share_seeds and not (base.known_texts or student.known_texts)
     common_keys = 0
     base_sets, student_sets = base.key_sets(in_base, with_seeds), student.key_sets(in_student, with_seeds)
-    for base_keys, student_keys in product(base_sets, student_sets):  # with fewer and fewer enclosing folders
+    # Each side has several sets of keys: with the names of all enclosing folders, of the nearest one, and of none. A
+    # later combination, which drops some of these names, only wins if it pairs clearly more files.
+    for base_keys, student_keys in product(base_sets, student_sets):
         count = len((base_keys & student_keys) - {""})
-        if count > CLEAR_FACTOR * common_keys:  # folders' names count, unless they clearly keep files apart
+        if count > CLEAR_FACTOR * common_keys:
             common_keys = count
     remaining = {*base.prompt_columns, *student.prompt_columns} - in_base - in_student
     suspects = [column for column in remaining if column.follows_order]
@@ -352,7 +373,7 @@ def _subsets(columns: Sequence[NameColumn]) -> list[frozenset[NameColumn]]:
 
 
 def _may_ignore(side: FolderState, columns: Set[NameColumn]) -> bool:
-    """Return whether ignoring these columns merges no files into a group, or only the samples of a prompt."""
+    """Return whether these columns can be ignored without putting the files of different prompts into one group."""
     same_groups = len(side.groups(columns)) == len(side.groups())
     return same_groups or _is_not_needed(side, columns) or _look_like_samples(side, columns)
 
@@ -391,6 +412,7 @@ def _ignore_incidental(sides: Sequence[FolderState]) -> None:
         candidates += [column for column in side.prompt_columns if column.counts_files and not column.is_last]
         for column in candidates:
             columns = _with_counterpart(sides, side, column)
+            # An earlier turn of this loop may have ignored the column already.
             if column in side.prompt_columns and _needed_by_no_side(sides, columns):
                 _ignore_unless_pairs_are_lost(sides, columns)
 
@@ -413,7 +435,8 @@ def _is_not_needed(side: FolderState, columns: Set[NameColumn]) -> bool:
     keys = side.folder.keys(side.ignored | columns, keep_added=True)
     seeds_tell_apart = len(set(zip(keys, seeds.values, strict=True))) == len(keys)
     incidental = all(column.kind in INCIDENTAL for column in columns)
-    # If each file has a different seed, the seeds tell any files apart, so that alone proves nothing.
+    # Seeds that never repeat tell any files apart, even clip_1_seed71 and clip_2_seed72, whose 1 and 2 may be prompts.
+    # Such seeds only suffice if the columns are incidental, or if the names spell out their prompts anyway.
     return seeds_tell_apart and (incidental or side.folder.reads_like_prompts or not seeds.unique)
 
 
@@ -438,8 +461,8 @@ def _may_number_samples(side: FolderState, column: NameColumn) -> bool:
     if column.kind in ("time", "id"):
         return True
     if column.kind == "plain" and side.folder.seeds:
-        return False
-    in_name = column.place.startswith("name")
+        return False  # the marked seeds tell the samples apart
+    in_name = column.place.startswith("name")  # in the file's own name, and not in a folder's
     return column.kind in ("plain", "counter") and in_name and (column.is_last or side.folder.reads_like_prompts)
 
 
@@ -467,7 +490,7 @@ def _look_like_samples(side: FolderState, columns: Set[NameColumn]) -> bool:
 
 
 def _with_counterpart(sides: Sequence[FolderState], side: FolderState, column: NameColumn) -> list[set[NameColumn]]:
-    """Return a set of columns to ignore for each side: `column` for its own `side`, its counterpart for the other."""
+    """Return a set of columns to ignore for each side. `side` gets `column`, and the other side its counterpart."""
     return [{column} if other is side else _counterpart(other, column) for other in sides]
 
 
@@ -490,7 +513,10 @@ def _ignore_unless_pairs_are_lost(sides: Sequence[FolderState], columns: Sequenc
 
 
 def _files_with_partner(sides: Sequence[FolderState], columns: Sequence[Set[NameColumn]]) -> int:
-    """Count the files of both sides that share a key with the other side, if each side ignores its `columns`."""
+    """Count the files of both sides that share a key with the other side, if each side ignores its `columns`.
+
+    A file has a key for each of DEPTHS, with more or fewer names of enclosing folders. Any of these keys may match.
+    """
     count = 0
     for this, other in (0, 1), (1, 0):
         other_keys = set[str]().union(*sides[other].key_sets(columns[other])) - {""}

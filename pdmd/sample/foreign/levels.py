@@ -3,6 +3,8 @@
 `levels` is a dictionary such as {"timesteps": [999, 749, 499, 249]} or {"sigmas": [1.0, 0.5]}. There are two ways to
 make a pipeline follow it. If the pipeline's call takes the levels faithfully, they are passed as arguments. Otherwise
 its scheduler is changed, so that `set_timesteps` always uses them. pipeline_model.py is the caller.
+
+A "flow" is a flow-matching model. Its scheduler usually shifts the noise levels that it is given (the time shift).
 """
 
 from __future__ import annotations
@@ -57,14 +59,17 @@ def with_levels(pipeline: Any, levels: Mapping[str, Any]) -> Any:
 
 
 def _with_fixed_levels(scheduler: Any, levels: Mapping[str, Any], arguments: Mapping[str, Any]) -> Any:
-    """Return a scheduler whose `set_timesteps` ignores the steps that the pipeline asks for, and uses these `arguments`
-    instead. A flow's scheduler is rebuilt without its time shift. Raises UserError if a trial call fails."""
+    """Return a scheduler whose `set_timesteps` always uses these `arguments`, whatever steps the pipeline asks for.
+
+    A flow's scheduler is rebuilt without its time shift, and any other is changed in place. `levels` only serves for
+    the message. Raises UserError if a trial call fails.
+    """
     scheduler_type = type(scheduler)
 
     @wraps(scheduler_type.set_timesteps)
     def set_timesteps(self: Any, num_inference_steps: int | None = None, *args: Any, **kwargs: Any) -> None:
         others = {name: value for name, value in kwargs.items() if name not in SPACING_ARGUMENTS}
-        copied = copy.deepcopy(arguments)  # UniPC changes its sigmas
+        copied = copy.deepcopy(arguments)  # UniPC changes the sigmas that it gets in place
         scheduler_type.set_timesteps(self, None, *args, **others, **copied)
 
     if is_flow(scheduler):
@@ -121,7 +126,7 @@ def moves_levels(scheduler: Any, fixed: Any, levels: Mapping[str, Any]) -> bool:
         fixed.set_timesteps()
         try:
             scheduler.set_timesteps(**levels, **any_size)
-        except (TypeError, ValueError):  # it takes them only as `with_levels` passes them
+        except (TypeError, ValueError):  # it cannot take the levels as stated, without `with_levels` converting them
             return True
     return not torch.equal(scheduler.sigmas, fixed.sigmas)
 
@@ -138,13 +143,16 @@ def check_steps(pipeline: Any, steps: int, levels: Mapping[str, Any]) -> None:
         copy.deepcopy(pipeline.scheduler).set_timesteps(**arguments)
     except ValueError as error:
         raise OptionError(first_line(error)) from error
-    except TypeError:  # it needs an argument that only the pipeline knows
+    except TypeError:  # the scheduler needs an argument that only the pipeline knows, so the trial proves nothing
         return
 
 
 def _can_try_scheduler(pipeline: Any) -> bool:
-    """Return whether we know how the pipeline will call `set_timesteps`. We do not if the pipeline may pass sigmas, or
-    further arguments of its own call."""
+    """Return whether a trial call of `set_timesteps` would be like the pipeline's own call.
+
+    It may not be if `set_timesteps` takes sigmas, which the pipeline may compute itself. Nor if it shares further
+    parameters with the pipeline's call, since the pipeline may pass those on.
+    """
     scheduler = pipeline.scheduler
     if not hasattr(scheduler, "set_timesteps"):
         return False

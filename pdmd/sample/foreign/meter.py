@@ -52,7 +52,7 @@ class Meter:
         if self.stopwatch is None or start is None:
             return
         end = self.stopwatch.now()
-        if self.first_call is None or self.last_call is None:
+        if self.first_call is None or self.last_call is None:  # no denoiser ran, so the time cannot be split
             self.stopwatch.add(WHOLE_SAMPLE, start, end, 1)
             return
         self.stopwatch.add(TEXT_ENCODER, start, self.first_call, 1)
@@ -83,7 +83,8 @@ class Meter:
         @wraps(scheduler_type.step)
         def step(scheduler: Any, *args: Any, **kwargs: Any) -> Any:
             timestep = step_signature.bind(scheduler, *args, **kwargs).arguments.get("timestep")
-            if scheduler is self.scheduler and timestep is not None:  # a copy of it may step the sound
+            # A pipeline that also makes audio may denoise it with a copy of the scheduler, whose steps must not count.
+            if scheduler is self.scheduler and timestep is not None:
                 self.timesteps.append(timestep)
             return scheduler_type.step(scheduler, *args, **kwargs)
 
@@ -98,7 +99,8 @@ class Meter:
 
     def _before_call(self, net: nn.Module, args: Sequence[Any], kwargs: Mapping[str, Any]) -> None:
         if self.first_call is None:
-            # An offloaded denoiser is moved to the GPU before the clock is read, because that is no part of denoising.
+            # Moving an offloaded denoiser to the GPU is no part of denoising. So accelerate's hook, which does that,
+            # is run before the clock is read.
             if offloading := getattr(net, "_hf_hook", None):
                 offloading.pre_forward(net)
             self.first_call = self._now()

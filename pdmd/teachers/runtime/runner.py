@@ -1,7 +1,7 @@
 """Runs a teacher's networks: picks the expert for a noise level, sets the precision, and offloads idle networks.
 
 `Runner` is the base class of every teacher that is a diffusers pipeline (families/pipeline.py). The student and the
-critic have the teacher's architecture, so they are made and called through the Runner too.
+critic (the fake score network) have the teacher's architecture, so they are made and called through the Runner too.
 
 An expert is a network that covers one range of noise levels. Most teachers have one expert, and Wan2.2-A14B has two. A
 trainable network is either a full copy of an expert or a LoRA adapter, whose base is the frozen expert that it sits on
@@ -68,7 +68,7 @@ def fit_on(device: torch.device, nets: Iterable[nn.Module]) -> bool:
 def move(net: nn.Module, device: torch.device, returns: bool = False) -> None:
     """Move a network to a device. An adapter moves without its base, and a base without its adapters.
 
-    Set `returns` if the network will be offloaded again soon. Its frozen weights then keep their copy on the CPU, so
+    Set `returns` if the network will soon return to the CPU. Its frozen weights then keep their copy on the CPU, so
     that nothing has to be copied back.
     """
 
@@ -109,7 +109,7 @@ def offloaded(nets: Sequence[nn.Module], device: torch.device, again: bool = Fal
 
 def _set_attention_backend(net: Any, attention: str, device: torch.device) -> None:
     """Make a network use one of the backends in ATTENTION. Raises UserError if that backend is not available."""
-    sharding.keep_dtype(net)
+    sharding.keep_dtype(net)  # these backends need queries, keys and values of one dtype, also under autocast
     try:
         if device.type != "cuda":
             raise ValueError("it needs a GPU, device=cuda")
@@ -131,7 +131,8 @@ class Runner(Teacher):
     """A teacher whose networks are diffusers models. It also runs the student and the critic.
 
     The first of the `experts` covers t >= bounds[0], the second covers t between bounds[1] and bounds[0], and so on.
-    `weights` has each expert's guidance scale.
+    `weights` has each expert's guidance scale, and not its parameters. `compute` holds the user's settings for speed
+    and memory, such as the dtype. Methods without a docstring are described in `Teacher`.
     """
 
     experts: list[nn.Module]
@@ -141,8 +142,8 @@ class Runner(Teacher):
     adapted_layers: ClassVar[str]
     compute = Compute()
     device = CPU
-    #: Whether the float32 weights have a merged adapter that the caller's autocast would round away. If so, `call`
-    #: warns once under autocast.
+    #: True if a LoRA is merged into float32 weights. Its changes are so small that a caller's bfloat16 autocast would
+    #: round much of them away, so `call` then warns once.
     warns_of_autocast = False
 
     def set_experts(self, experts: Sequence[nn.Module], bounds: Sequence[float]) -> None:
@@ -194,8 +195,8 @@ class Runner(Teacher):
 
         The needed networks are `nets` and the expert for noise level t. If `experts_fit_on_device`, all experts stay.
 
-        An adapter keeps its base on the device too. The exception is a critic with several adapters, which is an
-        nn.ModuleDict: the bases of its adapters are loaded one at a time.
+        If one of `nets` is an adapter, its base is needed too. A critic with several adapters is an nn.ModuleDict, and
+        only its adapters are needed: `hold` loads each base when it runs.
         """
         if not self.movable:  # all networks are sharded, so none is offloaded
             return
@@ -224,6 +225,7 @@ class Runner(Teacher):
                 move(net, self.device)
 
     def keep_all_if_they_fit(self) -> None:
+        """For sampling: let all experts stay on the device from now on, if it has room for them."""
         self.experts_fit_on_device = fit_on(self.device, self.experts)
 
     def copies_on_cpu(self) -> AbstractContextManager[None]:
@@ -231,15 +233,17 @@ class Runner(Teacher):
         return offloaded(self.movable, self.device)
 
     def hold_at(self, t: float) -> AbstractContextManager[None]:
+        """Return a context that keeps the expert for noise level t on the device."""
         return self.hold(self.owner(t))
 
     @contextmanager
     def hold(self, net: nn.Module) -> Iterator[None]:
         """Keep a network on the device for this block. An offloaded network is loaded first and offloaded afterwards.
 
-        If its base has to be loaded too, the other experts are offloaded meanwhile. That is safe between their forward
-        and backward passes only with gradient checkpointing or activation offloading, because autograd then holds no
-        reference to their weights.
+        If the network is an adapter, its base is loaded with it. To make room for a base or a full network, the other
+        experts are offloaded meanwhile, but only with gradient checkpointing or activation offloading
+        (`compute.offload`). An expert may be between its forward and its backward pass, and without these options
+        autograd still holds references to its weights.
         """
         base = base_of(net)
         to_load = [module for module in dict.fromkeys((base, net)) if place(module) != self.device]
@@ -295,7 +299,7 @@ class Runner(Teacher):
         for k, (net, w) in enumerate(zip(self.experts, self.weights, strict=True)):
             rows = (expert_of_sample == k).nonzero().flatten()
             is_needed = len(rows) > 0
-            if sharding.is_sharded(net):  # all ranks must call it together
+            if sharding.is_sharded(net):  # if any rank needs a sharded expert, all ranks must call it
                 is_needed = processes.any_rank(is_needed)
             if is_needed:
                 # A rank that has no sample for this expert runs sample 0 through it, and drops the result.
@@ -304,6 +308,7 @@ class Runner(Teacher):
         return v
 
     def network(self, t: float = 1.0, lora: Lora | None = None) -> nn.Module:
+        """Return a new trainable network for the noise level t, as in `networks`."""
         return self.networks([t], lora)[0]
 
     def networks(self, levels: Sequence[float], lora: Lora | None = None) -> list[nn.Module]:

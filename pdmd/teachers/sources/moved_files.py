@@ -30,6 +30,7 @@ def relocated(path: str, near: Path) -> str:
     for first in range(1, len(old.parts)):
         for parent in near.resolve().parents:
             candidate = parent.joinpath(*old.parts[first:])
+            # Neither `near` itself nor a folder that contains it counts as a match.
             if candidate.exists() and not near.resolve().is_relative_to(candidate):
                 return str(candidate)
     return path
@@ -39,11 +40,13 @@ def path_from_here(typed: str, started_in: Path, run: Path) -> str:
     """Return a path from a run's settings in a form that works from the current directory.
 
     A path that does not exist may be relative to the folder that the run was `started_in`, or may have moved together
-    with the run. A path that is not found, and any name that is not a path, is returned as it was `typed`.
+    with the run. A path that is not found is returned as it was `typed`. So is a name that is not a path, such as that
+    of a built-in teacher (EMBEDDED).
     """
     if not typed or typed in EMBEDDED or os.path.exists(typed):
         return typed  # a path that exists from here wins, also in a copy of the run's folder
     candidate = str(started_in / typed)
+    # A name of the form owner/name may be a model on the Hugging Face hub, so it is not looked for anywhere else.
     if os.path.isabs(typed) or not HUB_ID.fullmatch(typed):
         candidate = relocated(candidate, run)
     return candidate if os.path.exists(candidate) else typed
