@@ -142,8 +142,8 @@ class Runner(Teacher):
     adapted_layers: ClassVar[str]
     compute = Compute()
     device = CPU
-    #: True if a LoRA is merged into float32 weights. Its changes are so small that a caller's bfloat16 autocast would
-    #: round much of them away, so `call` then warns once.
+    #: True if the float32 weights have a merged LoRA whose changes are so small that a caller's bfloat16 autocast would
+    #: round much of them away. `call` then warns once if it runs under such an autocast.
     warns_of_autocast = False
 
     def set_experts(self, experts: Sequence[nn.Module], bounds: Sequence[float]) -> None:
