@@ -177,10 +177,14 @@ def suites_for(domains: Iterable[str], first_frames: bool, clips: bool) -> list[
     Raises UserError if there is no such suite.
     """
     wanted = set(domains)
-    suites = [s for s in SUITES.values() if wanted <= set(s.prompt_files) - NOT_IN_ALL.get(s.name, set())]
-    edits = first_frames and not clips
-    suites = [s for s in suites if s.first_frames == first_frames or (edits and s is DIVERSITY)]
-    suites = [s for s in suites if clips or s.frames == 1]
+    edits_images = first_frames and not clips
+    suites = []
+    for suite in SUITES.values():
+        covered_domains = set(suite.prompt_files) - NOT_IN_ALL.get(suite.name, set())
+        fits_input = suite.first_frames == first_frames or (edits_images and suite is DIVERSITY)
+        fits_output = clips or suite.frames == 1
+        if wanted <= covered_domains and fits_input and fits_output:
+            suites.append(suite)
     if not suites:
         raise UserError(f"no suite has prompts for {' and '.join(map(repr, sorted(wanted)))} models")
     return suites

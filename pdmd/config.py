@@ -346,19 +346,19 @@ def choose(
     """Return the configuration that `make_config` describes, with its recipe and what to tell the user about it. `find`
     resolves the teacher's name."""
     options = _options(method, teacher, overrides)
-    layers = find_recipe(recipe, options.get("teacher"), find, options)
+    recipes = find_recipe(recipe, options.get("teacher"), find, options)
     reason = ""
     if "method" not in options:
-        options["method"], reason = layers.default_method(options)
+        options["method"], reason = recipes.default_method(options)
 
-    user = for_method(layers.stated, options["method"], str(recipe)) | options
-    defaults = _defaults_for(layers, options["method"], user)
+    user = for_method(recipes.stated, options["method"], str(recipe)) | options
+    defaults = _defaults_for(recipes, options["method"], user)
     settings = defaults | user
     config = resolved(Config(**settings))
     check_files(config)
     if "t_shift" not in settings:
         config = replace(config, t_shift=config.method_plan().t_shift)
-    return Choice(config, layers, reason, _warning_of_ignored_steps(config, user))
+    return Choice(config, recipes, reason, _warning_of_ignored_steps(config, user))
 
 
 def _defaults_for(recipe: Recipe, method: str, user: Mapping[str, Any]) -> dict[str, Any]:
@@ -502,7 +502,8 @@ def stated_settings(
     if recipe is None:
         return Stated(options)
     choice = choose(method, teacher, recipe, overrides, find)
-    keys = for_method(choice.recipe.stated or choice.recipe.base, choice.config.method, str(recipe))
+    named_recipe = choice.recipe.stated or choice.recipe.base  # the user's file, or else the built-in recipe
+    keys = for_method(named_recipe, choice.config.method, str(recipe))
     return Stated(options, {key: getattr(choice.config, key) for key in keys})
 
 
@@ -541,7 +542,7 @@ def _parse_override(text: str) -> tuple[str, Any]:
     if not equals:
         raise UserError(f"--set {text!r}: expected key=value")
     default = getattr(Config, key, None)
-    is_list = default == ()
+    is_list = default == ()  # every setting that is a list is empty by default
     if value == "None" and (is_list or default == ""):  # a script's way to leave it unset
         return key, [] if is_list else ""
     if is_list and value and not value.startswith(("[", "(")):  # a list needs no brackets

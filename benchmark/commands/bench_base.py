@@ -97,7 +97,8 @@ def _with_named_base(request: Request, base: str, model_names: Mapping[Path, str
 def _default_base(request: Request) -> str:
     """Return the name of the table's first row. If that row is a student and a teacher follows, return the teacher's
     name. Undistilled baselines ("untrained") do not count as teachers."""
-    if (request.media_first and request.media) or not request.models:
+    begins_with_media = (request.media_first and request.media) or not request.models
+    if begins_with_media:
         return request.media_names[0]
     first = request.models[0]
     if first.identity.get("kind") == "student":
@@ -135,7 +136,8 @@ def _fit_to_stored_base(stored: SavedResult, request: Request, is_dry_run: bool)
         if is_dry_run:  # only a loaded model is sure of its frame rate and size
             del record["media"]["fps"]
         check_planned(stored, record, request.out / model.name)
-        if not (is_dry_run or request.suite.first_frames):  # else the size may follow the input image
+        size_may_follow_input_image = request.suite.first_frames
+        if not (is_dry_run or size_may_follow_input_image):
             _check_size(stored, model)
 
 

@@ -145,7 +145,8 @@ def _check_options(options: Options, names: Sequence[str], kind: str, used: Sequ
 
     Raises UserError if models of another kind are named too, or if an option needs prompts.
     """
-    if len(names) < len(options.model or []):
+    has_other_models = len(names) < len(options.model or [])
+    if has_other_models:
         raise UserError(f"{names[0]} is {kind}: leave out all other models")
     changed = [field.name for field in fields(Options) if getattr(options, field.name) != field.default]
     refused = [_as_typed(options, name) for name in changed if name in PROMPT_OPTIONS]

@@ -56,9 +56,11 @@ class Generation:
         samples = []
         for prompt in self.prompts.prompts:
             samples += [(prompt, seed) for seed in self.suite.seeds_of(prompt)]
-        if not self.suite.seed_stride:  # `Suite.with_seeds` sets it
+        has_chosen_seed_count = bool(self.suite.seed_stride)  # --seeds sets the stride, through `Suite.with_seeds`
+        if not has_chosen_seed_count:
             return samples
-        return sorted(samples, key=lambda sample: sample[1] // SEED_BLOCK)  # each repeat of the seeds has a block
+        # The further seeds repeat the suite's own seeds, each time SEED_BLOCK higher. Sort by the number of the repeat.
+        return sorted(samples, key=lambda sample: sample[1] // SEED_BLOCK)
 
     def is_in_round(self, prompt: Prompt) -> bool:
         return self.round_ids is None or prompt.id in self.round_ids

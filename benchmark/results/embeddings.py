@@ -29,7 +29,9 @@ def save(embeddings: Embeddings, path: Path) -> None:
         path.unlink(missing_ok=True)
         return
     ids, seeds, vectors = zip(*rows, strict=True)
-    if np.array(seeds).dtype.kind not in "iu":  # no integer type holds seeds on both sides of 2^63, and floats round
+    # NumPy turns a mix of seeds below and above 2^63 into floats, which would round them. Save such seeds as text.
+    fits_integer_array = np.array(seeds).dtype.kind in "iu"
+    if not fits_integer_array:
         seeds = tuple(map(str, seeds))
     write_atomically(path, lambda temporary: np.savez(temporary, id=ids, seed=seeds, embedding=np.stack(vectors)))
 

@@ -73,7 +73,8 @@ def load_networks(
     device = device or request.device
     names = [name for name in SOURCES if name in needed]
     networks = dict(earlier or {})
-    fetched = fetch_missing(names, request.weights) if request.fetch and earlier is None else {}
+    is_first_load = earlier is None
+    fetched = fetch_missing(names, request.weights) if request.fetch and is_first_load else {}
     for name in names:
         if name in networks:  # it has failed earlier
             continue
@@ -141,7 +142,8 @@ def networks_of_metrics(request: Request, matched: Sequence[SampleFolder]) -> se
         # on request, since it takes several times as long.
         if not domain_of(domain).is_world or request.fetch or "dinov2" in request.weights:
             metrics.add("content")
-    if not request.models and not any(media.has_seeds for media in matched):  # no prompt has samples to compare
+    may_have_several_seeds = bool(request.models) or any(media.has_seeds for media in matched)
+    if not may_have_several_seeds:  # drop the metrics that compare a prompt's samples with each other
         metrics = {name for name in metrics if not scorer.table[name].of_seeds}
     names = {scorer.table[name].network for name in metrics}
     if request.flow:  # DIS takes the place of RAFT
@@ -369,6 +371,7 @@ def same_seed_rule(request: Request) -> Rule | None:
     if not request.same_seed:
         return None
     bases = [base for base in (request.base, request.stored_base) if base]
-    if len({*request.names, *bases}) < 2:
+    models_and_bases = {*request.names, *bases}
+    if len(models_and_bases) < 2:
         warn("--same-seed has no effect without a base; name a second --model or --media")
     return with_metrics(Rule(), request.weights, request.device, request.fetch)

@@ -152,10 +152,10 @@ class CheckedPair:
         if first.fault.name == SCENE:  # heavy blur can look like another scene, so the line mentions it
             is_blurred = any(damage.fault.name == SOFT for damage in self.damage)
             return f"{first.words}, with less detail" if is_blurred else first.words
-        telling = [
+        to_name = [
             damage for damage in self.damage if rank_of(damage) == rank_of(first) or damage.cause in PAIR_METRICS
         ]
-        findings = "; ".join(map(self.describe, telling[:NAMED_CAUSES]))
+        findings = "; ".join(map(self.describe, to_name[:NAMED_CAUSES]))
         return f"damaged: {findings}" if first.fault.is_damage else findings
 
     def describe(self, damage: Damage) -> str:
@@ -180,12 +180,13 @@ def check_pair(pair: Pair, rule: Rule, task: TaskProgress | None = None) -> Chec
         return CheckedPair(pair, damage=missing)
 
     differences, outcomes, metrics = pair.read(lambda reference, new: _compare_frames(reference, new, rule, task))
-    failed_by_cause: dict[str, Damage] = {}  # the first outcome of a cause is the most telling
+    failed_by_cause: dict[str, Damage] = {}  # the outcomes are sorted, so this keeps the main failure of each cause
     for outcome in outcomes:
         if outcome.fails:
             failed_by_cause.setdefault(outcome.cause, outcome)
     damage = [outcome for cause, outcome in failed_by_cause.items() if cause not in rule.allow]
-    if damage and damage[0].cause == SCENE:  # in another scene everything else differs too, which tells nothing
+    is_another_scene = bool(damage) and damage[0].cause == SCENE
+    if is_another_scene:  # everything else then differs too. Only blur is kept, since it can look like another scene
         damage = [outcome for outcome in damage if outcome.cause in (SCENE, "blur")]
     return CheckedPair(
         pair,

@@ -99,7 +99,8 @@ class SampleFolder:
     @property
     def has_seeds(self) -> bool:
         """Return whether some prompt has, or should have, several samples."""
-        return self.seeds > 1 or len({sample.id for sample in self.samples}) < len(self.samples)
+        prompt_ids = {sample.id for sample in self.samples}
+        return self.seeds > 1 or len(prompt_ids) < len(self.samples)
 
     def with_samples(self, samples: Sequence[Sample], readings: Sequence[str]) -> SampleFolder:
         """Return a copy whose samples have the ids and seeds that pairing with another folder has given them.

@@ -132,7 +132,7 @@ def write(comparison: SetComparison, out: Path) -> None:
 
     # Beside an earlier sets.json, an existing samples.png is pdmd's own. Otherwise it may be the user's, and is kept.
     picture = out / "samples.png"
-    has_earlier_report = ownership_of(out / SETS_FILE).kind
+    has_earlier_report = bool(ownership_of(out / SETS_FILE).kind)  # a file has a kind only if pdmd wrote it
     with nullcontext(picture) if has_earlier_report else keeping_earlier(picture) as file:
         tiles: list[np.ndarray] = []
         for images in image_sets:

@@ -156,7 +156,8 @@ def _larger_p(ordering: Ordering) -> float:
 def _with_verdict(ordering: Ordering, adjusted: float) -> Ordering:
     """Return the ordering with the verdict that its `adjusted` p-value gives, or with the reason why there is none."""
     verdict = UNDECIDED
-    if ordering.reason:
+    fidelities_differ = bool(ordering.reason)  # `ordering_of` sets no other reason
+    if fidelities_differ:
         reason = f"{UNEQUAL}: {ordering.reason}"
     elif ordering.n == 0:
         reason = "no prompt to compare"
@@ -170,7 +171,7 @@ def _with_verdict(ordering: Ordering, adjusted: float) -> Ordering:
         reason = ""
         verdict = HOLDS if ordering.lead > 0 else FAILS
     p = None if None in (ordering.p_over_prompts, ordering.p_over_seeds) else adjusted
-    return replace(ordering, p=p, verdict=verdict, reason=reason, is_unequal=bool(ordering.reason))
+    return replace(ordering, p=p, verdict=verdict, reason=reason, is_unequal=fidelities_differ)
 
 
 def judge_seeds(values: Mapping[str, Sequence[float]], pairs: Pairs, metric: str) -> list[Ordering]:

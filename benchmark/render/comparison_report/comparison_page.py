@@ -104,7 +104,8 @@ def opening_evidence(comparison: Comparison) -> dict[str, str]:
         return {}
     greatest_loss = _greatest_failed_loss(comparison)
     for count in sorted(comparison.faults, key=lambda count: count.base):
-        if count.base and greatest_loss:
+        base_has_it_too = count.base > 0
+        if base_has_it_too and greatest_loss:
             break  # both samples of a pair may have this artefact, so the loss is clearer
         if count.status == FAILED and count.name != MISSING and count.prompts:
             return {count.prompts[0]: f"{count.what.capitalize()} that {count.says}"}
@@ -150,10 +151,11 @@ def prompts_to_show(comparison: Comparison) -> list[PromptGroup]:
 
 def _gains_or_rises(change: Change, comparison: Comparison) -> str:
     """Return the word for a metric's better values: "gains", or the neutral "rises" if damage may have caused them."""
-    limit = gate_spec_in(comparison.results.student.result, change.metric).max_sound_rise
-    if limit is None:
+    max_factor = gate_spec_in(comparison.results.student.result, change.metric).max_sound_rise
+    if max_factor is None:
         return "gains"
-    is_suspicious = any(prompt.student > limit * prompt.base for prompt in change.prompts[-SHOWN_PROMPTS:])
+    greatest_gains = change.prompts[-SHOWN_PROMPTS:]
+    is_suspicious = any(prompt.student > max_factor * prompt.base for prompt in greatest_gains)
     return "rises" if is_suspicious or any(count.notable for count in comparison.faults) else "gains"
 
 

@@ -308,8 +308,8 @@ def by_diversity(by_label: Means, texts: Mapping[str, str]) -> list[PromptGroup]
     others = evenly([prompt_id for prompt_id in ranked if prompt_id not in ordinary], MAX_PROMPTS - len(ordinary))
 
     worst, best = spec(sort_metric).ends
-    mean = "the mean over models of " if len(by_label) > 1 else ""
-    candidates = [(ORDINARY, ordinary), (f"From {worst} to {best}, by {mean}{title(sort_metric)}", others)]
+    mean_of = "the mean over models of " if len(by_label) > 1 else ""
+    candidates = [(ORDINARY, ordinary), (f"From {worst} to {best}, by {mean_of}{title(sort_metric)}", others)]
     return each_once(candidates, MAX_PROMPTS)
 
 
@@ -327,11 +327,11 @@ def by_motion(by_label: Means, texts: Mapping[str, str], artefacts: Mapping[str,
     # The ordinary clips come from the half that is nearest to the median, and should not be under another heading.
     nearest = nearest_to_median(by_label, flow_metric) if flow_metric else list(texts)
     nearer_half = nearest[: (len(nearest) + 1) // 2]
-    middle = [prompt_id for prompt_id in nearer_half if prompt_id not in with_artefacts] or nearest
+    near_median = [prompt_id for prompt_id in nearer_half if prompt_id not in with_artefacts] or nearest
     shown_elsewhere = set(chain.from_iterable(group.ids for group in each_once(candidates, CLIPS_PER_HEADING)))
-    ordinary = [prompt_id for prompt_id in middle if prompt_id not in shown_elsewhere]
+    ordinary = [prompt_id for prompt_id in near_median if prompt_id not in shown_elsewhere]
     if not ordinary:  # among few prompts, every one is extreme in some way
-        ordinary = middle[:1]
+        ordinary = near_median[:1]
     return each_once([(ORDINARY, ordinary), *candidates], CLIPS_PER_HEADING)
 
 
@@ -355,8 +355,8 @@ def _extreme_clips(
         scores = mean_over_models(by_label, name) if meaning else {}
         if scores:
             candidates.append((f"Lowest {title(name)}: {meaning}", sorted(scores, key=scores.__getitem__)))
-    sound = [prompt_id for prompt_id in flow if prompt_id not in with_artefacts]
-    fastest_first = sorted(sound, key=lambda prompt_id: -flow[prompt_id])
+    without_artefacts = [prompt_id for prompt_id in flow if prompt_id not in with_artefacts]
+    fastest_first = sorted(without_artefacts, key=lambda prompt_id: -flow[prompt_id])
     return [*candidates, ("Most motion", fastest_first), ("Least motion", fastest_first[::-1])]
 
 

@@ -59,7 +59,8 @@ def check_gradient(
             "and remove any torch.no_grad from its forward"
         )
     advice = "let forward use self or the net that it is given, and no global variable, closure or replaced method"
-    if shared_names and reached.issubset(outside_copy):
+    reaches_only_outside_copy = reached.issubset(outside_copy)
+    if shared_names and reaches_only_outside_copy:
         raise UserError(f"a copy of {name} still calls the original's layers, so the student would not learn; {advice}")
     if reached.isdisjoint(copy_parameters):
         raise UserError(
