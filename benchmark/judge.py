@@ -1,11 +1,15 @@
-"""Step 5, judge: a base's result and a student's result become a verdict, which is "passed", "undecided" or "failed".
+"""Judges a student's result against a base's result. The verdict is "passed", "undecided" or "failed".
 
-The base is the reference: the teacher, or a baseline, which is an earlier result that the user has accepted. `align`
-(judging/align/) reads both results' CSV files, and pairs each metric's values prompt by prompt. A gate then tests
-whether the student's loss in a metric stays within a margin. The default margins are in gates/SUITE.toml; for example,
-the flow may lose 20 %. Further rules count missing samples and visible artefacts. Every rule returns checks, and the
-worst check is the verdict.
+This is step 5 of a benchmark (run.py lists the steps). The base is the reference: the teacher, or a baseline, which is
+an earlier result that the user has accepted. Before this step, judging/align/ reads both results' CSV files and pairs
+each metric's values prompt by prompt, which gives an `Aligned`.
 
+A gate tests whether the student's loss in a metric stays within a margin. The default margins are in gates/SUITE.toml;
+for example, the optical flow may lose 20 %. An ordinary ("not-worse") gate fails if the loss is shown to exceed the
+margin, and a "non-inferior" gate fails unless the loss is shown to be within it. Further rules count missing samples
+and visible artefacts. A check is the finding of one gate or count, and the status of the worst check is the verdict.
+
+With --until-decided, a student is sampled in rounds that each add prompts. A round is early if more can follow.
 judging/gates.py lists all rules, with their error rates.
 """
 
@@ -88,9 +92,12 @@ def judge_all(results: Mapping[str, SavedResult], gates: Gates | None = None) ->
 def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None = None) -> Comparison:
     """Judge the student by the `gates`, or by the suite's default gates, and count the `ballots` of human voters.
 
-    A user's metric that states a margin adds a gate. Small losses can add up over successive baselines, so a student is
-    also judged against the first baseline if that was kept; each comparison then gets half of the false-alarm rate. A
-    student that was sampled in rounds (--until-decided) is judged by the rule of its last round.
+    A user's metric that states a margin adds a gate.
+
+    Small losses can add up when one baseline replaces another. So if the first baseline was kept (`aligned.first`), the
+    student is judged against that too. Each of the two comparisons then gets half of the false-alarm rate.
+
+    A student that was sampled in rounds is judged with the error rates of the latest round that it has completed.
 
     Raises UserError if the gates do not fit the results, or if no vote is about their clips.
     """
@@ -104,7 +111,7 @@ def judge(aligned: Aligned, gates: Gates | None = None, ballots: Ballots | None 
         comparison = apply_rules(aligned, gates)
     else:
         comparison = _against_both_baselines(aligned, aligned.first, replace(gates, share=0.5))
-    if round:
+    if round:  # report the confidence that the user asked for, and not the round's stricter one
         comparison = replace(comparison, level=overall_level)
     if round and comparison.passed and not round.may_pass:
         comparison = replace(comparison, checks=(*comparison.checks, TOO_EARLY))
@@ -129,7 +136,8 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
     timing = speedup(results.base.result.speed, results.student.result.speed)
     checks = [outcome.as_check() for outcome in (*outcomes, *decide_speed(gates, timing))]
 
-    # The counts of missing and damaged samples, and of metrics that artefacts may have `inflated`.
+    # The counts of missing and damaged samples. `inflated` has a check for each metric that has risen so far that
+    # artefacts may be the reason. The gates file can allow any of these findings, which then passes.
     for check in *check_missing(results), *check_artefacts(results, gates), *pairs.checks, *inflated:
         checks.append(check.allowed() if gates.allows(check.name) else check)
     comparison = Comparison(
@@ -158,8 +166,9 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
 def decide(gates: Gates, paired: Mapping[str, PairedValues], unjudged: Mapping[str, str]) -> tuple[Outcome, ...]:
     """Return the outcome of every gate, in the order of the gates file.
 
-    `paired` holds the metrics that both results have. `unjudged` has the reason for each gate that fails because it has
-    no comparable values. A gate on any other metric was not measured. For the rows of a gate, see `decide_gate`.
+    `paired` holds the values of the metrics that both results have. A gate fails if its values have a `problem`, or if
+    `unjudged` gives a reason why it has no comparable values. Any other gate without values is NOT_MEASURED. The
+    remaining gates are tested, each with one or two rows (see `decide_gate`).
     """
     problems = {metric: values.problem for metric, values in paired.items() if values.problem} | dict(unjudged)
     measured = [gate for gate in gates.gates if gate.metric in paired and gate.metric not in problems]
@@ -177,7 +186,8 @@ def decide(gates: Gates, paired: Mapping[str, PairedValues], unjudged: Mapping[s
             outcome = Outcome(gate.metric, gate.margin, gate.require, NOT_MEASURED, "not both results have it")
         else:
             outcome = decide_gate(gate, paired[gate.metric], (lower_tail, upper_tail), gates.is_early)
-            # A secondary metric only backs up the primary ones. If it shows no loss, it need not hold up the verdict.
+            # A secondary metric only backs up the primary ones. So its undecided gate is ignored if it shows no loss.
+            # That needs a primary gate to rely on, and no later round in which the secondary gate may well fail.
             may_be_skipped = has_primary and not (gates.is_early and may_fail_later(outcome))
             if may_be_skipped and is_secondary_without_loss(outcome, paired[gate.metric]):
                 outcome = replace(outcome, counts=False, needed=None)
@@ -186,12 +196,12 @@ def decide(gates: Gates, paired: Mapping[str, PairedValues], unjudged: Mapping[s
 
 
 def decide_gate(gate: Gate, paired: PairedValues, tails: tuple[float, float], is_early: bool) -> Outcome:
-    """Return the outcome of one gate, which is that of its worst row. A row is a measure of the loss, with its
-    interval.
+    """Return the outcome of one gate, which is that of its worst row.
 
-    Most metrics have one row. The flow has two: the loss of its mean, which the fast clips dominate, and the loss in
-    the typical prompt (a geometric mean). Both are shares of the base's flow, like the margin. The intervals are over
-    prompts (judging/paired_tests.py), and `tails` are the chances that the true loss lies below or above them.
+    A row is one measure of the loss, with its interval. Most metrics have one row. The flow, for example, has two: the
+    loss of its arithmetic mean, which the fast clips dominate, and the loss of its geometric mean. Both are shares of
+    the base's flow, like the margin. The intervals are over prompts (judging/paired_tests.py), and `tails` are the
+    chances that the true loss lies below or above them.
 
     A non-inferior gate fails instead of staying undecided, unless the round `is_early` and more prompts can follow.
     """
@@ -209,8 +219,10 @@ def decide_gate(gate: Gate, paired: PairedValues, tails: tuple[float, float], is
 
 
 def margin_of(gate: Gate, paired: PairedValues) -> float:
-    """Return the loss that a gate allows: its margin, or its relative margin times the base's mean if that is less. A
-    base whose mean is 0 has no share to lose, so the plain margin applies."""
+    """Return the loss that a gate allows: its `margin`, or its `relative_margin` times the base's mean if that is less.
+
+    If the base's mean is 0, that product would allow no loss at all, so `margin` applies.
+    """
     if gate.relative_margin is None or not len(paired.base):
         return gate.margin
     base_mean = 1.0 if paired.scale.name == Ratio.name else abs(float(paired.base.mean()))  # a ratio is a share already

@@ -43,7 +43,7 @@ from .score import score
 def run_benchmark(request: Request) -> tuple[list[Path], Overview | None]:
     """Measure all models of a request, and judge them against the base. Return the path of each result.json, and the
     table of all models. The table is None unless there are several results that can be compared."""
-    same_seed = same_seed_rule(request)
+    same_seed = same_seed_rule(request)  # how --same-seed compares pairs of samples; None without that option
     start = time.time()
     gates = read_gates(request.gates) if request.gates else None
     files = make_results(request, request.match_media(), gates)
@@ -53,7 +53,7 @@ def run_benchmark(request: Request) -> tuple[list[Path], Overview | None]:
 
     delete_reports(request.out)  # they may describe other results
     try:
-        with ordinary_modes():
+        with ordinary_modes():  # suspends the modes that a caller in Python may have set, such as autocast
             results = with_base_first(files_to_compare, request.base_file)
             verdicts = judge_all(results, gates)
             guessed_base = not request.base_file
@@ -91,7 +91,7 @@ def make_results(request: Request, folders: Sequence[SampleFolder], gates: Gates
 
 @also_accepts("pdmd.benchmark.compat:run_suite")
 def run_suite(request: Request) -> list[Path]:
-    """Run a benchmark from a program. Returns the path of each result.json: first the models', then the folders'.
+    """Run a benchmark from Python. Returns the path of each result.json: first the models', then the folders'.
 
     Each model gets out/NAME/ with its samples, its result and its reports. Several models on the same prompts also get
     a joint report in out/. Existing samples are reused. In a distributed run, only rank 0 returns paths.

@@ -58,7 +58,7 @@ def _advice_on_loras(command: str) -> Iterator[None]:
 
 
 for command in train, sample, bench, report, compare, history, prompts, reproduce, export, doctor:
-    with_advice = _advice_on_loras(command.__name__)(command)
+    with_advice = _advice_on_loras(command.__name__)(command)  # the context manager serves as a decorator
     app.command(command.__name__, cls=GroupedCommand)(with_advice)
 
 
@@ -84,7 +84,7 @@ def options(
     version: Annotated[
         bool, typer.Option("--version", callback=_version, is_eager=True, help="Print the version.")
     ] = False,
-    debug: Annotated[  # only for the help: io/command.py reads it, wherever it stands
+    debug: Annotated[  # declared only for --help; io/command.py takes it out of the arguments itself
         bool, typer.Option("--debug", help="Show the traceback and the causes of an error, as PDMD_DEBUG=1 does.")
     ] = False,
 ) -> None: ...

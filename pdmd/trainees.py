@@ -1,7 +1,8 @@
 """The containers that the updates in step.py work with, and how micro-batches pass through the networks.
 
 A `Trainee` is a network with its optimiser, and `Nets` holds the teacher, the student and the critic of one update.
-`Update` is what a student update returns.
+`Update` is what a student update returns. A student or a teacher may consist of several experts, which are networks for
+one range of noise levels each. A phase is a range of the student's steps that is trained together.
 
 A batch is split into micro-batches, and these are arranged in groups (`in_groups`). Usually each micro-batch is a group
 of its own, and goes forward and backward through all networks before the next one starts. If a run offloads the
@@ -50,8 +51,12 @@ def finite(name: str, x: Tensor) -> Tensor:
 
 @dataclass(frozen=True)
 class Trainee:
-    """A network in training and its optimiser. Losses are multiplied by `loss_scale`: the number of processes that
-    share the tokens of a sample, since each process has the gradient of its own tokens only."""
+    """A network in training and its optimiser.
+
+    Losses are multiplied by `loss_scale`, which is usually 1. With context parallelism, several processes split the
+    tokens of a sample, and each has the gradient of its own tokens only. `loss_scale` is then their number, so that the
+    average of their gradients is the whole gradient.
+    """
 
     net: nn.Module
     optimizer: torch.optim.Optimizer
@@ -65,8 +70,10 @@ class Trainee:
         (self.loss_scale * loss).backward()
 
     def step(self, name: str, unit: bool = False) -> Tensor:
-        """Take one optimiser step with the clipped gradient, and return the gradient's norm before clipping. With
-        `unit`, a gradient with a norm below CLIP is scaled up to that norm.
+        """Take one optimiser step with the clipped gradient, and return the gradient's norm before clipping.
+
+        With `unit`, a gradient with a norm below CLIP is scaled up to that norm. `name`, such as "student", is for the
+        error.
 
         Raises NotFinite if the gradient is not finite before the step, or the weights after it. In the second case the
         state must not be saved.
@@ -96,8 +103,8 @@ def _unsharded(norm: Tensor) -> Tensor:
 class Nets:
     """The networks of an update: the teacher, the student's expert for this phase, and the critic if there is one.
 
-    If the teacher has several experts and this update uses only one, `level` is a noise level in its range.
-    If several processes share a batch, `own_rows` gives the rows for the networks of this process.
+    level     selects one of the teacher's experts by a noise level in its range, if this update uses only that expert
+    own_rows  returns this process's share of a batch, if several processes split the batch
     """
 
     teacher: Teacher
@@ -146,8 +153,11 @@ class Group:
 
     @contextmanager
     def graph_if_it_fits(self) -> Iterator[None]:
-        """Record the graph inside this block only if the group has one micro-batch. Several graphs would fill the
-        memory, so their steps are recomputed when the gradient is needed."""
+        """Enable autograd inside this block only if the group has one micro-batch.
+
+        The graphs of several micro-batches would fill the memory. So a larger group runs without a graph, and its steps
+        are recomputed when the gradient is needed.
+        """
         with torch.set_grad_enabled(len(self.micro_batches) == 1):
             yield
 
@@ -155,8 +165,11 @@ class Group:
 def in_groups(
     nets: Nets, batch: Batch, parts: int, before_part: BeforePart, levels: Sequence[float] = ()
 ) -> list[Group]:
-    """Split the batch into `parts` micro-batches. They form a single group if the teacher's network for `nets.level`,
-    or else for any of `levels`, is offloaded. Otherwise each micro-batch is its own group."""
+    """Split the batch into `parts` micro-batches, and return them in groups.
+
+    Usually each micro-batch is its own group. They form a single group if the update needs an offloaded expert of the
+    teacher. The update needs the expert for `nets.level`, or if that is None, the experts for the noise `levels`.
+    """
     micro_batches, shares = zip(*batch.parts(parts), strict=True)
     used_levels = levels if nets.level is None else [nets.level]
     if any(nets.teacher.is_offloaded(level) for level in used_levels):
@@ -173,11 +186,13 @@ Sampled = tuple[Group, Sequence[Rollout]]
 class Update:
     """The statistics of a student update. The value of its surrogate loss is not informative.
 
-    `gradient` is the mean square of the gradient at the samples, and `norm` is the gradient's norm at the weights.
-    `normaliser` (n,) is the divisor of each sample's normalised gradient. The critic can reuse the `samples`.
+    gradient    the mean square of the gradient with respect to the samples
+    norm        the norm of the gradient with respect to the weights
+    normaliser  what each sample's gradient is divided by when it is normalised, (n,)
+    samples     the student's rollouts, which the critic can reuse
 
-    Without a critic, `gradient` is the mean squared error of the student's velocities, and there are no normalisers or
-    samples.
+    Methods without a critic regress the student's velocities instead. `gradient` is then their mean squared error, and
+    there are no normalisers or samples.
     """
 
     gradient: Tensor

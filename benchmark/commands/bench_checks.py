@@ -2,7 +2,9 @@
 once. Each check raises UserError.
 
 `options.action` is the command's optional argument. The only action is prepare-i2v, which makes first frames and
-measures nothing. `options.media` are folders of existing samples, to which the options for sampling do not apply.
+measures nothing. `options.media` are folders of existing samples, to which the options for sampling do not apply. The
+"untrained" options add baselines, which are the teacher sampled with fewer steps. Gates are the limits on how much a
+metric may get worse.
 """
 
 from __future__ import annotations
@@ -84,7 +86,7 @@ def _check_sampling_has_a_model(options: Options) -> None:
 
 
 def _check_numbers(options: Options) -> None:
-    """Refuse numbers that are out of range."""
+    """Refuse numbers that are out of range. Unless it is given a range, `check_number` demands at least 1."""
     from pdmd.teachers.sources.sampling import STRENGTHS, check_sides
 
     check_sides(options.height, options.width)
@@ -99,19 +101,21 @@ def _check_numbers(options: Options) -> None:
 
 
 def _check_inputs(options: Options, suite: Suite) -> None:
-    """Check the first frames, prompts, gates, metrics and LoRAs that the options name. Prompts and gates are read here
-    only to find their errors and warnings."""
+    """Check the first frames, prompts, gates, metrics and LoRAs that the options name.
+
+    The functions that read them are called only for their errors and warnings, so their results are dropped.
+    """
     from pdmd.prompt_files.prompt_file import read_rows
     from pdmd.teachers.sources.sampling import check_lora
 
     if options.first_frames and not options.first_frames.is_dir():
         problem = "it is a file; give a folder" if options.first_frames.is_file() else "there is no such folder"
         raise UserError(f"--first-frames {options.first_frames}: {problem}")
-    check_known(f"--domain {options.domain}", options.domain, MOTION.prompt_files)
+    check_known(f"--domain {options.domain}", options.domain, MOTION.prompt_files)  # its keys are the domains
     if options.prompts or options.domain:
         load_prompts(suite, options.domain or "open", options.prompts)
     if options.prompts:
-        read_rows(options.prompts, warn)
+        read_rows(options.prompts, warn)  # warns of anything in the file that is left out
     if options.gates:
         from ..judging.gate_files import read_gates  # slow to import
 

@@ -54,11 +54,15 @@ def compare_sides(
     aligned = align(base_result, student_result, same_noise)
     comparison = judge(aligned, gates, ballots)
 
+    # A metric's name ends in DIS if it was computed from the optical flow of OpenCV's DIS.
     measured = {name.removesuffix(DIS) for name in user_metrics_of(aligned.results.student.result)}
     for metric in user_metrics:
-        if metric.spec.margin and metric.name not in measured:  # its margin asks for a gate, which had nothing to judge
+        # A margin means that the user wants a gate on this metric, so say if it was not even measured.
+        if metric.spec.margin and metric.name not in measured:
             comparison = comparison.with_caveats(Caveat(f"{metric.name} was not judged", "it is for another suite"))
-    if comparison.is_unfinished:  # exit code 0 would let a student through that the other prompts may fail
+    # The student's benchmark stopped before its last prompts, and those so far do not decide. Returning would give exit
+    # code 0, and so let through a student that might fail on the remaining prompts.
+    if comparison.is_unfinished:
         raise UserError(
             f"{student} stopped after {comparison.round}, which do not decide this comparison; continue it with "
             "pdmd bench --until-decided, and give both commands the same base and --gates"

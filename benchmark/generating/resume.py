@@ -1,8 +1,9 @@
 """Lets a run resume after any sample. It finds the files of a folder that are still valid, and keeps them listed.
 
 generate.py calls `resume_on_all_ranks` before it makes the first sample, and `finish_on_all_ranks` after the last.
-Samples are known by their identity, the hash of everything that determines them. Throughout this file, `wanted` maps
-the identity of each sample that the run asks for to its prompt and seed, and `out` is the model's folder.
+A model's identity is a dict that says which model it is and how it is sampled. A sample's identity is a hash of
+everything that determines the sample, including its model's identity. Throughout this file, `wanted` maps the identity
+of each sample that the run asks for to its prompt and seed, and `out` is the model's folder.
 
 A manifest has a line for each sample, with its identity, its file and the file's checksum. The folder holds:
 
@@ -69,7 +70,7 @@ def resume(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt,
     _adopt_earlier_samples(generation, out, wanted)
     record = generation.record()
     if not any(sample.identity in wanted for sample in _listed_samples(out)):
-        make_room(out, record)
+        make_room(out, record)  # sets another model's samples aside, and restores this model's earlier ones
     write_record(out, record | recorded_schedule(out, record))
     for half_written in (out / "media").glob(PART):
         half_written.unlink()
@@ -186,8 +187,9 @@ def look_alike(file: Path, other: Path) -> bool:
 def _adopt_earlier_samples(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt, int]]) -> None:
     """Give today's identities to the samples that an earlier version of pdmd has made, so that they are reused.
 
-    Earlier versions hashed other files of the model, or left out the model's configuration. The samples are adopted
-    only if the first of them has the size and length that the model makes today.
+    Earlier versions computed a model's identity differently: they hashed other files, or left out the configuration. An
+    identity without the configuration does not fix the samples' size. So the samples are adopted only if the first of
+    them has the size and length that the model makes today.
     """
     model: Any = generation.model
     samples = _listed_samples(out)
@@ -213,6 +215,7 @@ def _new_identities_by_old(generation: Generation, wanted: Mapping[str, tuple[Pr
     """Map each identity that an earlier version of pdmd may have given a wanted sample to today's identity."""
     model: Any = generation.model
     new_identities = {}
+    # Each dict has the entries in which one earlier identity of the model differed. {} stands for today's entries.
     for earlier_values in ({}, *model.earlier_identities()):
         model_identity = model.identity | earlier_values
         without_configuration = {key: value for key, value in model_identity.items() if key != CONFIGURATION}

@@ -1,38 +1,51 @@
 """The rules that give each gate and each count of faulty samples its status: passed, undecided or failed.
 
 The student is the model being judged, and the base is the model that it is compared with. A gate limits the student's
-loss in one metric to a margin. A count says how many samples of each model have an artefact, such as flicker. A
-non-inferior gate is a strict gate, which demands proof that the loss is within the margin. judge.py applies rules 1
-to 3 with the first functions of this file. The later functions decide the counts and the gate on speed.
+loss in one metric to a margin. A count says how many samples of each model have an artefact, such as flicker. judge.py
+applies rules 1 to 3 with the first functions of this file. The later functions decide the counts and the gate on speed.
 
-1. A gate has one row, or two for optical flow and sharpness. A row is one way of measuring the loss, with its
-   confidence interval.
+Gates
+
+1. A row is one way of measuring a metric's loss, with its confidence interval. Most gates have one row. Optical flow
+   and sharpness have two.
 2. A row fails if its interval lies wholly beyond the margin, passes if it lies wholly within, and is otherwise
-   undecided. A gate has the status of its worst row. A non-inferior gate fails unless it passes.
-3. The verdict (checks.py) is the worst status of all gates and counts of artefacts. A secondary gate only backs up the
-   suite's main question, so it does not count if it is undecided and shows no loss.
-4. A count of an artefact fails if it is proven to have risen, and by more than is allowed. An unproven rise by more
-   than half of the samples is undecided, or fails if no good sample looks like that. Several artefacts are also
-   counted together, so that damage of several kinds counts no less than damage of one kind. A blank, noisy or frozen
-   sample hides its other artefacts, so it is also counted together with each of them.
-5. Damage against a reference, such as a clip's own beginning, fails if most of four or more samples have it.
-6. A clear rise beyond those of all good models is undecided, since artefacts raise sharpness and flow too.
+   undecided. An ordinary ("not-worse") gate has the status of its worst row. A "non-inferior" gate is stricter: it
+   fails unless all its rows pass.
+3. The verdict (checks.py) is the worst status of all gates and counts. Some metrics are secondary, which means that
+   they only back up the main ones. An undecided gate on such a metric is ignored if it shows no loss.
 
 A gate without comparable values fails, unless it is optional (gate_fit.py).
 
-One row is enough to fail, so the rows share the rate of false alarms, 1 - level, in the lower ends of their intervals
-(Bonferroni). All rows have to pass, so each upper end has the full rate (intersection-union). Neither end falls if a
-prompt gets worse (stats.subset_interval), so more damage never improves a verdict.
+Counts
 
-With --until-decided, a benchmark runs in rounds, and each round gets a share of both error rates (samples/rounds.py).
-A round is early if more prompts can follow. Its verdict ends the run, so in an early round, a rule that has no error
-rate either gets one or stays undecided:
+4. A count fails if it is proven to have risen, and by more than is allowed. A rise by more than half of the samples
+   never passes. Without proof it is undecided, or fails if the artefact is one that no good sample has.
+   Several artefacts are also counted together, so that damage of several kinds weighs no less than damage of one kind.
+   A "total failure" is a blank, noisy or frozen sample. It hides other artefacts, so it is counted with each of them.
+5. Some damage is measured against a reference, such as a clip's own beginning. It fails if most samples have it, and
+   there are at least four samples.
+6. Artefacts can raise sharpness and flow. So if such a metric has clearly risen by more than in any good model, that
+   is undecided.
 
-7. A non-inferior gate fails only if the loss is shown, and the gate on speed does not fail.
-8. An undecided secondary gate counts if its loss seems to be over half of its margin.
-9. A count fails only if it is proven to exceed what is allowed. A count that has risen passes only if it is proven to
-   stay below twice that, and never if the student has a blank, noisy or frozen sample that the base lacks.
-10. Whether most samples have damage against a reference must be proven either way.
+Error rates
+
+A false alarm is failing a good student, and its rate is 1 - level. One row is enough to fail, so all rows split that
+rate for the lower ends of their intervals (Bonferroni). Passing needs every row, so each upper end gets the full rate
+(intersection-union). Neither end falls if a prompt gets worse (stats.subset_interval), so more damage never improves a
+verdict.
+
+Early rounds
+
+With --until-decided, a benchmark adds prompts in rounds until it passes or fails. Each round gets a share of the error
+rates (samples/rounds.py). A round is early if more prompts can follow. An early pass or failure ends the run, so it
+needs more evidence, and what lacks that evidence stays undecided:
+
+7. A non-inferior gate fails only if the loss is shown to exceed the margin. The gate on speed does not fail.
+8. An undecided secondary gate is not ignored if its loss seems to be over half of its margin.
+9. A count fails only if its rise is proven to exceed the allowed rise. A count that has risen passes only if the rise
+   is proven to be less than twice the allowed rise. It never passes if the student has a total failure that the base
+   lacks.
+10. For damage against a reference, it must be proven that most samples have it, or that most do not.
 """
 
 from __future__ import annotations
@@ -53,7 +66,8 @@ from .gate_files import NON_INFERIOR, Gates
 from .paired_tests import MIN_PROMPTS, Difference, PairedCounts, PairedValues, RatioOfMeans
 from .sensitivity import POWER, Sensitivity
 
-#: The names of the rows of a gate that has two.
+#: The names of rows. Optical flow has MEAN (the loss of the arithmetic mean) and TYPICAL (that of the geometric mean).
+#: Sharpness has the unnamed row and AT_EQUAL_CONTRAST.
 MEAN, TYPICAL, AT_EQUAL_CONTRAST = "mean", "typical prompt", "at equal contrast"
 #: The share of the samples with an artefact may rise by ALLOWED_RISE, or by ALLOWED_GROWTH times the base's share if
 #: that is more, because what a base often shows is a part of its style. For example, a share of 0 may become 0.05, and
@@ -73,7 +87,7 @@ class Loss:
     """One row of a gate: the loss from the `base`'s average over `n` prompts to the `student`'s average.
 
     The loss and its interval are in the unit of the margin, and positive if the student is worse. `interval` is None if
-    there are too few prompts. `name` is empty for a metric's plain row.
+    there are too few prompts. `name` is MEAN, TYPICAL or AT_EQUAL_CONTRAST, or empty for a metric's only or usual row.
     """
 
     name: str
@@ -121,7 +135,7 @@ class Outcome:
 
     @property
     def blind(self) -> bool:
-        """Whether there are too few prompts for a non-inferior gate to pass an unchanged model."""
+        """Whether this is a non-inferior gate with so few prompts that it too often fails a model without any loss."""
         return self.unchanged is not None and self.unchanged < POWER
 
     def as_check(self) -> Check:
@@ -129,8 +143,7 @@ class Outcome:
 
 
 def losses_of(paired: PairedValues) -> dict[str, Difference]:
-    """Return the ways in which a metric's loss is measured, by the name of their row. Most metrics have only the row
-    "".
+    """Return the ways in which a metric's loss is measured, by the name of their row. Most metrics have one, named "".
 
     For optical flow, the mean shows a loss in the fast clips, and the typical prompt shows a loss in the slow clips.
     Sharpness grows with the square of the contrast, so its second row takes away what added contrast has given.
@@ -187,8 +200,8 @@ def may_fail_later(outcome: Outcome) -> bool:
 def is_secondary_without_loss(outcome: Outcome, paired: PairedValues) -> bool:
     """Return whether a gate is undecided, is secondary, and has an interval that does not even show a loss (rule 3).
 
-    If the base's values come from comparing each sample with itself, they are perfect. A loss against them then shows
-    nothing either.
+    Some metrics compare the student's samples with the base's. The base's own values then come from comparing each of
+    its samples with itself, and are perfect. Any other model loses against them, so that loss is disregarded.
     """
     if outcome.status != UNDECIDED or not paired.is_secondary:
         return False
@@ -203,9 +216,9 @@ def decide_artefacts(gates: Gates, counts: Mapping[str, PairedCounts]) -> dict[s
 def decide_with_groups(gates: Gates, counts: Mapping[str, PairedCounts]) -> tuple[dict[str, str], list[str]]:
     """Return the status of each artefact's count (rule 4), and the artefacts that owe their status to a joint count.
 
-    Each artefact is first judged alone. Then groups of artefacts are counted together. If a group comes out worse than
-    every status so far, its main artefacts get its status. The list names the main artefacts of the last such group,
-    and is empty if there was none.
+    Each artefact is first judged alone. Then each group of artefacts gets a joint count, of the samples that have any
+    of them. If a group's status is worse than every status so far, it is passed on to the artefacts that explain most
+    of the joint count. The returned list has these artefacts for the last such group, and is empty if there was none.
     """
     judged = [name for name in counts if not gates.allows(name)]
     total_failures, counts = _discount_hidden_artefacts(judged, counts)
@@ -225,10 +238,13 @@ def decide_with_groups(gates: Gates, counts: Mapping[str, PairedCounts]) -> tupl
 def _discount_hidden_artefacts(
     judged: Sequence[str], counts: Mapping[str, PairedCounts]
 ) -> tuple[list[str], Mapping[str, PairedCounts]]:
-    """Return the student's total failures (blank, pure noise or frozen), and the counts without what these hide.
+    """Return the names of the total failures (blank, pure noise, frozen), and the counts corrected for what they hide.
 
-    For example, a blank clip does not flicker, but that is no improvement on a base that flickers. A total failure that
-    has become rarer in any prompt comes and goes by chance, and is not treated as one.
+    For example, a blank clip does not flicker, but that is no improvement on a base that flickers. So the flicker of
+    such a prompt is cleared for both models.
+
+    A total failure is skipped if, in any prompt, the base has it more often than the student. It then comes and goes by
+    chance, and says nothing about the student.
     """
     total_failures = []
     for failure in TOTAL_FAILURES:  # in this order, since a blank clip hides that it stands still
@@ -241,10 +257,13 @@ def _discount_hidden_artefacts(
 def _artefact_groups(names: Sequence[str]) -> list[list[str]]:
     """Return the groups of artefacts that are counted together, from the narrowest group to the group of all.
 
-    A group needs as much evidence as its weakest member, so the artefacts that need less also form groups of their own.
-    `Detector` (artefacts/detectors.py) explains the three properties that decide this.
+    A group needs as much proof as its most demanding member, so the less demanding artefacts also form smaller groups.
+    Artefacts that come `in_twos`, like duplicates, need the most, since two samples are one piece of evidence. Next are
+    the `paired` ones, which get a small share of the false-alarm rate. An `unambiguous` artefact, which no good sample
+    has, needs the least.
     """
-    if BRIGHT in names:  # the partner of a bright sample is dim, which would cancel it
+    # If the student's sample is the brighter of a pair, the base's counts as dim. A joint count would then not rise.
+    if BRIGHT in names:
         names = [name for name in names if name != "dim"]
     detector_of = detectors()
     not_in_twos = [name for name in names if not detector_of[name].in_twos]
@@ -299,9 +318,10 @@ def _false_alarm_rate(
 ) -> float:
     """Return the p-value at or below which the rise of a count is proven.
 
-    The counts share the false-alarm rate (Bonferroni). But a count shares it only with the artefacts of its kind,
-    paired or not, that come and go by chance. So a further artefact of the student never makes another test stricter.
-    An obvious rise gets the whole rate.
+    An obvious rise gets the whole false-alarm rate. Otherwise the rate is first split between the paired artefacts and
+    the others. The count then shares its part equally with the other artefacts of its kind that come and go by chance
+    (Bonferroni). Artefacts that only the student has take no share, so more damage never makes another rise harder to
+    prove.
     """
     alpha = gates.share * (1 - gates.level)
     if tested.rise > OBVIOUS_RISE:
@@ -332,6 +352,7 @@ def _may_rise_too_far(names: Sequence[str], tested: PairedCounts, allowance: flo
     """Return whether a count that would pass an early round has a real chance to fail with more prompts (rule 9)."""
     if tested.worse and set(names) <= set(TOTAL_FAILURES):
         return True
+    # A binomial test: if the true share were `too_frequent`, could so few of the student's samples have the artefact?
     too_frequent = tested.base.mean() + 2 * allowance
     return tested.rise > 0 and at_most(int(tested.student.sum()), len(tested.student), too_frequent) > alpha
 
@@ -362,7 +383,7 @@ def decide_majority(is_damaged: np.ndarray, gates: Gates) -> str:
 
 
 def exceeds_sound_rises(row: MetricSpec, factor: float) -> bool:
-    """Return whether a rise by this `factor` is more than any good model shows in the metric that `row` describes."""
+    """Return whether a rise by this `factor` is more than any good model shows. `row` is the metric's spec."""
     return row.max_sound_rise is not None and factor > row.max_sound_rise
 
 

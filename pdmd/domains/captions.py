@@ -78,7 +78,8 @@ def compose(n: int, seed: int, clips: bool, fits: Fits | None = None) -> list[st
     The captions are made in turns. Each turn makes one caption of every scene, with the scene's next action. The turns
     stop early once most new captions are duplicates, and then there are fewer than n captions.
 
-    Only captions for `clips` have camera moves. A caption for which `fits` is false loses sentences.
+    Only captions for `clips` have camera moves. `fits` says whether the text encoder reads all of a caption, and a
+    caption that is too long loses sentences.
     """
     rng = Random(seed)
     captions: dict[str, None] = {}  # a set that keeps its order
@@ -86,7 +87,8 @@ def compose(n: int, seed: int, clips: bool, fits: Fits | None = None) -> list[st
     for turn in count():
         count_before = len(captions)
         for scene, actions in shuffled(scenes, rng):
-            from_this_turn = actions[turn % len(actions) :] + actions  # wraps round, so the last action has a successor
+            # This turn's action comes first. The list is repeated so that even the last action has a second after it.
+            from_this_turn = actions[turn % len(actions) :] + actions
             sentences = _draw_sentences(scene, from_this_turn, rng, clips)
             caption = _joined(sentences)
             if fits and not fits(caption):

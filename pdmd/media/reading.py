@@ -34,7 +34,7 @@ STILL_FRAMES = 16
 FOLDER_FPS = Fraction(8)
 #: The most bytes that a clip's frames may take, where all of them are needed at once.
 MAX_ARRAY = 8 * 10**8
-#: How often a stored frame may be repeated, on average. A damaged file may state a length of years.
+#: How often a stored frame may be repeated, on average. The limit refuses a damaged file that states a length of years.
 MAX_REPEATS = 10**4
 
 T = TypeVar("T")

@@ -1,11 +1,17 @@
 """The additional sections that some tables of `pdmd reproduce` have, below their usual comparisons.
 
-make_table.py looks a table up in SECTIONS, at the end of this file. It calls the function there with a `PartResult` for
-each of the table's comparisons, which holds the values of each model (a row) by metric, training seed and prompt. The
-function returns sections for the page: other guidance scales, verdicts on subsets of the prompts, or curves.
+make_table.py looks a table up in SECTIONS, at the end of this file, and calls the function there. The function gets a
+`PartResult` for each of the table's comparisons ("parts"), and returns sections for the page: other guidance scales,
+verdicts on subsets of the prompts, or curves. verdict.py has the statistical tests.
 
-The base model is the teacher, and fidelity is prompt accuracy. Diversity and motion get a verdict only between models
-of about equal fidelity. verdict.py has the tests.
+Terms:
+
+    row        one model's values: for each metric, a data frame (training seeds, prompts)
+    base       the teacher. The other rows are students, named after their methods, such as "phased" and "sgts"
+    claim      which of two models should be better, such as "phased > sgts". An Ordering is its test on one metric
+    lead       by how much the claim's first model beats the second. For flow it is a difference of logarithms
+    fidelity   prompt accuracy. Diversity and motion get a verdict only between models of about equal fidelity
+    FLOW_READ  the optical flow of the objects in a clip. It is missing if no object is legible, that is, recognisable
 """
 
 from __future__ import annotations
@@ -120,7 +126,8 @@ def compare_flow_leads(part: Part, subset: Mapping[str, Row], others: Mapping[st
 def equal_fidelity_only(results: Sequence[PartResult], options: ReproduceOptions) -> list[Section]:
     """Return sections with the verdicts on only those prompts where phased and sgts are at equal fidelity.
 
-    This is one more look at the same data, so the factor on the p-values grows by one.
+    The p-values are multiplied by `looks`, the number of times that the data were analysed. This is one more analysis
+    of the same data, so `looks` grows by one.
     """
     sections = []
     for result in results:
@@ -209,7 +216,7 @@ def plot_curves(curves: Mapping[str, Mapping[str, Sequence[Row]]], to: Path) -> 
 def _plot_curve(axis: Axes, label: str, by_scale: Sequence[Row], metric: str) -> None:
     """Plot one model's metric against its fidelity, with a labelled point and error bars for each guidance scale."""
     # x and y are (guidance scales, training seeds). y is NaN where no clip has a legible object.
-    missing = math.nan * by_scale[0]["fidelity"]
+    missing = math.nan * by_scale[0]["fidelity"]  # all NaN, in place of a metric that a row lacks
     x = pd.DataFrame([row["fidelity"].mean(axis=1) for row in by_scale], GUIDANCE_SCALES)
     y = pd.DataFrame([row.get(metric, missing).mean(axis=1) for row in by_scale], GUIDANCE_SCALES)
     points = pd.DataFrame({"x": x.mean(axis=1), "y": y.mean(axis=1)})

@@ -1,8 +1,11 @@
 """Describes models for `pdmd bench --dry-run`, without loading or downloading their weights.
 
 In a dry run, ../models.py calls `plan_model` where it would otherwise load a model. The result is a PlannedModel, a
-stand-in that is read from the model's configuration files. A model is a diffusers pipeline, a "module" (a network in a
-FlowModel), or a Python function that makes samples by its own code.
+stand-in that is read from the model's configuration files. A model is a diffusers pipeline, a "module" (a torch network
+that the user has wrapped in a FlowModel), or a Python function that makes samples by its own code.
+
+A pipeline is sampled in one of two ways. Either pdmd wraps it as a teacher and takes its own Euler steps (the sampler
+EULER), or pdmd calls the pipeline unchanged. In an identity, the kind "teacher" just means any model but a student.
 
 A model's "identity" is the dict of everything that decides its samples, such as its weights, steps and guidance. A
 benchmark reuses samples only if the identity is the same. So this file predicts as much of the identity as it can, and
@@ -79,7 +82,7 @@ def plan_model(source: ModelSource, compute: Compute) -> PlannedModel:
             raise OptionError(f"{source.name} samples by its own code, so it takes no {' or '.join(source.options)}")
         return _plan_function(source)
     record = resolve(source, downloads=False)
-    is_student = source.student and not source.teacher_of
+    is_student = source.student and not source.teacher_of  # a student may be the teacher of another student
     identity: dict[str, Any] = {"kind": "student" if is_student else "teacher"}
     identity |= {"spec": source.spec, "lora": list(record.lora)}  # they stand for the checksums of its weights
     identity |= {key: compute.stated.get(key) for key in ("dtype", "device")}
@@ -88,8 +91,10 @@ def plan_model(source: ModelSource, compute: Compute) -> PlannedModel:
 
 
 def plan_loaded(source: ModelSource, model: Any) -> PlannedModel:
-    """Return the stand-in for a function or a loaded model that a program has passed to `pdmd.bench`. An attribute that
-    the object lacks keeps its default."""
+    """Return the stand-in for a function or a loaded model that the user has passed to `pdmd.bench` in Python.
+
+    An attribute that the object lacks keeps its default.
+    """
     if source.options:
         raise OptionError(f"{source.name} is handed in ready to sample, so it takes no {' or '.join(source.options)}")
     planned = PlannedModel(source.name.strip("<>"), source, {"kind": source.kind}, unknown="it is your own code")
@@ -102,8 +107,10 @@ def _plan_function(source: ModelSource) -> PlannedModel:
     """Return the stand-in for FILE.py:FUNCTION. The file is only parsed, because running it may load weights.
 
     The function takes first frames if it has a parameter `image`, and a line such as `make.domain = "sprites"` sets its
-    domain. UNKNOWN_PARAMETERS marks a function whose parameters the text does not settle, for example because it has a
-    decorator.
+    domain. The identity's entry UNKNOWN_PARAMETERS is true if only running the file would show the function's
+    parameters, for example because it has a decorator.
+
+    Here `source.folder` is the file, and `source.spec` is the function's name.
     """
     identity = {"kind": FUNCTION, "spec": source.name, UNKNOWN_PARAMETERS: True}
     name = f"{source.folder.stem}-{source.spec}"
@@ -168,15 +175,18 @@ def _plan_pipeline(model: PlannedModel) -> PlannedModel:
     source = _as_teacher(model.source, record)
     takes_euler_steps = record.sampler == EULER
     changes = {**record.overrides, **record.values("guidance", "shift", "negative_prompt", *SIZE_KEYS)}
+    # A pdmd.json may list arguments for the pipeline under "call". The record's version replaces that list, because it
+    # lacks the arguments that have since been turned into settings.
     if "call" in {**source.pipeline.settings, **record.overrides}:
-        changes |= record.values("call")  # without the arguments that have become settings
+        changes |= record.values("call")
     try:
-        if source.pipeline.folder.is_file():
+        if source.pipeline.folder.is_file():  # caught below, where the message becomes `unknown`
             raise UserError("a single file would have to be converted first")
         teacher = planned_teacher(source, changes)
         architecture = size_of(source, changes)
     except UserError as error:
-        # Only a teacher can take pdmd's Euler steps, so the real run would refuse the setting too.
+        # Two errors would stop the real run too, so they stop the dry run: an error of the hub, and a setting that the
+        # teacher refuses when Euler steps need that teacher. After any other error the pipeline can still be called.
         refuses_setting = isinstance(error, OptionError) and takes_euler_steps
         if isinstance(error, hub.HubError) or refuses_setting:
             raise
@@ -240,7 +250,11 @@ def _defaults_of_call(source: ModelSource, record: SamplingRecord) -> Settings:
 
 
 def _sampling_identity(source: ModelSource, record: SamplingRecord, settings: Settings) -> dict[str, Any]:
-    """Return the entries of the identity that say how a model is sampled. The model must not be a student."""
+    """Return the entries of the identity that say how a model is sampled. The model must not be a student.
+
+    "untrained" is set only for the undistilled baselines of `with_untrained_rows`. "noise" is the order in which a
+    seed's random numbers fill the latent, and is left out if that is the pipeline's own order.
+    """
     _, own_scheduler = source.pipeline.files.parts.get("scheduler", ("", ""))
     identity = {key: getattr(record, key) for key in ("scheduler", "prompt_suffix", *LEVELS)}
     identity |= {key: getattr(settings, key) for key in ("guidance", "shift", "negative_prompt")}

@@ -2,7 +2,8 @@
 
 Values from different estimators or weights cannot be compared. So the commands use these functions to measure a new
 model, the student, in the same way as the stored base that it will be compared with. Optical flow comes either from the
-network RAFT or from a version of OpenCV's DIS. A `record` is one network's entry in a result's provenance.
+network RAFT or from a version of OpenCV's DIS. A result's provenance says what has measured it, and a `record` is one
+network's entry there.
 """
 
 from __future__ import annotations
@@ -42,6 +43,7 @@ def weights_of(record: Mapping[str, Any]) -> str | None:
         return "C_T_V1"
     if _is_published_vgg(record):
         return "ImageNet (VGG-16)"
+    # RELEASED has the checksums of DINOv3's published weights, which were trained on LVD-1689M.
     dinov3_size = RELEASED.get(str(record.get("sha256"))[:8])
     return f"LVD-1689M ({dinov3_size})" if dinov3_size else record.get("sha256")
 
@@ -51,8 +53,10 @@ def _is_published_vgg(record: Mapping[str, Any]) -> bool:
 
 
 def alternative_in(record: Mapping[str, Any]) -> WeightsSource | None:
-    """Return the source of the weights in a network's provenance, if they are the published alternative to the
-    network's default. `--fetch` alone would not get these weights."""
+    """Return where to get the record's weights if they are a published alternative to the default; otherwise None.
+
+    The only such case is LPIPS on VGG-16 instead of AlexNet. `--fetch` alone would download the default weights.
+    """
     return VGG if _is_published_vgg(record) else None
 
 

@@ -61,6 +61,7 @@ def decay_plot(comparison: Comparison) -> DecayPlot | None:
         except UserError:
             continue  # the page's gallery says why the clip cannot be shown
         strips[f"{side}: {clips[worst]['file']}"] = picture_uri(side_by_side(list(frames)))
-    # The mark is where the decay typically sets in. `length` and `time_unit` are those of the student's worst clip.
+    # The y axis reaches at least twice the allowed decay, and a vertical line marks where the decay typically sets in.
+    # `length` and `time_unit` come from the loop's last pass, so they are those of the student's worst clip.
     plot = time_plot(curves, 2 * decay.kind.limit, mark=decay.onset * length)
     return DecayPlot(plot, f"{decay.kind.unit} in the median clip, by {time_unit}", strips)

@@ -1,8 +1,11 @@
 """Draws the picture in a result's report.md: a contact sheet with a row for each of a few prompts.
 
-For a result of clips, a row shows some frames of one clip. For a result of images, a row shows one prompt's images from
-all seeds. The rows are spread evenly from one end of a metric to the other, and a numbered list below the picture says
-what each row shows. report.py calls `write_picture`.
+For a motion suite, a row shows some frames of one clip. For any other suite, a row shows one prompt's samples from all
+seeds. The rows are spread evenly from one end of a metric to the other, and a numbered list below the picture says what
+each row shows. report.py calls `write_picture`.
+
+A saved result has two tables, whose values are strings: `items` has a line for each sample, and `prompts` a line for
+each prompt.
 """
 
 from __future__ import annotations
@@ -63,7 +66,8 @@ def _sheet_of_images(saved: SavedResult) -> tuple[str, str, list[Row]]:
 
     A clip is shown by its middle frame.
     """
-    sorting_metrics = [name for name, metric_spec in METRICS.items() if metric_spec.ends]  # `ends` marks such a metric
+    # Pictures can be sorted by the metrics that have `ends`, which are words for their first and last prompt.
+    sorting_metrics = [name for name, metric_spec in METRICS.items() if metric_spec.ends]
     sort_metric = _first_measured(sorting_metrics, saved.prompts)
     rows: list[Row] = []
     for prompt in evenly(_worst_prompts_first(saved, sort_metric), MAX_ROWS):
@@ -71,7 +75,7 @@ def _sheet_of_images(saved: SavedResult) -> tuple[str, str, list[Row]]:
         files = [path_inside(saved.home, item["file"]) for item in items]
         images = [read_through(file, lambda clip: clip.pick([len(clip) // 2])[0]) for file in files]
         text = items[0]["prompt"]
-        if sort_metric == "words_right":
+        if sort_metric == "words_right":  # the prompts ask for written words in the image
             text = " ".join(asked_words(text))
         facts = prompt["id"]
         if sort_metric:

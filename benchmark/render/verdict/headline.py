@@ -6,9 +6,17 @@ its base. All report formats take the headline from `headline_of`.
 A headline has at most MAX_WORDS words. Each verdict therefore has a few wordings, and the fullest wording that fits is
 used. The advice on seeds is dropped first, and the cause last. What does not fit follows as a short list of remarks.
 
-The cause is either a gate, which limits the loss in one metric, or a count of the samples that have an artefact.
-causes.py chooses it. A caveat says what the verdict does not cover, such as missing prompts. Tone means contrast,
-colour and brightness, which no gate judges.
+Terms:
+
+    gate            a limit, called the margin, on the loss in one metric
+    count           how many samples have an artefact, such as flicker
+    check           the finding of a gate or a count. Its `evidence` is an Outcome or an ArtefactCount, respectively
+    cause           the check that the headline is about; causes.py chooses it
+    estimate        the measured loss in a metric whose gate is undecided
+    caveat          something that the verdict does not cover, such as missing prompts
+    tone            contrast, colour and brightness, which no gate judges
+    first baseline  the oldest result that the user accepted as a reference. A check `since_first` compares the student
+                    with that result, and not with the base
 """
 
 from __future__ import annotations
@@ -50,7 +58,7 @@ VERDICT_VERBS = {PASSED: "passed", UNDECIDED: "is undecided", FAILED: "FAILED"}
 class Remark:
     """Something that a reader has to know beside the verdict.
 
-    short           for a caveat, the text without its cause; otherwise empty
+    short           a shorter form of a caveat, which leaves out the explanation; otherwise empty
     is_shown_below  whether the report of a comparison has a row or a line for the same fact anyway
     is_tone         whether the remark is about a change of tone, which does not count as a caveat
     """
@@ -88,7 +96,10 @@ class Headline:
 
 
 def headline_of(comparison: Comparison) -> Headline:
-    """Return the headline for the comparison's verdict. A pass also says which paper metrics did not run."""
+    """Return the headline for the comparison's verdict.
+
+    A pass also gets a remark if some of the metrics that the paper reports did not run.
+    """
     if comparison.verdict == FAILED:
         return _failed(comparison)
     if comparison.verdict == UNDECIDED:
@@ -100,7 +111,10 @@ def headline_of(comparison: Comparison) -> Headline:
 
 
 def with_summary(comparison: Comparison) -> Comparison:
-    """Return the comparison with the lines of its `summary`: the headline, its caveats, and a line for each metric."""
+    """Return the comparison with the lines of its `summary`: the headline, its caveats, and a line for each metric.
+
+    Its comparison with the first baseline, `first`, gets a summary too.
+    """
     first = None if comparison.first is None else with_summary(comparison.first)
     headline = headline_of(comparison)
     caveats = [remark.text for remark in headline.remarks if remark.is_tone or not remark.is_shown_below]
@@ -187,7 +201,11 @@ def _further_failures(failures: Sequence[Check], cause: Check) -> list[Remark]:
 
 
 def _passed(comparison: Comparison) -> Headline:
-    """Say what the student keeps, and add the remarks after a "but". If both do not fit, the caveats have priority."""
+    """Say what the student keeps, and add the remarks after a "but".
+
+    If that is too long, what it keeps is dropped. If the remarks alone are still too long, the caveats are shortened. A
+    remark on tone is never shortened, and moves below the headline instead.
+    """
     after, remarks = _after_round(comparison), _remarks(comparison)
     is_unchanged = comparison.results.is_unchanged
     what_is_kept = words.UNCHANGED if is_unchanged else kept_words(comparison)
@@ -198,7 +216,7 @@ def _passed(comparison: Comparison) -> Headline:
     if _fits(f"{without_remarks}, but {all_remarks}"):
         return Headline(PASSED, f"{without_remarks}, but {all_remarks}", [])
 
-    # The figure has no room beside the remarks. That the student is unchanged must still be said, below the headline.
+    # `what_is_kept` does not fit beside the remarks. If it says that the student is unchanged, it becomes a remark.
     unchanged = [Remark(words.UNCHANGED)] if is_unchanged else []
     if _fits(f"{after}, but {all_remarks}"):
         return Headline(PASSED, f"{after}, but {all_remarks}", unchanged)
@@ -211,7 +229,8 @@ def _passed(comparison: Comparison) -> Headline:
 def _short_caveats(after: str, remarks: Sequence[Remark]) -> tuple[str, Sequence[Remark]]:
     """Return a reason with as many caveats as fit in their short forms, and the remarks that must still follow it.
 
-    The reason begins with `after`. A caveat that it names without the cause follows again in full.
+    The reason begins with `after`, the clause from `_after_round`. A caveat that appears in its short form is repeated
+    in full among the remarks.
     """
     caveats = [remark for remark in remarks if not remark.is_tone]  # they precede the remark on tone
     for included in range(len(caveats), 0, -1):
@@ -240,11 +259,16 @@ def _undecided(comparison: Comparison) -> Headline:
 
 
 def _undecided_with_estimate(estimates: Sequence[Estimate], comparison: Comparison) -> Headline:
-    """Quote the most worrying of the `estimates`, and say that the prompts are too few."""
+    """Quote the most worrying of the `estimates`, and say that the prompts are too few.
+
+    An estimate's `words` include a judgement, such as "its motion looks fine", and its `neutral_words` never call it
+    fine. If the tone has changed, the headline uses the neutral words and names the change, provided that this fits.
+    """
     worst = estimates[0]
     other_estimates = _also_undecided(estimates[1:], in_headline=[worst])
     ending_with_but, *short_endings = _too_few_endings(worst.n, comparison)
     missing = _missing_clause(comparison, "but")
+    # An estimate that `is_from_contrast` mentions the change of tone already.
     tone = [] if worst.is_from_contrast else words.tone_changes(comparison)
     if tone:  # a viewer sees a change of tone at once, so the headline must not say that anything "looks fine"
         seen = f": {worst.neutral_words}, with {tone[0]}{missing}"
@@ -261,7 +285,8 @@ def _undecided_with_count(
 ) -> Headline:
     """Quote the artefact `count` of this `check`, and ask the reader to look at the samples.
 
-    A count that does not block the pass shares the headline with a loss that seems to exceed its margin.
+    The count may be merely notable, while a gate is what leaves the verdict undecided. If that gate's estimated loss
+    exceeds its margin, the headline quotes both the count and the loss.
     """
     seen = count.brief + since_words(check) + _missing_clause(comparison, "and")
     remarks = [remark for remark in _remarks(comparison) if remark.text != count.brief]
@@ -283,7 +308,10 @@ def _undecided_with_count(
 
 
 def _without_estimate(checks: Sequence[Check], comparison: Comparison) -> str:
-    """Return the reason for an undecided verdict whose open `checks` have neither a count nor an estimate."""
+    """Return the reason for an undecided verdict that has neither a count nor an estimate to quote.
+
+    `checks` are those that keep the comparison from passing.
+    """
     if not checks:
         return ": no gate has measured anything"
     if checks[0].name == SPEED and comparison.speedup and comparison.speedup.doubt:
@@ -293,7 +321,10 @@ def _without_estimate(checks: Sequence[Check], comparison: Comparison) -> str:
 
 
 def _also_undecided(estimates: Sequence[Estimate], in_headline: Sequence[Estimate] = ()) -> list[Remark]:
-    """Return a remark on each of the `estimates`. A probable loss is worth a line although the table shows it too.
+    """Return a remark on each of the `estimates`.
+
+    The report's table shows the same estimates, so the remarks are marked as shown below. A probable loss is not
+    marked, because it is worth repeating.
 
     Several metrics share a topic such as "diversity", and their estimates could seem to contradict each other. So once
     the headline or a remark has mentioned a topic, later remarks on that topic name their metric.
@@ -359,6 +390,7 @@ def _remarks(comparison: Comparison, tone: Sequence[str] | None = None) -> list[
     `tone` has the changes of tone to mention. By default, these are all clear and large changes.
     """
     remarks = []
+    # Identical files are suspicious, unless the base is an accepted result of this very model (`is_unchanged`).
     if comparison.same_files and not comparison.results.is_unchanged:
         remarks.append(Remark(words.SAME_FILES))
     if comparison.results.is_unchanged and not comparison.passed:

@@ -4,8 +4,9 @@ Headlines, the JSON of a comparison and the table of several models all use thes
 (metrics/table.py), and call each topic by a noun. For example, optical flow is "motion", and LPIPS is "diversity".
 
 A Change says how one metric differs between the two models. It has one or two rows, each an estimate with its interval,
-and `judged` is the row to quote. Optical flow has a second row for the typical prompt, and sharpness has a second row
-at equal contrast.
+and `judged` is the row to quote. Optical flow has a row for the arithmetic mean, and a second row for the "typical
+prompt", which is the geometric mean. Sharpness has a second row "at equal contrast", which discounts a change of
+contrast. A row's `stopped` says how many more prompts stand still in the student than in the base.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ def share_kept(change: Change) -> ShareOfBase | None:
     """Return the judged row as a share of the base, with its interval. For example, a change of -7 % gives 0.93.
 
     Returns None if the metric has no such share, or too few prompts for an interval. A value that has risen more than
-    in any sound model has no share either, because artefacts may have inflated it.
+    in any good model has no share either, because artefacts may have inflated it.
     """
     row = change.judged
     if change.kept is None or row.interval is None or change.has_still_base:
@@ -62,7 +63,8 @@ def share_kept(change: Change) -> ShareOfBase | None:
     is_ratio = change.scale == Ratio.name
     divisor = 1.0 if is_ratio else change.base  # a ratio is already relative to the base
     share, low, high = (max(0.0, 1 + value / divisor) for value in (row.change, row.interval.low, row.interval.high))
-    # Unless it is a ratio, the metric's scale ends at 1, so an upper bound beyond that value says nothing.
+    # A metric that is not compared by ratio cannot exceed 1. `high * change.base` is the student's value at the upper
+    # bound. If that is above 1, the bound is impossible and says nothing.
     exceeds_scale = not is_ratio and high > max(1.0, share) and high * change.base > 1
     if exceeds_scale or words.is_open_ended(share - 1, low - 1, high - 1):
         return AtLeast(share, low, high)

@@ -9,8 +9,12 @@ comparison_reporter.py and comparison.html.j2 lay out three tables from them:
 A gate limits the loss in one metric to a margin, and an Outcome is its decision. An ordinary ("not-worse") gate fails
 if the loss is shown to exceed the margin. A non-inferior gate fails unless the loss is shown to be within the margin.
 
-A Change has a metric's values in one or two rows, each an estimate with its interval. Optical flow has the rows MEAN
-and TYPICAL, and sharpness has a second row AT_EQUAL_CONTRAST.
+A check is the finding of any rule: of a gate, or of a count of the samples that have an artefact.
+
+A Change says how one metric differs between the models. It has one or two ChangeRows, each an estimate with its
+interval, and each may become a TableRow. Most metrics have one ChangeRow. Optical flow has MEAN, which compares the
+arithmetic means, and TYPICAL, which averages the prompts' ratios geometrically. Sharpness has its usual row, and the
+row AT_EQUAL_CONTRAST, which discounts a change of contrast.
 """
 
 from __future__ import annotations
@@ -123,9 +127,10 @@ def has_row(change: Change) -> bool:
 
 
 def _rows_to_show(change: Change, outcome: Outcome | None) -> list[ChangeRow]:
-    """Return the rows of a metric that the table shows, with the plain row first.
+    """Return the rows of a metric that the table shows. TYPICAL and AT_EQUAL_CONTRAST come second.
 
-    Both rows of flow are always of interest. Sharpness shows both rows only if the contrast matters for its loss.
+    Both rows of flow are always of interest. Sharpness shows both rows only if the contrast matters for its loss. In
+    all other cases the table shows only the leading row, which is the row that the headline would quote.
     """
     leading = with_leading_row(change).judged
     has_flow_rows = any(row.name == TYPICAL for row in change.rows)
@@ -145,7 +150,9 @@ def _table_row(change: Change, row: ChangeRow, outcome: Outcome | None) -> Table
     is_flow_row = row.name in (MEAN, TYPICAL)
     if change.has_still_base:
         ungated = replace(ungated, change=None, interval=None)
-    elif row.name == TYPICAL:  # each pair has its own floor for the flow, so no two means would give this change
+    elif row.name == TYPICAL:
+        # Before a prompt's ratio is taken, a very small flow is raised to a minimum that depends on the prompt. So the
+        # change is not the ratio of two means, and showing any would mislead.
         ungated = replace(ungated, means=None)
     elif not is_flow_row:
         ungated = replace(ungated, means=(row.base, row.student), is_geometric=change.scale == Ratio.name)
@@ -153,7 +160,8 @@ def _table_row(change: Change, row: ChangeRow, outcome: Outcome | None) -> Table
         return ungated
     allowed = as_change(outcome.margin, change.direction)
     status = row.status
-    if status == UNDECIDED and outcome.require == NON_INFERIOR:  # an undecided row can fail such a gate
+    # A non-inferior gate can fail although its row is only undecided. The table then shows the gate's status.
+    if status == UNDECIDED and outcome.require == NON_INFERIOR:
         status = outcome.status
     return replace(ungated, allowed=allowed, status=status, counts=outcome.counts)
 
@@ -198,7 +206,7 @@ def speed_rows(comparison: Comparison) -> list[CheckRow]:
     if base is None or student is None or speedup is None:
         return []
     rows = []
-    if speedup.network_calls not in (None, 1):  # the ratio of the two NFEs
+    if speedup.network_calls not in (None, 1):  # the ratio of the two NFEs, so both are known and they differ
         before, after = str(base.network_calls), str(student.network_calls)
         rows.append(CheckRow([NFE, before, after, f"{after} instead of {before}", "", ""], ""))
     if speedup.end_to_end is not None and SPEED not in comparison.statuses:  # a gate on speed has a sentence instead
@@ -234,6 +242,7 @@ def legend(comparison: Comparison, has_means: bool = True) -> str:
 def about_intervals(comparison: Comparison) -> str:
     """Return a sentence on the confidence level of the gates' intervals, and on their tails if these are unequal.
 
+    The good tail is the chance that the student is better than the interval says, and the bad tail that it is worse.
     All gates share the level, so the sentence takes it from the first gate that has an interval.
     """
     prompt_count = max((change.n for change in comparison.changes), default=0)
@@ -241,7 +250,7 @@ def about_intervals(comparison: Comparison) -> str:
         return f"An interval needs {MIN_PROMPTS} {comparison.units} or more."
     intervals = f"confidence intervals over {prompt_count} {comparison.units}"
     for outcome in comparison.outcomes:
-        if not outcome.level:
+        if not outcome.level:  # the gate has no interval
             continue
         if interval := outcome.rows[0].interval:
             # `outcome.level` is the one-sided confidence of the end that can fail the gate.
@@ -284,7 +293,7 @@ def sensitivity(outcome: Outcome, scale: str) -> str:
 
     For a non-inferior gate, the cell says how often the gate passes an unchanged model.
     """
-    is_non_inferior = outcome.unchanged is not None
+    is_non_inferior = outcome.unchanged is not None  # only such a gate has this probability
     if is_non_inferior:
         return unchanged_words(outcome)
     return "–" if outcome.detectable is None else amount(outcome.detectable, scale)
@@ -295,7 +304,7 @@ def gate_in_words(outcome: Outcome, scale: str) -> str:
     if outcome.bound is None:
         return ""
     loss = f"the loss is {loss_text(outcome, scale)}" if outcome.bound > 0 else "no loss is shown"
-    is_non_inferior = outcome.unchanged is not None
+    is_non_inferior = outcome.unchanged is not None  # only such a gate has this probability
     if is_non_inferior:
         return f"{loss}; the gate {unchanged_words(outcome)}"
     if outcome.detectable is None:

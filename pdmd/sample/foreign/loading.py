@@ -43,7 +43,7 @@ def whole_pipeline(files: PipelineFolder, pipeline_type: Any, dtype: torch.dtype
     The safety checker and the watermark are left out, because they would distort measurements. Raises UserError if a
     part is missing or damaged.
     """
-    ready_parts: dict[str, Any] = {}
+    ready_parts: dict[str, Any] = {}  # the parts that diffusers is given, and so does not load itself
     if SAFETY_CHECKER in files.parts and SAFETY_CHECKER in pipeline_type._optional_components:
         ready_parts[SAFETY_CHECKER] = None
     lacking = [part for part in files.lacking(weights=False) if part not in ready_parts]
@@ -62,14 +62,15 @@ def whole_pipeline(files: PipelineFolder, pipeline_type: Any, dtype: torch.dtype
 def fill_modular_pipeline(pipeline: Any, files: PipelineFolder, dtype: torch.dtype, name: str) -> str:
     """Load the parts and options that a modular pipeline's folder names into the empty `pipeline`.
 
-    Parts may lie in the folders of other models. Returns a checksum of the weights of those parts, for the model's
-    identity. Raises UserError if a part is missing or damaged, which diffusers would only log.
+    Parts may lie in the folders of other models. Returns a checksum of the weights of those parts, which results record
+    so that pdmd notices when the model has changed. Raises UserError if a part is missing or damaged, which diffusers
+    would only log.
     """
     parts = {}
     outside_checksums = []
     for part, (library, class_name) in files.parts.items():
         place = modular.place_of(files, part)
-        if place is None:
+        if place is None:  # the pipeline does without this part
             continue
         folder, subfolder = place
         loading_options = files.index[part][2]  # an entry of the index is [library, class, options]
@@ -135,7 +136,7 @@ def move_to(pipeline: Any, device: torch.device, name: str) -> None:
         pipeline.to(device)
         return
     is_offloaded = offload(pipeline, device, name)
-    if not is_offloaded:
+    if not is_offloaded:  # it cannot be offloaded, so try the whole pipeline anyway
         pipeline.to(device)
 
 
@@ -156,6 +157,7 @@ def save_memory(pipeline: Any, device: torch.device, name: str) -> bool:
 
 def offload(pipeline: Any, device: torch.device, name: str) -> bool:
     """Keep only the running part of a pipeline on the GPU. Returns False if the pipeline already does so, or cannot."""
+    # diffusers keeps the hooks of an offloaded pipeline in `_all_hooks`.
     if not hasattr(pipeline, "enable_model_cpu_offload") or getattr(pipeline, "_all_hooks", None):
         return False
     warn(OFFLOADED.format(name=name, device=device))

@@ -37,8 +37,11 @@ class Flux2Klein(ImageTeacher):
     comfyui_prefix = "transformer."
     template_tokens = 12
     embeddings_tag = "flux2-klein "  # Z-Image has the same text encoder, and reads another layer
-    noise_order = AS_PIXELS  # a seed's noise fills the unpacked latent, which is another order than the pipeline's
-    stock_dtype = "torch.bfloat16"  # the stock pipeline does not convert latents for its autoencoder
+    # pdmd fills the latent with a seed's noise before packing it into tokens. The pipeline fills it in another order.
+    noise_order = AS_PIXELS
+    # The stock pipeline, which is diffusers' own, does not convert latents for its autoencoder. So in the model card's
+    # code, the autoencoder must have the same dtype as the transformer.
+    stock_dtype = "torch.bfloat16"
 
     @property
     def is_9b(self) -> bool:
@@ -99,7 +102,11 @@ class Flux2Klein(ImageTeacher):
         return torch.stack([row["embeds"] for row in rows])
 
     def denormalised(self, x: Tensor) -> Tensor:
-        """Return latents as the autoencoder takes them. Its batch norm has its statistics for the packed channels."""
+        """Undo the normalisation of latents, and return them as the autoencoder takes them.
+
+        The mean and variance are those of the autoencoder's batch norm. They are per channel of the packed tokens, so
+        the latents are packed first and unpacked afterwards.
+        """
         vae = self.pipeline.vae
         std = (vae.bn.running_var + vae.config.batch_norm_eps).sqrt()
         return unpack(pack(x) * std + vae.bn.running_mean, x.shape)[:, :, 0]

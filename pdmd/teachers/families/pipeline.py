@@ -4,10 +4,16 @@
 guidance, decodes latents to pixels, and describes the pipeline of a student. Its base class `Runner` calls the
 networks. load_pipeline.py creates the teachers, and interface.py explains the methods that have no docstring here.
 
-A teacher's identity is a dict that says which model it is. Runs and results record it, so that pdmd notices when the
-model has changed. An expert is a network for one range of noise levels. A "stock" pipeline is diffusers' own pipeline,
-unmodified, with which users sample a finished student. A grid is the list of noise levels of a sampler's steps, down to
-0.
+Terms:
+
+    identity        a dict that says which model this is. Runs and results record it, to notice a changed model
+    expert          a network for one range of noise levels
+    part            a component of the pipeline, such as its text encoder
+    stock pipeline  diffusers' own pipeline, unmodified, with which users sample a finished student
+    grid            the noise levels of a sampler's steps, down to 0
+    Rows            the embedding of one prompt, as a dict of tensors
+    condition       the embeddings of a batch of prompts, in the form that `velocity` takes (`cond`)
+    pdmd.json       an optional file in a model's folder that states its settings
 """
 
 from __future__ import annotations
@@ -80,6 +86,7 @@ class PipelineTeacher(Runner):
     attributes that have no default, and implements `defaults`, `embed` and `velocity`.
     """
 
+    #: Training may time one block of the network to choose the fastest attention backend.
     tunable = True
     #: The family's name in identities.
     family: ClassVar[str]
@@ -96,8 +103,9 @@ class PipelineTeacher(Runner):
     #: The names of the pipeline's text encoders. Each tokenizer has its encoder's name, with "tokenizer" in place of
     #: "text_encoder".
     encoders: ClassVar[tuple[str, ...]] = ("text_encoder",)
-    #: The other parts of the pipeline that cached conditions depend on, and the parts that are not loaded.
+    #: The parts besides the text encoders that cached embeddings depend on.
     conditioning_parts: ClassVar[tuple[str, ...]] = ()
+    #: The parts that are never loaded.
     unused_parts: ClassVar[tuple[str, ...]] = ()
     #: Marks the family's entries in the cache of embeddings. A family needs it if another family has the same text
     #: encoder, and makes other embeddings with it.
@@ -108,7 +116,8 @@ class PipelineTeacher(Runner):
     template_tokens: ClassVar[int] = 0
     #: The text encoder's batch size.
     prompts_at_once: ClassVar[int] = 256
-    #: The negative prompt that is left out of identities. It was the default in the versions that recorded none.
+    #: The family's default negative prompt in early versions of pdmd, whose identities had no entry for it. An
+    #: identity still has no entry for this prompt, so that it matches those of the early versions.
     unstated_prompt: ClassVar[str] = ""
     #: The licence of the family's published weights. Students inherit it unless a model card states another licence.
     licence: ClassVar[str] = "apache-2.0"
@@ -137,8 +146,9 @@ class PipelineTeacher(Runner):
         self.embeddings: Embeddings | None = None
         #: The embeddings that `encode_ahead` computed, by batch of prompts.
         self.encoded: dict[tuple[str, ...], list[Rows]] = {}
-        #: The LoRA files merged into the weights, for the identity, and what they changed in each transformer.
+        #: The identity's entry for the LoRA files that are merged into the weights; None if there are none.
         self.fine_tune: dict[str, Any] | None = None
+        #: What these LoRA files changed in each transformer.
         self.merged: list[FineTune] = []
         #: The settings that `resize` changed, for the identity.
         self.resized: dict[str, int] = {}
@@ -146,7 +156,7 @@ class PipelineTeacher(Runner):
         self.overrides: dict[str, Any] = {}
         #: What LoRA files have changed in the text encoders: the encoder's name and the change, in their order.
         self.tuned_encoders: list[tuple[str, FineTune]] = []
-        #: The hash of these changes, for the cache of embeddings; empty if there are none.
+        #: The hash of these changes, which is part of the key of a cached embedding; empty if there are none.
         self.tuned_encoders_sha256 = ""
         #: The folders whose model cards may state the licence of its students, the most reliable first.
         self.card_folders = [folder]
@@ -231,7 +241,10 @@ class PipelineTeacher(Runner):
         return resized
 
     def run_as(self, compute: Compute) -> None:
-        """Run the teacher's networks, and all networks that `network` returns from now on, as `compute` says."""
+        """Apply the device, precision and other options of `compute` to the teacher's networks.
+
+        They also apply to all networks that `network` creates from now on.
+        """
         self.device = torch.empty(0, device=compute.device).device  # with its index, such as cuda:0 for "cuda"
         self.compute = compute
         self.pipeline.vae.to(self.device)
@@ -278,10 +291,10 @@ class PipelineTeacher(Runner):
 
     @property
     def lora_formats(self) -> dict[str, str]:
-        """The extra files that a LoRA student gets for other programs: the end of each file's name -> its layer prefix.
+        """The extra copies of a student's LoRA that are saved for ComfyUI and DiffSynth-Studio.
 
-        In all families, DiffSynth-Studio names the layers as ComfyUI does. So it needs a file of its own only if the
-        prefix differs.
+        The dict maps the suffix of a copy's file name to the prefix of its layer names. DiffSynth-Studio uses the same
+        layer names as ComfyUI, so it needs a copy of its own only if the two prefixes differ.
         """
         formats = {"_comfyui": self.comfyui_prefix}
         if self.comfyui_prefix != DIFFSYNTH_PREFIX:
@@ -320,6 +333,7 @@ class PipelineTeacher(Runner):
         return guide(v_cond, v_uncond, w)
 
     def turn_guidance_off(self) -> None:
+        """Set the guidance scale to 1. `weights` has the guidance scale of each expert."""
         self.guidance, self.weights = 1.0, [1.0] * len(self.weights)
 
     def differences(self) -> list[str]:
@@ -359,15 +373,15 @@ class PipelineTeacher(Runner):
         with_negative = [*prompts, self.negative_prompt_text]
         self.embeddings.add(with_negative, self._embed_alone, self.device, progress, cache_tag)
         (negative,) = self.embeddings.rows([self.negative_prompt_text], self._embed_alone, self.device, cache_tag)
-        self._check_width(negative)
+        self._check_width(negative)  # raises now if the encoder does not fit, even when all prompts were cached
         return True
 
     @torch.no_grad()
     def encode(self, prompts: Sequence[str], images: Images = None) -> Any:
         """Return the conditions of the prompts, as `collate` batches them.
 
-        They are read from the disk cache if there is one. Otherwise the text encoder stays in memory, and encodes every
-        batch that `encode_ahead` has not encoded.
+        The embeddings come from the disk cache if there is one. Without a disk cache, a batch that `encode_ahead` has
+        prepared is reused, and any other batch goes through the text encoder now.
         """
         if self.embeddings is not None:
             cache_tag = self.embeddings_tag + self.tuned_encoders_sha256
@@ -400,7 +414,7 @@ class PipelineTeacher(Runner):
         distinct_batches = list(dict.fromkeys(tuple(batch) for batch in batches))
         if not distinct_batches:
             return
-        distinct_batches.append((self.negative_prompt_text,))
+        distinct_batches.append((self.negative_prompt_text,))  # `_negative_cond` will ask for this batch
         embedded = self.retry_offloaded(partial(self._embed_batches, distinct_batches))
         self.encoded = dict(zip(distinct_batches, embedded, strict=True))
 
@@ -496,9 +510,10 @@ class PipelineTeacher(Runner):
     def training_prompts(self, n: int, seed: int, image: bool) -> Prompts:
         """Return n default prompts for training. With `image`, they are prompts for single images.
 
-        They come from the teacher's domain, which is either the open world or one of pdmd's synthetic test worlds. If
-        the prompts need images, only a test world can supply them, by rendering what each prompt describes. For any
-        other domain this raises UserError.
+        They come from the teacher's domain: everyday scenes for a real model, or one of pdmd's synthetic test worlds.
+
+        A teacher with `first_frames` needs an input image with each prompt. A test world renders these images. pdmd has
+        no such images for a real model, so it then raises UserError.
         """
         domain = domain_of(self.domain)
         if not self.first_frames:
@@ -531,14 +546,18 @@ class PipelineTeacher(Runner):
         return identity
 
     def earlier_identities(self) -> Iterator[dict[str, Any]]:
-        """Yield the keys of `identity` that earlier versions computed differently, with the values that they had."""
+        """Yield the entries in which this model's identity may have differed in earlier versions of pdmd.
+
+        Each dict, laid over today's `identity`, gives one identity that an old run or result may have recorded.
+        """
         files = self.source.files
         earlier_values = self._configuration(files.earlier_configuration_sha256)
         yield earlier_values
-        # With "own_copies", each LoRA has its own copy of the transformer. Earlier versions added such LoRAs up, which
-        # is another model.
+        # "own_copies" means that each LoRA is merged into its own copy of the transformer. Earlier versions merged all
+        # of them into one copy, which gave a different model. So their entry is accepted only without "own_copies".
         if self.fine_tune and "own_copies" not in self.fine_tune:
-            # Of LoRA files with one name, only the last was recorded, and no configuration of PEFT.
+            # Earlier versions recorded LoRA files by their bare names, so the last of several files with one name won.
+            # They did not record PEFT's configuration.
             by_name = {Path(name).name: checksum for name, checksum in self.fine_tune["files"].items()}
             earlier_values = earlier_values | {"fine_tune": {"strength": self.fine_tune["strength"], "files": by_name}}
             yield earlier_values
@@ -567,7 +586,10 @@ class PipelineTeacher(Runner):
         self.scheduler(grid)
 
     def student_parts(self, experts: Sequence[nn.Module], bounds: Sequence[float]) -> dict[str, Any]:
-        """Return the components that make a stock pipeline a student: as many experts as the pipeline has slots for."""
+        """Return the student's experts that replace networks of the stock pipeline, by the name of the part.
+
+        Most pipelines have room for only the first expert.
+        """
         return {self.denoiser: experts[0]}
 
     def student_settings(self, grid: Sequence[float]) -> Settings:
@@ -585,10 +607,13 @@ class PipelineTeacher(Runner):
         return teacher
 
     def save_scheduler(self, grid: Sequence[float], folder: Path) -> None:
-        """Write a LoRA student's scheduler into its folder, if `restore_from_student` needs it."""
+        """Write a LoRA student's scheduler into its folder, for `restore_from_student`. Most families need not."""
 
     def restore_from_student(self, student: StudentFile, folder: Path) -> None:
-        """Read from a stored student what `check_parity` would find out, so that its files can be written again."""
+        """Prepare to write a stored student's files again. Most families have nothing to do.
+
+        A teacher that learns about its pipeline in `check_parity` reads those findings from the student instead.
+        """
 
     def expert_names(self, count: int) -> list[str]:
         """Return the folder names of a student's experts, such as ["transformer", "transformer_2", "expert_3"]."""

@@ -29,11 +29,12 @@ def read_pipeline(
     `given_parts` has the parts that the caller supplies, by name. They are not read from the folder. `dtypes` has the
     precision of parts by their names, and the precision of all other parts under "default".
 
-    Raises ValueError if a network lacks weights, or would be wrong without some tensors of its files.
+    Raises ValueError if a network lacks weights, or if loading has left out tensors of its files that it needs.
     """
     dtypes = {**dtypes, AUTOENCODER: torch.float32}
     reads_weights = any(files.weights_of(name) for name in files.parts if name not in given_parts)
-    variant = files.variant if reads_weights else None  # diffusers refuses a variant whose files are not downloaded
+    # If no weights are read, those of the variant (such as fp16) may not be downloaded, and diffusers would refuse it.
+    variant = files.variant if reads_weights else None
     with todays_tokenizer_name():
         pipeline = pipeline_class.from_pretrained(
             files.path, **dtype_option("diffusers", dtypes), variant=variant, **given_parts

@@ -30,11 +30,12 @@ class PublicStudent:
     hub_id    its repository on the hub
     pattern   a regular expression that recognises it in the name of a model's folder, or in the path of a LoRA
     source    where its makers say how to sample it
-    settings  its official settings, as the keys of a pdmd.json
+    settings  its official settings, with the keys of pdmd.json, the file in which users state a model's settings
     loras     for a LoRA, the files that `hub_id` stands for; empty for a whole model
     base      the hub id of the model that it was distilled from, if that is public
     obstacle  why pdmd cannot sample it; empty if it can
-    in_name   the settings in the name of the user's LoRA file, such as "8steps", from `recognise_public_student`
+    in_name   the settings that the name of the user's LoRA file states, such as {"steps": 8} for "8steps". It is None
+              in the table, and `recognise_public_student` fills it in
     """
 
     hub_id: str
@@ -48,14 +49,18 @@ class PublicStudent:
 
     @property
     def layers(self) -> list[Layer]:
-        """Its settings with their origins. Those in the LoRA's name come last, and so override the official ones."""
+        """Its official settings, followed by those in the LoRA's name, which override them.
+
+        A Layer is a set of settings together with their origin, and has nothing to do with a network's layers.
+        """
         return [Layer(Origin.OFFICIAL, self.settings), Layer("the LoRA's name", self.in_name or {})]
 
     @property
     def as_options(self) -> str:
         """How to name the student in a command: usually by its hub id.
 
-        If several students share a repository, the hub id stands for the first. The others need --model and --lora.
+        Several LoRAs for different base models may share a repository, as Wan2.2-Lightning's do. Its hub id then stands
+        for the first of them in the table, so the others are named with --model and --lora.
         """
         first = lora_by_hub_id(self.hub_id)
         hub_id_suffices = first is None or first.base == self.base
@@ -206,5 +211,5 @@ def student_of(base: str) -> PublicStudent | None:
 
 def needs_few_steps(name: str) -> bool:
     """Return whether the name of a model or a LoRA file says that it is distilled already."""
-    is_public = recognise_public_student(name, "", [name])
+    is_public = recognise_public_student(name, "", [name])  # tries the name both as a LoRA and as a model
     return bool(is_public or FEW_STEP_WORDS.search(short_name(name)))

@@ -145,9 +145,10 @@ def public_name(spec: str) -> str:
     path = Path(spec)
     if spec in SHIPPED or HUB_ID.fullmatch(spec):
         return spec
+    # A folder in the hub's cache has the hub id in its path.
     if cached := re.search(r"models--([\w.-]+?)--([\w.-]+)[/\\]snapshots", spec):
         return f"{cached[1]}/{cached[2]}"
-    for name, folder in SHIPPED.items():
+    for name, folder in SHIPPED.items():  # a built-in teacher, wherever pdmd was installed
         if path.parts[-2:] == folder.parts[-2:]:
             return name
     return (path.parent if path.name == STUDENT else path).name  # a run's student has the run's name
@@ -199,7 +200,10 @@ def as_arguments(arguments: Mapping[str, Any]) -> str:
 
 
 def _licence_fields(teacher: PipelineTeacher) -> dict[str, str]:
-    """Return the templates' fields for the licence that a student inherits: as front matter, and in words."""
+    """Return the templates' fields for the licence that a student inherits: as front matter, and in words.
+
+    A licence's `stated_in` names the base's file that states it, and is empty if no file does.
+    """
     licence = teacher.students_licence
     if licence.stated_in:
         name = licence.identifier if licence.name == UNKNOWN else licence.name
@@ -219,8 +223,8 @@ def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: st
     `kind` says how the student is stored:
 
     - "pipeline": as a folder that the stock pipeline runs;
-    - "beside": as such a folder with further experts beside the stock pipeline's, so that only pdmd runs it;
-    - "lora": as LoRA files. `programs` is then Markdown on how other programs load them.
+    - "beside": as such a folder, but with more experts than the stock pipeline can load, so that only pdmd runs it;
+    - "lora": as LoRA files. `programs` is then Markdown on how to load them in other software, such as ComfyUI.
     """
     fields = {
         **_base_fields(student),
@@ -317,7 +321,7 @@ def unconditional_card(student: StudentFile, shape: Sequence[int], folders: Sequ
 
     `shape` is (channels, height, width), `folders` are the subfolders of its experts, and `licence` is its teacher's.
     """
-    name, steps = stated_name(student.teacher), len(student.experts)
+    name, steps = stated_name(student.teacher), len(student.experts)  # `experts` has each step's expert, as an index
     usage = ONE_UNET if student.expert_count == 1 else SEVERAL_UNETS
     return UNCONDITIONAL.format(
         licence=licence.front_matter if licence.stated_in else "",

@@ -3,7 +3,10 @@
 That teacher calls an unmodified diffusers pipeline. To encode a prompt is to run the pipeline up to its denoiser, and
 to record what the encoders return (recording.py). The recording is packed into named tensors for the cache, and
 unpacked into a `Condition` when it is used (conditions.py). The teacher's survey (survey.py) says how the pipeline is
-called, and has the recording of an example prompt.
+called, with and without guidance, and has the recording of an example prompt.
+
+A `Rows` is one packed recording. A teacher with `first_frames` needs an image with each prompt: a clip's first frame,
+or the reference images for an edit.
 """
 
 from __future__ import annotations
@@ -70,7 +73,10 @@ class PromptEncoder:
         self.teacher.embeddings.add(keys, embed, self.teacher.device, progress)
 
     def embed(self, prompt: str, image: PromptImage) -> Rows:
-        """Run the encoders on a prompt and its image, and return the packed recording. They must be on the device."""
+        """Run the encoders on a prompt and its image, and return the packed recording.
+
+        The encoders must be on the device.
+        """
         with refusing(self.teacher.name, self.teacher.pipeline):
             return pack(self.survey.record(prompt, image).recordings, self.example)
 
