@@ -1,4 +1,4 @@
-"""Step 1, suites: which prompts are sampled, with which seeds, and which metrics they get.
+"""Defines the benchmark's suites: which prompts are sampled, with which seeds, and which metrics they get.
 
 A suite has prompts for each domain, which is what a model can show: "open" for real models, or the name of a small
 built-in test world, such as "sprites".
@@ -7,8 +7,9 @@ To add a suite:
 
 1. Put its prompts into prompts/NAME.jsonl, one {"id": ..., "text": ...} in each line.
 2. Add a Suite to SUITES below.
-3. Give its metrics their margins in gates/NAME.toml, as gates/motion.toml does. A metric of flow needs two
-   optional gates: one under its own name for RAFT, and one ending in _dis for DIS.
+3. Give its metrics their gates in gates/NAME.toml, as gates/motion.toml does. A gate says how much worse than its base
+   a model may be. Optical flow comes from either RAFT or DIS, so a metric of flow needs two optional gates: one under
+   its own name for RAFT, and one ending in _dis for DIS.
 """
 
 from __future__ import annotations
@@ -22,7 +23,8 @@ from pdmd.errors import UserError, check_number, suggest
 from pdmd.prompt_files.prompt_file import prompt_content
 from pdmd.prompt_files.prompt_set import Prompt, PromptSet, parse_prompts
 
-#: Further seeds repeat a suite's own seeds, each time this much higher. Up to MAX_SEEDS, they all fit into 31 bits.
+#: If --seeds asks for more seeds than a suite has, its seeds are repeated, each time SEED_BLOCK higher: (0, 1) becomes
+#: (0, 1, 10_000_000, 10_000_001). Up to MAX_SEEDS, they all fit into 31 bits.
 SEED_BLOCK, MAX_SEEDS = 10_000_000, 200
 
 
@@ -56,8 +58,8 @@ class Suite:
         return any(map(compares_seeds, self.metrics))
 
     def seeds_of(self, prompt: Prompt) -> tuple[int, ...]:
-        """The seeds of one prompt's samples. No two prompts share their noise, so an interval over prompts covers the
-        noise too."""
+        """The seeds of one prompt's samples. No two prompts share a seed, so a confidence interval over prompts also
+        covers the variation that comes from the noise."""
         stride = self.seed_stride or len(self.seeds)
         return tuple(stride * prompt.number + seed for seed in self.seeds)
 
@@ -73,11 +75,11 @@ class Suite:
 
 
 ALL = "all"  # instead of a suite's name
-#: What results call the two benchmarks without prompts: of unconditional models, and of the teacher mixture.
+#: What results call the two benchmarks without prompts: of unconditional models, and of the toy teacher `mixture`.
 UNCONDITIONAL, MIXTURE = "unconditional", "mixture"
-NO_PROMPTS = "none"  # instead of a domain: each file is an item of its own
+NO_PROMPTS = "none"  # the domain of files whose prompts are not known; each file is then scored by itself
 FIRST_FRAMES = "motion-i2v"  # the suite that `pdmd bench prepare-i2v` makes first frames for
-PROMPT_VERSION = 2  # of all shipped files, in results; a changed file has another sha256
+PROMPT_VERSION = 2  # results record this version for all shipped prompt files, and tell changed files by their sha256
 
 
 def shipped_prompt_files(name: str) -> dict[str, str]:
@@ -86,7 +88,7 @@ def shipped_prompt_files(name: str) -> dict[str, str]:
     return {world: f"{world}/{name}" for world in worlds} | {"open": name}
 
 
-#: The solvers with which a benchmark samples the undistilled baseline; unpaired/ladder.py has them.
+#: The solvers for the undistilled baseline, which is the teacher sampled with few steps; unpaired/ladder.py has them.
 EULER, PREDICTOR_CORRECTOR = SOLVERS = ("euler", "pc")
 #: A teacher with CFG is also sampled without it, with twice the Euler steps for the same NFE.
 UNGUIDED = "unguided"
@@ -166,13 +168,16 @@ def for_clips_only(suite: Suite) -> Suite:
     return replace(suite, frames=None) if suite.name == DIVERSITY.name else suite
 
 
-#: By suite, the domains that got their prompts after a release of `--suite all`, which keeps its suites.
+#: By suite, the domains for which `--suite all` leaves that suite out. They got their prompts in a later release, and
+#: `--suite all` still runs the same suites for them as before.
 NOT_IN_ALL = {DIVERSITY.name: {"pans"}}
 
 
 def suites_for(domains: Iterable[str], first_frames: bool, clips: bool) -> list[Suite]:
-    """The suites that have prompts for all of these domains and match `first_frames`. Without `clips`, only suites of
-    images count, and a model with `first_frames` edits images.
+    """The suites that fit some models, and have prompts for all of their `domains`.
+
+    `first_frames` says that the models take an input image, and `clips` that they can make clips. Models that take an
+    image and make only images are image editors, and get the diversity suite.
 
     Raises UserError if there is no such suite.
     """

@@ -10,7 +10,9 @@
 The built-in recipe adapts to the user's settings, for example with a shorter warm start for a shorter run. An unknown
 key or a wrong value is an error. `Config.plan` turns the settings into the Plan (plan.py) that the trainer follows.
 
-In the names of settings, `fake` is the critic, `fits` are its updates, and `generator` is the student.
+In the names of settings, `fake` is the critic, `fits` are its updates, and `generator` is the student. A phase is a run
+of consecutive sampling steps that has its own network. The warm start is training by regression on the teacher, before
+a method with a critic begins.
 """
 
 from __future__ import annotations
@@ -57,10 +59,11 @@ Steps = Annotated[int, Range(1, 1000)]
 Samples = Annotated[int, Range(0, 10**6)]
 #: A LoRA adapter needs this many times the learning rate of full fine-tuning to learn as fast.
 ADAPTER_RATE = 10
-#: The settings that a resumed run may change although they change what it learns. The run and its student record that.
+#: The settings that a resumed run may change although they affect what it learns. Such a change is recorded with the
+#: run and with its student.
 RECORDED_CHANGES = ("lr", "fake_lr", "warm_start_lr", "fits", "image_fits")
-#: The other settings that pdmd's messages advise changing in a run. The run remembers their earlier values, so that a
-#: requeued job, whose recipe still has those values, does not undo the change.
+#: The other settings that pdmd's messages advise changing when a run is resumed. If a cluster later requeues the job,
+#: its recipe still has the earlier values. The run remembers these values, so that they do not undo the change.
 ADVISED_CHANGES = (
     "dtype",
     "accumulate",
@@ -175,7 +178,8 @@ class Config:
 
     @cache  # noqa: B019 - settings are few and small; the memory estimate needs the plan many times
     def plan(self) -> Plan:
-        """Return the method's plan with this run's settings. Raises UserError for a setting that it does not take."""
+        """Return the plan that the trainer follows: `method_plan`, with the settings for the critic, the loss and the
+        EMA. Raises UserError for a setting that the method does not take."""
         names = "target", "weight", "fits", "ema", "t_shift", "fake_samples", "reuse_sample"
         return with_options(self.method_plan(), **{name: getattr(self, name) for name in names})
 
@@ -206,8 +210,9 @@ class Config:
         """Return the keyword arguments for a method's function, and the boundary between two networks, if any.
 
         The setting `boundary` has two meanings. A method that splits its steps into phases gets it as an argument. Any
-        other method gets a second network after that many steps. Raises UserError for a setting that the function does
-        not take.
+        other method gets a second network after that many steps, and only then is the boundary returned separately.
+
+        Raises UserError for a setting that the function does not take.
         """
         settings = {
             "phases": self.phases,
@@ -316,7 +321,7 @@ def make_config(
     overrides. `recipe` can also name a recipe in pdmd/recipes, which replaces the teacher's recipe.
 
     Raises UserError for an unknown key, for a value of the wrong type or range, for a missing file of prompts, and for
-    a teacher whose small files cannot be read.
+    a teacher whose configuration files cannot be read.
     """
     return choose(method, teacher, recipe, overrides).config
 
@@ -356,29 +361,32 @@ def choose(
     settings = defaults | user
     config = resolved(Config(**settings))
     check_files(config)
-    if "t_shift" not in settings:
+    if "t_shift" not in settings:  # the method's own value then applies, and not the default in Config
         config = replace(config, t_shift=config.method_plan().t_shift)
     return Choice(config, recipes, reason, _warning_of_ignored_steps(config, user))
 
 
 def _defaults_for(recipe: Recipe, method: str, user: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the built-in recipe's settings for a method, adapted to the settings that the `user` has made."""
+    """Return the built-in recipe's settings for a method, adapted to the user's settings.
+
+    Here and below, `user` has the settings from the user's recipe file together with the overrides.
+    """
     defaults = for_method(recipe.base, method, recipe.name)
     defaults = _with_learning_rates_for(defaults, user)
     defaults = _with_warm_start_for(defaults, user)
     defaults = recipe.with_accumulate_for(defaults, user)
     if user.keys() & {"steps", "phases"}:  # a recipe's boundary holds only for its own numbers of steps and phases
         defaults.pop("boundary", None)
-    if "sizes" in user:
+    if "sizes" in user:  # likewise, a recipe's shares hold only for its own sizes
         defaults.pop("size_shares", None)
-    if user.keys() & {"attention", "compile", "keep_attention"}:
+    if user.keys() & {"attention", "compile", "keep_attention"}:  # `tune` would choose these three itself
         defaults["tune"] = False
     return defaults
 
 
 def _warning_of_ignored_steps(config: Config, user: Mapping[str, Any]) -> str:
-    """Return a warning if the `user` has set `steps` and the method has another number, as `dmd` has. Else ""."""
-    steps = len(config.plan().experts)
+    """Return a warning if the `user` has set `steps` and the method ignores it, as `dmd` does. Otherwise return ""."""
+    steps = len(config.plan().experts)  # `experts` names the network of each sampling step
     if "steps" not in user or user["steps"] == steps:
         return ""
     return (
@@ -421,7 +429,8 @@ def _with_learning_rates_for(recipe: Mapping[str, Any], user: Mapping[str, Any])
     if "lr" in recipe and recipe.get("student") == "lora" and user.get("student") == "full":
         recipe["lr"] /= ADAPTER_RATE
 
-    # Only the recipe's learning rates are scaled by the transformer's width. A width of 0 turns the scaling off.
+    # `lr_width` scales both learning rates by the transformer's width, unless the critic has its own `fake_lr_width`.
+    # A rate that the user has set must not be scaled, so its width becomes 0, which turns the scaling off.
     if recipe.get("lr_width") and "lr_width" not in user:
         if "lr" in user and "fake_lr" in user:
             recipe["lr_width"] = 0
@@ -437,7 +446,9 @@ def _with_warm_start_for(recipe: Mapping[str, Any], user: Mapping[str, Any]) -> 
     """Return the recipe with a warm start that suits the `user`'s settings.
 
     The warm start keeps its fraction of a shorter or longer run, as far as the phases leave room. A run that starts
-    from a student needs no warm start, and then trains every phase.
+    from an earlier student gets no warm start.
+
+    The recipe's `phase_steps` are dropped if there is no warm start, or if the user sets `early_steps` or `phases`.
     """
     recipe = dict(recipe)
     if "warm_start" not in recipe:
@@ -543,13 +554,14 @@ def _parse_override(text: str) -> tuple[str, Any]:
         raise UserError(f"--set {text!r}: expected key=value")
     default = getattr(Config, key, None)
     is_list = default == ()  # every setting that is a list is empty by default
-    if value == "None" and (is_list or default == ""):  # a script's way to leave it unset
+    if value == "None" and (is_list or default == ""):  # a script may pass None for an empty list or an empty text
         return key, [] if is_list else ""
     if is_list and value and not value.startswith(("[", "(")):  # a list needs no brackets
         value = f"[{value}]"
     try:
         return key, parse_toml(f"v = {value}")["v"]
     except ValueError:
+        # A text setting needs no quotes. The value of an unknown key stays text too, since the key is refused later.
         is_text = key not in Config.__annotations__ or Config.__annotations__[key].startswith("str")
         return key, value if is_text else _python_value(value)
 

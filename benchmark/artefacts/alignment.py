@@ -18,7 +18,7 @@ WINDOW = 7, 7  # cells over which structure is compared
 FLAT = 1.0  # squared grey levels: a window with less variance has no structure
 FLOW_SIDE = 60  # pixels on the short side of the pictures between which the flow is estimated
 CLOSE = 0.97  # frames with a higher similarity have not moved, so no flow is estimated
-#: A frame counts as flipped if flipping it back gives more than this similarity, and also halves the dissimilarity.
+#: A frame counts as flipped if flipping it back gives more than this similarity, and also halves 1 - similarity.
 MIN_FLIPPED_SIMILARITY = 0.75
 NEIGHBOURHOOD = 4  # cells that move together in a rigid scene
 PARALLAX = 0.15  # near things move against far things by this share of the camera's move
@@ -69,6 +69,7 @@ def align(reference: np.ndarray, new: np.ndarray) -> Alignment:
         if flipped > MIN_FLIPPED_SIMILARITY and 1 - flipped < (1 - unaligned) / 2:
             return Alignment(unaligned, flipped, flip=flip)
 
+    # Warp the new frame back onto the reference, along the optical flow.
     flow = _flow(reference, new)
     positions = np.dstack(np.meshgrid(np.arange(new.shape[1]), np.arange(new.shape[0]))).astype(np.float32)
     x, y = cv2.split(positions + flow)
@@ -105,8 +106,8 @@ def _correlation(reference: _Structure, new: _Structure) -> float:
 def _deformation(positions: np.ndarray, moves: np.ndarray) -> float:
     """Return how far a typical point moves against its neighbours, in the unit of `moves`.
 
-    The camera's move is fitted as an affine map and taken away, together with an allowance for its parallax. Both
-    arguments are (rows, columns, 2).
+    The camera's move is fitted as an affine map and taken away. A moving camera also shifts near things against far
+    things, so an allowance for this parallax is subtracted from the result. Both arguments are (rows, columns, 2).
     """
     points = np.dstack([positions, np.ones(positions.shape[:2])])
     affine_map = np.linalg.lstsq(points.reshape(-1, 3), moves.reshape(-1, 2), rcond=None)[0]

@@ -1,8 +1,9 @@
 """Measures decay: a clip burns, discolours or melts as it goes on. Students that generate chunk by chunk often decay.
 
 When a clip is scored, `decay_curves` compares some of its frames with its first frame. This gives one curve for colour
-and one for detail, which are stored in the clip's row of items.csv. A frame is given by its cells, a coarse grid of
-colour and detail (cells.py). The cells are sorted, so it does not matter where things are.
+and one for detail. They are stored in items.csv, a result's table with a row for each clip. A frame is given by its
+cells, a coarse grid of detail and tone (cells.py). Tone is colour as Y, Cr and Cb. Each channel's cells are sorted by
+their value, so it does not matter where things are.
 
 When two models are compared, judging/decaying_clips.py holds each curve against that of the clip's partner, the other
 model's clip for the same prompt. Motion changes colours too, so some sound clips exceed the limits, and a model only
@@ -71,13 +72,14 @@ class Decay:
         return curves[:, self.start <= TIMES].mean(axis=1)
 
 
-#: In the median clip, the sound models of reports/real reach about half of each limit, and decaying ones 1.5 times it.
+#: Among the models in reports/real, the median clip of a model without decay reaches about half of each limit. That of
+#: a decaying model reaches 1.5 times the limit.
 COLOUR = Decay("colour_decay", "change colour", "distance from the first frame's colours", start=0.8, limit=8.0)
 FADING = Decay(
     "detail_decay", "lose their detail", "how often the first frame's detail has halved", start=0.3, limit=0.5
 )
 DECAYS = COLOUR, FADING
-#: The words for a fall and for a rise of each of the `_aspects` of tone.
+#: The words for a fall and for a rise of brightness, contrast and saturation, in the order of `_aspects`.
 TONE_WORDS = (
     ("darken", "brighten"),
     ("lose contrast", "gain contrast"),
@@ -105,7 +107,7 @@ def decay_curves(cells: Sequence[np.ndarray]) -> dict[str, str]:
 
     detail = np.exp2(values[:, DETAIL] / DOUBLING) - 1  # cells store its logarithm
     energy = (detail**2).mean(axis=1) + ENERGY_FLOOR
-    halvings = np.log2(energy[0] / energy) / 2
+    halvings = np.log2(energy[0] / energy) / 2  # of the detail, which is the square root of the energy
 
     is_end = np.linspace(0, 1, len(cells)) >= COLOUR.start
     return {

@@ -12,8 +12,12 @@ Drift is harmless, and keeps
 4. the pace and the order of the frames; and it grows gradually.
 
 Whatever breaks one of these four rules fails, whichever bug has caused it. A failure is called damage, unless redrawn
-objects explain it. In the comments on the limits, "drift reaches" gives the worst value among the 62 harmless pairs in
-reports/pairs, with which the limits were tuned.
+objects explain it.
+
+Similarity compares the structure of two frames: 1 for the same scene, and about 0 for different scenes. It is measured
+in the key frames, which are the first, the middle and the last. "Doublings" are the log2 of a ratio. In the comments on
+the limits, "drift reaches" gives the worst value among the 62 harmless pairs in reports/pairs, with which the limits
+were tuned.
 """
 
 from __future__ import annotations
@@ -30,18 +34,21 @@ from .differences import Differences
 from .faults import BLANK, FAULTS, LENGTH, MIRRORED, NOISY, SCENE, SHIFTED, SIZE, SOFT, STATIC, Fault
 from .signature import MEAN_COLOUR, STEP, key_frame_indices
 
-CERTAIN = 100.0  # the excess of a difference that has no degrees, such as another size
+CERTAIN = 100.0  # the excess of an all-or-nothing difference, such as another size
 
 # 1. The scene
 MAX_REDRAWN = 0.45  # share of the scene; drift reaches 0.2, and other scenes begin at 0.75
-#: The samples of a network with random weights share much structure, whatever their seed. So a scene is another one too
-#: if it is redrawn a little and lies far from its reference. Drift reaches 13 grey levels, and such seeds begin at 16.
+#: A network with random weights draws much the same structure for every seed, so MAX_REDRAWN misses its other scenes.
+#: A scene therefore also fails if more than SLIGHTLY_REDRAWN of it is redrawn, and it differs from its reference by
+#: more than MAX_REARRANGED grey levels. Drift reaches 13 grey levels, and such a network's other seeds begin at 16.
 SLIGHTLY_REDRAWN, MAX_REARRANGED = 0.1, 15.0
-MIN_ALIGNED = 0.85  # the similarity from which a scene has only moved; two scenes can be warped to 0.7
+#: A scene has only moved if warping it back gives more than this similarity. Different scenes can be warped to 0.7.
+MIN_ALIGNED = 0.85
 MAX_SHIFT = 0.03  # of the short side; 4-bit weights reach 0.02
 MAX_BEND = 0.008  # drift reaches 0.006, and visibly melting shapes have 0.015
-BLANK_SPREAD = 6  # grey levels: another scene with no larger range is called blank
-PURE_NOISE = 2.5  # doublings of fine detail: another scene that has gained more is called noise
+# The next two only choose the words for a sample that does not show its reference's scene.
+BLANK_SPREAD = 6  # it is called blank if its luma spans at most this many grey levels
+PURE_NOISE = 2.5  # it is called noise if it has gained more than this many doublings of fine detail
 # 2. Whole frames
 MAX_LUMA = 7.0  # grey levels; drift reaches 6, and a washed-out picture has 10
 MAX_CHROMA = 6.0  # drift reaches 5, and swapped channels have 9 in a nearly grey scene
@@ -52,23 +59,25 @@ MAX_DETAIL = 0.2  # doublings; mild caches reach 0.16, and visible blur begins a
 MAX_FINE_DETAIL = 0.35  # compression and rounding reach 0.23
 MAX_GRID, MAX_LINE = 1.0, 0.45  # JPEG at quality 90 reaches 0.4, and a redrawn straight edge 0.3
 #: The more the two samples differ in structure, the more their light, colour, detail and pace may differ by chance. So
-#: the limits of 2 and 4 grow by this many times the dissimilarity, up to that of another scene.
+#: the limits of rules 2 and 4 are multiplied by 1 + SLACK * (1 - similarity), with 1 - similarity at most MAX_REDRAWN.
 SLACK = 1.5
 # 3. Regions
 MAX_REGION_TONE, MAX_REGION_DETAIL = 1.4, 1.1  # drift reaches 1.0 and 0.65, and a black tile has a tone of 1.7
 #: If a region differs in less than half of a clip, its excess may reach this value plus the clip's median excess. A
 #: limb that moves differently reaches 1.8.
 BRIEF_REGION = 2.2
-# 4. Time
+# 4. Time. A step is a frame's mean difference from the frame before, and the distance is that from the reference.
 STEP_FLOOR = 0.15  # grey levels between two frames that compression alone causes
-MAX_SLOWING, MAX_SPEEDING = 2.0, 1.1  # doublings of one step; that limb reaches 1.5 and 0.6
+MAX_SLOWING, MAX_SPEEDING = 2.0, 1.1  # doublings of one step; a limb that moves differently reaches 1.5 and 0.6
 MAX_SPEED = 0.7  # doublings of the median step; caches reach 0.3, and half the speed is 1
 MAX_FLASH = 3.0  # grey levels by which a channel's mean jumps; drift reaches 1.2
 MAX_SUDDEN, DISTANCE_FLOOR = 0.9, 2.0  # doublings of the distance in one step; drift reaches 0.35
-MAX_MISPLACED = 1.6  # in a quarter of the frames; drift reaches 1.05
+#: A frame is misplaced if it is this many times as far from the reference's frame at the same time as from the closest
+#: frame of the reference. The check fails if a quarter of the frames are misplaced. Drift reaches 1.05.
+MAX_MISPLACED = 1.6
 
-#: The faults that redrawn objects can bring about, each with the largest excess that they explain. Clean redraws reach
-#: 1.7, and 2.2 with a lighter wall. The black tiles of the tuning pairs begin at 1.9.
+#: The faults that redrawn objects can bring about, each with the largest excess that they explain. In the tuning pairs,
+#: redrawn objects reach 1.7, or 2.2 if a wall was redrawn lighter. Black tiles, which are damage, begin at 1.9.
 REDRAWING_REACHES = {SHIFTED: 1.8, "warp": 1.8, "region": 1.8, "shading": 1.8, "brightness": 2.5, "contrast": 1.8}
 
 
@@ -135,7 +144,8 @@ def damage_of(differences: Differences, tolerance: float = 1.0) -> list[Damage]:
 def rank_of(damage: Damage) -> int:
     """Return the rank by which failures are sorted; the lowest is named first.
 
-    Among the faults that have no rank in FAULTS, a failure that names its frames tells more, and so comes earlier.
+    FAULTS gives ranks 0 to 2 to the format, the scene and its geometry, and rank 5 to order, jumps and speed. All other
+    faults lie in between. Of these, a failure that names its frames tells more, and so comes earlier.
     """
     if damage.fault.rank is not None:
         return damage.fault.rank
@@ -146,6 +156,7 @@ def redrawn(alignments: Sequence[Alignment]) -> float:
     """Return how much of the scene was redrawn, from 0 to about 1. A scene that has only moved is not redrawn."""
     similarities = []
     for alignment in alignments:
+        # `aligned` is the similarity once the new frame is warped or flipped back.
         has_only_moved = alignment.aligned > MIN_ALIGNED or alignment.flip
         similarities.append(alignment.aligned if has_only_moved else alignment.similarity)
     return max(0.0, 1 - float(median(similarities)))
@@ -157,13 +168,15 @@ def is_clean_redraw(differences: Differences, failed: Sequence[Damage], toleranc
     The pair fails either way. The answer only decides whether it is called redrawn or damaged.
     """
     similarity = median([alignment.similarity for alignment in differences.alignments])
-    if not failed or similarity > CLOSE:
+    if not failed or similarity > CLOSE:  # with nearly the same structure, nothing was redrawn
         return False
     faults = {damage.fault.name for damage in failed}
-    if faults & {SHIFTED, "shading"} and not faults & {"warp", "region"}:  # the whole frame has moved, or has tiles
+    # Without a warp or a differing region, a shift means that the whole frame has moved, and shading that it has tiles.
+    if faults & {SHIFTED, "shading"} and not faults & {"warp", "region"}:
         return False
     if faults == {"region"} and 1 - similarity < SLIGHTLY_REDRAWN:  # a stain on a picture that is otherwise kept
         return False
+    # Each excess was divided by the tolerance. Undo that, since REDRAWING_REACHES is for a tolerance of 1.
     return all(damage.excess * tolerance <= REDRAWING_REACHES.get(damage.fault.name, 0) for damage in failed)
 
 
@@ -201,7 +214,9 @@ def _scene_checks(differences: Differences) -> Iterator[_Check]:
     fault, words = _name_of_other_scene(differences)
     yield _Check(fault, words, _scene_excess(redrawn_share))
 
-    if fault != STATIC:  # a clip may turn into noise only at its end
+    # STATIC means that the whole sample is noise. Any other clip may still turn into noise, for example at its end, so
+    # check each noisy key frame by itself.
+    if fault != STATIC:
         key_frames = key_frame_indices(differences.length)
         for frame in differences.noisy:
             alignment = differences.alignments[key_frames.index(frame)]
@@ -209,7 +224,7 @@ def _scene_checks(differences: Differences) -> Iterator[_Check]:
             yield _Check(NOISY, "nothing but noise", np.array([excess]), [frame])
 
     if not any(alignment.flip for alignment in differences.alignments):
-        # This fails only if the scene is both slightly redrawn and far from its reference.
+        # Taking the minimum means that this fails only if both limits are exceeded.
         yield _Check(fault, words, min(redrawn_share / SLIGHTLY_REDRAWN, differences.rearranged / MAX_REARRANGED))
 
 
@@ -231,7 +246,8 @@ def _geometry_checks(differences: Differences) -> Iterator[_Check]:
             yield _Check(fault, f"the picture is {alignment.flip}", CERTAIN)
 
     first_frame = differences.alignments[0]
-    if first_frame.aligned > MIN_ALIGNED:  # in later frames, the camera may have drifted
+    # Only the first frame is checked for a shift, because in later frames the camera may have drifted.
+    if first_frame.aligned > MIN_ALIGNED:
         yield _Check(SHIFTED, "the picture is shifted, zoomed or stretched", first_frame.shift / MAX_SHIFT)
     bends = [alignment.bend for alignment in differences.alignments if alignment.aligned > MIN_ALIGNED]
     if bends:
@@ -241,7 +257,8 @@ def _geometry_checks(differences: Differences) -> Iterator[_Check]:
 def _scene_excess(share: float) -> float:
     """Return the excess of a scene of which this share was redrawn.
 
-    The share and its limit are both turned into odds, so that even a high tolerance still tells unrelated scenes apart.
+    The share and its limit are both turned into odds, share / (1 - share). A share cannot grow much beyond its limit,
+    but its odds can. So an unrelated scene still fails at a high tolerance.
     """
     odds = share / max(1 - share, 1 / CERTAIN)
     return odds * (1 - MAX_REDRAWN) / MAX_REDRAWN
@@ -284,12 +301,16 @@ def _in_place_checks(differences: Differences) -> Iterator[_Check]:
 
 
 def _region_check(differences: Differences, tolerance: float) -> _Check:
-    """Check that each region has colours and detail that the reference has nearby (rule 3)."""
+    """Check that each region has colours and detail that the reference has nearby (rule 3).
+
+    If most frames pass, the other frames are held against the wider limit for a brief difference, BRIEF_REGION.
+    """
     values = differences.by_frame
     excess = np.maximum(values["region_tone"] / MAX_REGION_TONE, values["region_detail"] / MAX_REGION_DETAIL)
     median_excess = median(excess)
-    if median_excess <= tolerance:  # most frames pass, so the other frames get the wider limit for a brief difference
+    if median_excess <= tolerance:  # most frames pass
         brief_excess = excess / (BRIEF_REGION + median_excess)
+        # Cap each frame at the median, which passes. A frame can then fail only by its `brief_excess`.
         excess = np.maximum(np.minimum(excess, median_excess), brief_excess)
     worst = excess.argmax()
     place = float(values["x"][worst]), float(values["y"][worst])
@@ -304,7 +325,7 @@ def _time_checks(differences: Differences) -> Iterator[_Check]:
     reference, new = (timeline[:length] for timeline in differences.timelines)
     later_frames = range(1, length)
 
-    # A step is a frame's mean difference from the frame before. The pace is 1 where the new step is twice as large.
+    # The pace compares the steps in doublings: it is 1 where the new clip's step is twice as large as the reference's.
     pace = np.log2((new[1:, STEP] + STEP_FLOOR) / (reference[1:, STEP] + STEP_FLOOR))
     usual_pace = float(median(pace))
     yield _Check("speed", "more motion or jitter" if usual_pace > 0 else "less motion", abs(usual_pace) / MAX_SPEED)

@@ -1,8 +1,9 @@
 """Resolves and checks the options --base, --gates and --until-decided of `pdmd bench`.
 
-The base is what the other models are judged against. It is a model or a folder of this run, or a result that was stored
-earlier. A gate limits how much worse than the base a metric may be. With --until-decided, a model is sampled only until
-it has passed or failed its gates.
+A run ends with a table that has a row for each model (--model) and for each folder of existing samples (--media).
+`request.names` has the names of these rows. The base is what the other rows are judged against. It is one of the rows,
+or a result that was stored earlier. A gate limits how much worse than the base a metric may be. With --until-decided, a
+model is sampled only until it has passed or failed its gates.
 
 bench.py calls `with_base` before the first sample is made, so that no run ends with results that cannot be judged.
 """
@@ -45,14 +46,15 @@ def with_base(request: Request, model_names: Mapping[Path, str], is_dry_run: boo
 
     # The base's result.json, if this run does not measure the base itself.
     stored_file = None if request.base in request.names else request.base_file
+    # `stored_base` is set only for a result that was named by its path, and not for a subfolder of the output folder.
     if stored_file and (request.stored_base or request.until_decided):
         _fit_to_stored_base(read_saved(stored_file), request, is_dry_run)
 
     if request.gates:
         request = _with_gated_metrics(request, request.gates)
     elif request.until_decided:
-        default_gates(request.suite.name)  # refuses a suite without default gates
-    if stored_file and not is_dry_run:  # a dry run loads no --metric
+        default_gates(request.suite.name)  # called only to raise UserError if the suite has no default gates
+    if stored_file and not is_dry_run:  # this needs the code of each --metric, which a dry run does not load
         _check_user_metrics(stored_file, request)
     return request
 
@@ -61,7 +63,7 @@ def _check_user_metrics(base_file: Path, request: Request) -> None:
     """Raise UserError if a gate on a metric from --metric could not be judged against the stored base."""
     gates = read_gates(request.gates) if request.gates else None
     codes = {metric.name: metric.code for metric in request.metrics}
-    gated = [metric.name for metric in request.metrics if metric.spec.margin]
+    gated = [metric.name for metric in request.metrics if metric.spec.margin]  # a margin gives the metric a gate
     check_planned_gates(read_saved(base_file), gates, codes, gated)
 
 
@@ -95,12 +97,15 @@ def _with_named_base(request: Request, base: str, model_names: Mapping[Path, str
 
 
 def _default_base(request: Request) -> str:
-    """Return the name of the table's first row. If that row is a student and a teacher follows, return the teacher's
-    name. Undistilled baselines ("untrained") do not count as teachers."""
+    """Return the name of the base if --base is not given, which is usually the table's first row.
+
+    If that row is a student, the base is the first teacher among the models, if there is one. A teacher that is marked
+    "untrained" is skipped: it is the undistilled baseline, which is sampled with only a few steps.
+    """
     begins_with_media = (request.media_first and request.media) or not request.models
     if begins_with_media:
         return request.media_names[0]
-    first = request.models[0]
+    first = request.models[0]  # a model's `identity` is a dict that says what the model is
     if first.identity.get("kind") == "student":
         for model in request.models:
             if model.identity.get("kind") == "teacher" and not model.identity.get("untrained"):

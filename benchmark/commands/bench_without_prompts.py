@@ -1,4 +1,4 @@
-"""Runs `pdmd bench` for the two kinds of models that take no prompts, and so have no suite.
+"""Runs `pdmd bench` for the two kinds of models that take no prompts, and so have no suite (a set of prompts).
 
 Unconditional models, such as google/ddpm-cifar10-32, are compared with their teacher as sets of images. `mixture` is a
 toy teacher whose samples are points around a few modes. Its students are measured by how many samples they put into
@@ -71,7 +71,7 @@ def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> Mea
     features.weights.check_paths(weights)
     if (out / "result.json").exists():
         raise UserError(f"{out} holds the result of a suite; give another --out")
-    if own_shard().rank > 0:
+    if own_shard().rank > 0:  # in a distributed run, rank 0 does all the work
         return Measured({}, [])
     from ..unpaired import report, unconditional
 
@@ -113,7 +113,7 @@ def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> Measured
     if options.with_teacher and "mixture" not in names:
         models.append(load_model("mixture", options.last_steps))
 
-    # Measure each model, and save its result.
+    # Measure each model, and save its result. A `spread` says how the model's samples are spread over the modes.
     out = options.folder_of(MIXTURE)
     folders = result_folders([model.name for model in models], out, MIXTURE)
     measured = []
@@ -125,7 +125,7 @@ def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> Measured
     # Print a line for each model, and plot them together.
     width = max(len(name) for name, _ in measured)
     for name, spread in measured:
-        # Scripts read this line, so it keeps its released word for a mode.
+        # This line calls a mode a "group", as earlier releases did, because scripts read it.
         wrong = f"{modes.total_variation(spread):>5} of the samples are in the wrong group"
         far = f"{spread.spread:.1f} times as far from their group's centre as the teacher's"
         print(f"{visible(name):{width}}  {wrong}; all lie {far}")
@@ -140,8 +140,10 @@ WITHOUT_PROMPTS = {teachers.MIXTURE: bench_mixtures, teachers.UNCONDITIONAL: ben
 
 
 def _check_options(options: Options, names: Sequence[str], kind: str, used: Sequence[str]) -> None:
-    """Check the options for the models in `names`, which take no prompts. `kind` describes these models in messages,
-    and `used` names the options that their benchmark follows. Any other option that is set gets a note.
+    """Check the options for the models in `names`, which take no prompts.
+
+    `kind` completes the words "models ..." in messages, as "without prompts" does. `used` names the options that their
+    benchmark follows. Any other option that is set gets a note.
 
     Raises UserError if models of another kind are named too, or if an option needs prompts.
     """

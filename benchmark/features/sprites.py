@@ -41,6 +41,7 @@ class SpritesEncoder(Network):
         return f"sprites encoder (weights {self.digest[:8]})"
 
     def provenance(self) -> dict[str, Any]:
+        """Return what a result records about this network. Its name is stored under "network", and not under "name"."""
         record = self.record("pdmd.sprites.encoder")
         return {"network": record.pop("name"), **record}
 
@@ -82,7 +83,7 @@ class SpritesEncoder(Network):
         with NETWORK_LOCK:
             embeddings = self.net(self._pixels(frames[distinct]))
             _, places_and_damages = self.net.read(embeddings)
-            damages = places_and_damages[:, PLACES:]
+            damages = places_and_damages[:, PLACES:]  # noise, blur and blocks, without the objects' position and size
         vectors = np.concatenate([embeddings.cpu().numpy(), damages.cpu().numpy()], axis=1)[inverse]
         first, middle, last = vectors[0], vectors[2], vectors[4]
         return np.concatenate([vectors.mean(0), last - first, middle - (first + last) / 2])

@@ -3,6 +3,8 @@
 generate.py takes such a Generation and makes its samples. Two things are derived from it here. A sample's identity is a
 hash by which a later run recognises the sample, and reuses its file. The record is the content of generation.json,
 which says how the samples of a folder were made.
+
+A model has an `identity` too. That is not a hash but a dict, which says what the model is and how it is run.
 """
 
 from __future__ import annotations
@@ -125,8 +127,11 @@ def write_record(out: Path, record: Mapping[str, Any]) -> None:
 
 
 def record_schedule(generation: Generation, out: Path, log: Callable[[str], object]) -> None:
-    """Add the timesteps and guidance of the model's last batch to generation.json, and log them for third-party models.
-    Does nothing if the model has no Schedule, as with a user's function."""
+    """Add the model's Schedule to generation.json: the timesteps and the guidance of its last batch.
+
+    For a model that is not from pdmd, the schedule is logged too. Does nothing if the model has no Schedule, as with a
+    user's function.
+    """
     from pdmd.sample.schedule import Schedule  # imports torch
 
     schedule = getattr(generation.model, "schedule", None)

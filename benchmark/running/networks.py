@@ -1,11 +1,14 @@
 """Sets up the scoring of a request: loads the metrics' networks, and checks that they can measure its samples.
 
 session.py calls these functions before the first sample is generated, so that a problem shows before hours of sampling.
-Throughout this file, `networks` maps a name such as "raft" to the loaded network.
+A request names what to benchmark: models, which generate their samples, and media, which are folders of existing
+samples. "Network" always means a network that measures, and `networks` maps a name such as "raft" to the loaded
+network. A domain says which prompts the samples show: "open" for real models, or a tiny built-in test world such as
+"sprites".
 
-The networks of the paper's metrics are required, so their failure ends the run. All others are optional. If an optional
-network fails, a NetworkError takes its place in `networks`, and the run continues without its metrics. A network whose
-weights are simply absent has no entry.
+The networks for the metrics of the Phased DMD paper are required, so their failure ends the run. All others are
+optional. If an optional network fails, a NetworkError takes its place in `networks`, and the run continues without its
+metrics. A network whose weights are simply absent has no entry.
 """
 
 from __future__ import annotations
@@ -66,8 +69,8 @@ def load_networks(
     loaded a second time, pass the `earlier` failures. These networks are then not tried again, and nothing is
     downloaded.
 
-    Raises UserError for bad weights of the paper's metrics or from `request.weights`. It is also raised if VBench is
-    asked for, but is not installed or has no weights.
+    Raises UserError if the weights of a required network, or a file in `request.weights`, are bad. It is also raised if
+    VBench is asked for, but is not installed or has no weights.
     """
     needed = _needed_networks(request, matched)
     device = device or request.device
@@ -89,7 +92,7 @@ def load_networks(
         from ..features.vbench import VBench  # torchvision is slow to import, and only needed here
 
         networks["dynamic_degree"] = VBench(networks["raft"].path, device)
-    return networks | load_shipped(needed, device)
+    return networks | load_shipped(needed, device)  # the networks whose weights come with a package
 
 
 def run_and_finish_downloads(requests: Sequence[Request], run: Callable[[Request], list[Path]]) -> list[Path]:
@@ -102,7 +105,8 @@ def run_and_finish_downloads(requests: Sequence[Request], run: Callable[[Request
         return run(requests[0])
     except FetchError as error:
         failure = error
-    # This runs outside the handler. Otherwise later errors would carry this one, and be taken for the same kind.
+    # Download outside the `except` block. Inside it, Python would chain every new error to this failure. pdmd tells the
+    # kind of an error from its whole chain, so it would then take the new error for the same kind of failure.
     needed: set[str | None] = set()
     for request in requests:
         if request.shard.rank == 0:
@@ -119,10 +123,10 @@ def run_and_finish_downloads(requests: Sequence[Request], run: Callable[[Request
 
 
 def _needed_networks(request: Request, matched: Sequence[SampleFolder]) -> set[str | None]:
-    """Return the names of the networks to load. They are those of the metrics, apart from the vision-language model.
+    """Return the names of the networks to load, which are usually all that the metrics use.
 
-    That model is slow on a CPU and fills most of a small GPU, so on these devices it is used only if `request.weights`
-    names it.
+    The vision-language model, Qwen-VL, is slow on a CPU and fills most of a small GPU. On these devices it is loaded
+    only if `request.weights` names it.
     """
     needed = networks_of_metrics(request, matched)
     if "qwen_vl" not in request.weights and not has_room(request.device):
@@ -138,15 +142,15 @@ def networks_of_metrics(request: Request, matched: Sequence[SampleFolder]) -> se
     metrics: set[str] = set()
     for domain in domains:
         metrics.update(scorer.named_metrics(domain), scorer.sample_metrics(domain))
-        # A comparison needs DINOv2, the network of "content". In a built-in test world, such as `sprites`, it runs only
-        # on request, since it takes several times as long.
+        # A later comparison with another result needs DINOv2's embeddings, so add "content", the metric that uses them.
+        # DINOv2 makes scoring take several times as long in a test world, so there it needs --fetch or --weights.
         if not domain_of(domain).is_world or request.fetch or "dinov2" in request.weights:
             metrics.add("content")
     may_have_several_seeds = bool(request.models) or any(media.has_seeds for media in matched)
     if not may_have_several_seeds:  # drop the metrics that compare a prompt's samples with each other
         metrics = {name for name in metrics if not scorer.table[name].of_seeds}
     names = {scorer.table[name].network for name in metrics}
-    if request.flow:  # DIS takes the place of RAFT
+    if request.flow:  # the request names a version of DIS, which then estimates optical flow in place of RAFT
         names.discard("raft")
     return names
 
@@ -165,7 +169,7 @@ def _load_network(name: str, paths: Mapping[str, Path], download: Path | UserErr
                 raise download
             network = load(name, {name: download} if download else paths, device)
             if is_named:
-                network.load()
+                network.load()  # read the user's file now, so that a wrong file shows at once
     except NetworkError as error:
         warn_of_failure(name, str(error))
         return NetworkError(str(error), error.lacks_memory)  # without its traceback, which holds tensors
@@ -210,7 +214,7 @@ def _size_of(model: object) -> tuple[int, int] | None:
 
 
 def has_room(device: str) -> bool:
-    """Return whether a device is a GPU with at least GPU_BYTES of memory in all."""
+    """Return whether a device is a GPU that is large enough for all networks: it has GPU_BYTES of memory in total."""
     if not device.startswith("cuda"):
         return False
     import torch
@@ -248,10 +252,10 @@ def make_scorer(request: Request, networks: Mapping[str, Any], domain: str) -> S
 
 
 def check_sizes(request: Request, networks: Mapping[str, Any]) -> None:
-    """Raise UserError if nothing useful could be measured on a model of a built-in test world.
+    """Raise UserError if a model of a test world samples at a size at which nothing useful could be measured.
 
-    The world's reader, which recognises what a sample shows, takes only one size. At any other size, the model needs a
-    metric that is neither the world's own nor one of key frames, such as sharpness.
+    A world's own metrics rely on its reader, which recognises what a sample shows and takes only one size. At any other
+    size, the run needs some other metric. Metrics that look only at a few key frames, such as sharpness, do not count.
     """
     for model in request.models:
         reader = domain_of(model.domain).reader
@@ -277,8 +281,10 @@ def check_gated_metrics(request: Request, networks: Mapping[str, Any], folders: 
         scorer = make_scorer(request, networks, media.domain)
         _check_user_metrics(request, scorer, media)
         measured = [metric.name for metric in scorer.metrics_for(media)]
+        # Each metric in `needed` has a required gate, and must be measured. `gated` also has the metrics with optional
+        # gates, and at least one of its metrics must be measured.
         lacking = [name for name in request.needed if name not in measured]
-        if set(request.gated).isdisjoint(measured):  # even if all gates are optional, one has to be judged
+        if set(request.gated).isdisjoint(measured):
             lacking += request.gated
         if lacking:
             name = lacking[0]
@@ -298,7 +304,7 @@ def _planned_folder(request: Request, model: Model) -> SampleFolder:
 
 def log_matching(request: Request, folders: Sequence[SampleFolder]) -> None:
     """Log how each folder's files were matched to prompts, and warn if the suite finds no seeds to compare in it."""
-    if not request.reports:  # a comparison says these things itself
+    if not request.reports:  # the request is part of a comparison, which reports the matching itself
         return
     for media in folders:
         if not request.quiet:
@@ -309,10 +315,10 @@ def log_matching(request: Request, folders: Sequence[SampleFolder]) -> None:
 
 
 def _check_user_metrics(request: Request, scorer: Scorer, media: SampleFolder) -> None:
-    """Warn of each metric of --metric that a folder cannot get.
+    """Report each of the user's own metrics, from --metric, that cannot be measured on a folder.
 
-    If the metric has a margin, and so a gate, raise UserError instead. The exception is a metric that is meant for
-    another suite, such as a metric of flow in a suite of images.
+    A metric without a margin gets a warning. So does a metric that is meant for another suite, such as a metric of flow
+    in a suite of images. Any other metric raises UserError, because its margin is a gate that could not be judged.
     """
     measured = [metric.user for metric in scorer.metrics_for(media)]
     for metric in request.metrics:

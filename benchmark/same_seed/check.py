@@ -4,9 +4,10 @@
 for `pdmd.assert_same_sample`.
 
 artefacts/same_sample.py measures many kinds of difference, and returns a Damage for each. A Damage has a `cause`, such
-as "blur", and an `excess`, which is the difference divided by its limit. An excess above 1 fails. A difference that has
-no degrees, such as a missing file, gets the excess CERTAIN. The user may also set limits, called gates, on the pair's
-PSNR, SSIM and LPIPS.
+as "blur", and an `excess`, which is the difference divided by its limit. An excess above 1 fails. An all-or-nothing
+difference, such as a missing file, gets the excess CERTAIN, which is 100. A Damage's `fault` is a finer kind than its
+cause, and comes with advice for the user. The user may also set limits, called gates, on the pair's PSNR, SSIM and
+LPIPS. A failed gate becomes a Damage too, whose cause is the metric's name.
 """
 
 from __future__ import annotations
@@ -65,7 +66,8 @@ class Rule:
         causes = names_of_causes()
         for name in self.allow:
             check_known(f"there is no cause {name!r} to allow", name, causes)
-        object.__setattr__(self, "allow", tuple(causes[name] for name in self.allow))  # without synonyms
+        # Replace each synonym with the cause's own name, such as "soft" with "blur".
+        object.__setattr__(self, "allow", tuple(causes[name] for name in self.allow))
 
 
 @dataclass(frozen=True)
@@ -97,7 +99,7 @@ class Pair:
 class CheckedPair:
     """The outcome of checking one pair. The pair has passed if `damage` is empty.
 
-    damage      what fails the pair, the most telling first
+    damage      what fails the pair, beginning with the damage that best explains the rest
     allowed     what would have failed the pair if the rule did not allow it
     excess      the pair's largest difference divided by its limit, leaving out the allowed causes
     distances   each frame's difference, in grey levels; empty if no frames were compared
@@ -144,7 +146,10 @@ class CheckedPair:
         return f"the same sample, apart from what is allowed ({apart_from})" if apart_from else "the same sample"
 
     def _failure_line(self) -> str:
-        """Name the first damage, together with the damage that is as telling, and the failed gates."""
+        """Return the line of a failed pair. It names the main damage, other damage of equal rank, and failed gates.
+
+        The rank is the order of importance in which `damage` is sorted.
+        """
         if self.is_redrawn:
             gates = [damage.words for damage in self.damage if damage.cause in PAIR_METRICS]
             return "; ".join(["redrawn: the same scene, but some things in it look different", *gates])
@@ -193,7 +198,7 @@ def check_pair(pair: Pair, rule: Rule, task: TaskProgress | None = None) -> Chec
         damage=[*damage, *_failed_gates(metrics, rule.limits)],
         allowed=[outcome for cause, outcome in failed_by_cause.items() if cause in rule.allow],
         excess=max((outcome.excess for outcome in outcomes if outcome.cause not in rule.allow), default=0.0),
-        distances=(differences.by_frame["distance"] / 3).tolist(),
+        distances=(differences.by_frame["distance"] / 3).tolist(),  # it was summed over the three channels
         metrics=metrics,
         is_redrawn=is_clean_redraw(differences, damage, rule.tolerance),
     )
@@ -202,10 +207,11 @@ def check_pair(pair: Pair, rule: Rule, task: TaskProgress | None = None) -> Chec
 def _compare_frames(
     reference: Frames, new: Frames, rule: Rule, task: TaskProgress | None
 ) -> tuple[Differences, list[Damage], dict[str, float]]:
-    """Return the measured differences of two samples, the outcome of every check, and the metrics by name."""
+    """Return the measured differences of two samples, a Damage for every kind of difference whether it fails or not,
+    and the metrics by name. What the reference's lossy compression explains does not fail."""
     for sample in reference, new:
         if isinstance(sample, np.ndarray):
-            check_picture(Path("a sample"), sample.shape[2], sample.shape[1])
+            check_picture(Path("a sample"), sample.shape[2], sample.shape[1])  # raises for an unusable size
     passes = 2 if rule.has_metrics else 1  # the metrics go through the frames a second time
     new_frames = FramesWithProgress(new, task, passes) if task else new
     differences = replace(differences_of(reference, new_frames), rates=_other_rates(reference, new))
@@ -222,6 +228,7 @@ def _other_rates(reference: Frames, new: Frames) -> tuple[float, float] | None:
 
 def _rate(sample: Frames) -> FrameFormat:
     """Return a sample's frame rate as a format of size 0x0, so that `matches` compares only the rates."""
+    # An array, a still picture and a folder of frames have no rate of their own.
     if isinstance(sample, Clip) and not (sample.still or sample.path.is_dir()):
         return frame_format(0, 0, str(sample.fps or ""), sample.path.name, len(sample))
     return frame_format(0, 0, "")

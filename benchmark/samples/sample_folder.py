@@ -3,6 +3,8 @@
 A folder that pdmd has generated has two files besides the samples. manifest.jsonl lists the samples (manifest.py), and
 generation.json, which is called the folder's record, says which model, suite and prompts made them. `read_media` opens
 such a folder. For another tool's folder, matching/prompts.py builds the SampleFolder and its record.
+
+A sample's `id` is the id of its prompt. A test world is a tiny built-in kind of samples, such as "sprites".
 """
 
 from __future__ import annotations
@@ -39,6 +41,7 @@ def read_record(folder: Path) -> dict[str, Any] | None:
         return None
     try:
         content = parse_json(path.read_bytes())
+        # pdmd's own record has a suite, and describes its model in a dict.
         is_another_tools = content and "suite" not in content and not isinstance(content.get("model"), dict)
         if is_another_tools:
             return None
@@ -103,10 +106,11 @@ class SampleFolder:
         return self.seeds > 1 or len(prompt_ids) < len(self.samples)
 
     def with_samples(self, samples: Sequence[Sample], readings: Sequence[str]) -> SampleFolder:
-        """Return a copy whose samples have the ids and seeds that pairing with another folder has given them.
+        """Return a copy with these `samples`, which got new ids and seeds when they were paired with another folder's.
 
-        `readings` are the lines that say what the pairing assumed about file names. They go into the record.
+        `readings` are sentences that say how the pairing has interpreted the file names. They go into the record.
         """
+        # Without known prompts, the new ids decide how many prompts there are.
         prompts = len({sample.id for sample in samples}) if self.domain == NO_PROMPTS else self.prompts
         return replace(self, samples=samples, prompts=prompts, record=self._record_with(paired=[*readings]))
 
@@ -178,6 +182,6 @@ def read_media(folder: Path, suite: str) -> SampleFolder:
         samples=samples,
         prompts=max(record.get("prompts", {}).get("n", 0), len({sample.id for sample in samples})),
         seeds=len(record.get("suite", {}).get("seeds", [])),
-        clips=record.get("media", {}).get("frames", 1) is None,
+        clips=record.get("media", {}).get("frames", 1) is None,  # None stands for clips of the model's own length
         record=record,
     )

@@ -66,7 +66,7 @@ class Spool:
         """Return the spool's file, positioned at its end. A full file is replaced by an empty file first."""
         if self._file is None or self._file.seek(0, os.SEEK_END) > self._capacity:
             self._clear()
-            folder = cache_folder("spool")  # the temporary folder may be in memory
+            folder = cache_folder("spool")  # not the system's temporary folder, which may be in memory
             folder.mkdir(parents=True, exist_ok=True)
             self._capacity = min(MAX_BYTES, MAX_SHARE_OF_FREE * shutil.disk_usage(folder).free)
             self._file = tempfile.TemporaryFile(dir=folder)  # noqa: SIM115
@@ -81,11 +81,13 @@ class Spool:
 
 def spool() -> Spool:
     """Return the spool of this process."""
-    return _spool_of(os.getpid())  # a forked process must not share the position in the file
+    return _spool_of(os.getpid())
 
 
 @cache
 def _spool_of(_process: int) -> Spool:
+    """Return one spool for each process id, which serves only as the key of the cache. A forked process needs its own
+    spool, because it would otherwise share its parent's position in the file."""
     spool = Spool()
     atexit.register(spool.clear)
     return spool

@@ -1,7 +1,8 @@
 """A cache of scores on disk, so that the same files are not measured twice.
 
-The unit is a group: the samples that are scored together, which are one clip or all images of one prompt. The usual
-entrance is `ScoreCache.complete`, which returns the cached scores and measures the rest. A "row" is a score as JSON.
+Start with `ScoreCache.complete`, which returns the cached scores and measures the rest. A score belongs to a group: the
+samples that are scored together, which are one clip or all images of one prompt. It has an item with the measurements
+of each sample. A "row" is a score or an item as JSON.
 
 The cache key is a hash of everything that a score depends on: the suite, its metrics, the number of samples per prompt,
 the samples' bytes and prompt, the estimators, each metric's `version` and STATISTICS_VERSION. These versions are raised
@@ -69,8 +70,8 @@ class ScoreCache:
     estimators  the provenance of the networks and formulas that measure
     versions    the version of each measured metric, by its name
     seeds       the number of samples that a prompt should have, if its samples are measured together
-    in_memory   rows that are consulted before the files, and to which every row that is read or cached is added. That
-                is how ranks exchange their scores, whether or not they share a cache folder
+    in_memory   a dict that is consulted before the files. Every row that is read or cached is added to it. The ranks of
+                a distributed run exchange their scores through these dicts, so they need not share a cache folder
     by_path     whether a file's path is part of the key, so that a copy of the file is measured again. A user's metric
                 needs this, since it may read what lies beside the file
     """
@@ -142,17 +143,18 @@ class ScoreCache:
         return [scores[index] for index in range(len(groups))]
 
     def _read(self, cache_file: CacheFile | None) -> dict[str, Any] | None:
-        """Return a cached row from memory, or else from its file; None if there is no such row."""
+        """Return a cached row from `in_memory`, or else from its file; None if there is no such row."""
         if cache_file is None or self.in_memory is None:
             return read(cache_file)
         if cache_file.key not in self.in_memory:
             row = read(cache_file)
             if row:
                 self.in_memory[cache_file.key] = row
-        # The score that is restored from a row shares the row's dicts, and scoring adds to them.
+        # Return a copy. The restored score will use the row's dicts, and later steps of scoring add entries to them.
         return deepcopy(self.in_memory.get(cache_file.key))
 
     def _write(self, cache_file: CacheFile | None, row: dict[str, Any]) -> None:
+        """Cache a row in its file and in `in_memory`, where it is stored as it would be read back from the file."""
         write(cache_file, row)
         if self.in_memory is not None and cache_file and cache_file.is_current():
             self.in_memory[cache_file.key] = json.loads(json.dumps(row))
@@ -163,7 +165,7 @@ def _can_be_cached(score: PromptScore) -> bool:
 
     Any problem that the score reports then lies in the files' content, and would occur again.
     """
-    if not all(item.frames for item in score.items):
+    if not all(item.frames for item in score.items):  # an unreadable file has 0 frames
         return False
     problems = list(score.problems.values())
     for item in score.items:

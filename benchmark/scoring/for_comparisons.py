@@ -1,4 +1,4 @@
-"""Adds the features that a result stores although only a later comparison with another result can use them.
+"""Adds features to a folder's scores that no metric needs yet. They are stored for a comparison with another result.
 
 They are DINOv2's embedding of each sample's middle frame, and the signature of each image that a clip had to start
 from. A signature is a small summary of a picture, from which artefacts are detected (artefacts/signature.py). score.py
@@ -32,6 +32,7 @@ from .workers import TaskProgress
 
 def with_features_for_comparisons(scored: Scored, folder: SampleFolder, scorer: Scorer, progress: Update) -> Scored:
     """Return the scores with the samples' checksums, the signatures of their input images, and their embeddings.
+    `scored.items` has an Item for each sample, and these are changed in place.
 
     The embeddings are left out if DINOv2 is not loaded. If it fails, the result records that failure under the metric
     "content", which is CONTENT[0].
@@ -39,7 +40,7 @@ def with_features_for_comparisons(scored: Scored, folder: SampleFolder, scorer: 
     for item in scored.items:
         item.sha256 = folder.checksum(item.file)
     scored = replace(scored, input_signatures=input_signatures(scored.items, folder.inputs))
-    if scorer.content_encoder is None:
+    if scorer.content_encoder is None:  # DINOv2 is not loaded
         return scored
     try:
         embed_middles(folder, scored.items, scorer.content_encoder, progress, scorer.gathered)
@@ -59,13 +60,14 @@ def embed_middles(
     The embeddings are cached apart from the other scores, so that downloading DINOv2 later does not invalidate those
     scores. Raises NetworkError if DINOv2 fails, and then no item has an embedding.
     """
-    readable = {(item.id, item.seed): item for item in items if item.frames}
+    readable = {(item.id, item.seed): item for item in items if item.frames}  # an unreadable file has 0 frames
 
     def embed(samples: Sequence[Sample], task: TaskProgress) -> PromptScore:
+        """Return a score that holds only one sample's embedding, in the form that the cache stores."""
         (sample,) = samples
         item = Item.of(sample)
         frame = middle_frame(media, sample)
-        item.frames = readable[sample.id, sample.seed].frames  # the cache takes an item without frames for unreadable
+        item.frames = readable[sample.id, sample.seed].frames  # an item with 0 frames would not be cached
         with guarded("dinov2"):
             item.vectors[DINOV2] = encoder.embed(np.stack([frame]))[0]
         return PromptScore([item])

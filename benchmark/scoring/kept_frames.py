@@ -21,7 +21,8 @@ from ..samples.sample_folder import SampleFolder
 from ..samples.spool import spool
 from .scorer import Scorer
 
-#: A clip with fewer pixels in all its frames is decoded in milliseconds, and its frames would far outweigh its file.
+#: A clip with fewer pixels than this, over all its frames, is not kept. It is decoded in milliseconds, and the kept
+#: frames would be far larger than its file.
 MIN_PIXELS = 200_000
 
 
@@ -35,7 +36,8 @@ class KeptFrames:
     def __init__(self, clip: Clip, scorer: Scorer) -> None:
         self.clip, self.scorer = clip, scorer
         self.middle: np.ndarray | None = None
-        # A report shows the file as it is. Scoring sees other frames if it repeats a still, or resizes the clip.
+        # A report shows the file as it is, so the scored frames can serve as its preview only if they are the file's
+        # own. They are not if scoring repeats a still picture, or resizes the clip to `clip.size`.
         is_shown_as_scored = len(clip) > 1 and not clip.still and clip.size is None
         self.preview = PreviewFrames(len(clip)) if is_shown_as_scored else None
         preview_indices = self.preview.indices if self.preview else ()
@@ -51,12 +53,13 @@ class KeptFrames:
     def add(self, index: int, frame: np.ndarray) -> None:
         """Take the frame at this index of the clip, if DINOv2 or the preview needs it."""
         self.frame_pixels = frame.shape[0] * frame.shape[1]
-        if index == len(self.clip) // 2 and len(self.clip) > 1 and self.scorer.content_encoder:
+        if index == len(self.clip) // 2 and len(self.clip) > 1 and self.scorer.content_encoder:  # DINOv2 is loaded
             self.middle = frame
         if self.preview:
             self.preview.add(index, frame)
 
     def keep(self) -> None:
+        """Put the collected frames into the spool, unless the clip is tiny."""
         if len(self.clip) * self.frame_pixels < MIN_PIXELS:
             return
         with suppress(OSError):  # the file is gone, which the later steps report
@@ -69,7 +72,7 @@ class KeptFrames:
 def middle_frame(folder: SampleFolder, sample: Sample) -> np.ndarray:
     """Return a sample's middle frame, uint8 (H, W, 3), from the spool or else by decoding the sample. Raises UserError
     if the sample cannot be read."""
-    with suppress(OSError):  # decoding says what is wrong
+    with suppress(OSError):  # if the file cannot be read, `folder.middle` below raises a clearer error
         if arrays := spool().get(_key_of_middle(folder.file_of(sample), folder.sizes.get(sample.file))):
             return arrays[0]
     return folder.middle(sample)[1]

@@ -1,5 +1,9 @@
 """Reports a comparison of unpaired sets of images, for `pdmd compare` and for `pdmd bench` on unconditional models.
 
+One or more sets are scored against a reference set. They are unpaired, because whole sets are compared, and not one
+image with another. No metric has a pass mark. A "check" can fail only for damaged files or for an artefact in nearly
+all images.
+
 SetsReporter supplies the content, and its base class in render/formats/reporter.py turns that into terminal output,
 Markdown, HTML, JUnit XML and JSON. `SetsReporter.record` has the keys of the JSON. A "sheet" is a grid of samples.
 """
@@ -70,8 +74,8 @@ class SetsReporter(Reporter[SetComparison]):
         )
 
     def cases(self) -> Sequence[Check]:
-        """Return the single test case for JUnit. Unless it failed, it counts as skipped, because no gate has judged the
-        sets."""
+        """Return the single test case for JUnit. Unless it failed, it counts as skipped, because no metric has a
+        pass mark."""
         comparison = self.comparison
         return [Check("sets", comparison.verdict, "; ".join([comparison.title, *comparison.summary]))]
 
@@ -98,7 +102,7 @@ class SetsReporter(Reporter[SetComparison]):
 
     def exhibits(self) -> dict[str, Any]:
         """Return the variables for the HTML template: a sheet of samples for each set, with the reference last, and the
-        id of the two sides."""
+        `sides_id` of the reference and the first set."""
         shown = [row.images for row in self.comparison.rows if row.images.shown]
         sheets = []
         for images in [*shown, self.comparison.reference]:
@@ -130,7 +134,8 @@ def write(comparison: SetComparison, out: Path) -> None:
     reporter = SetsReporter(comparison)
     image_sets = [row.images for row in comparison.rows]
 
-    # Beside an earlier sets.json, an existing samples.png is pdmd's own. Otherwise it may be the user's, and is kept.
+    # If the folder has an earlier sets.json, an existing samples.png is pdmd's own and is overwritten. Otherwise it may
+    # be the user's, so `keeping_earlier` moves it aside.
     picture = out / "samples.png"
     has_earlier_report = bool(ownership_of(out / SETS_FILE).kind)  # a file has a kind only if pdmd wrote it
     with nullcontext(picture) if has_earlier_report else keeping_earlier(picture) as file:
@@ -143,4 +148,4 @@ def write(comparison: SetComparison, out: Path) -> None:
     caption = f"The same noise in each column. From the top: {escape(names)}."
     write_output(out / "report.md", f"{reporter.markdown()}\n![samples](samples.png)\n\n{caption}\n")
     write_output(out / "report.html", reporter.page())
-    write_output(out / SETS_FILE, reporter.json(), kind="")
+    write_output(out / SETS_FILE, reporter.json(), kind="")  # without the marker that pdmd adds to its reports

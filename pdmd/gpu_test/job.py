@@ -39,7 +39,8 @@ BENCH = "bench --suite motion --limit 4 --with-teacher --quiet"
 def whole_job(device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
     """Run the job in a temporary folder, and yield a row for each command.
 
-    The rows of train, sample, export and bench have their seconds and their peak memory.
+    The rows of train, sample, export and bench have their seconds and their peak memory. `tiny` chooses smaller clips
+    and fewer steps. All parts of the GPU test get the same keywords, and this part ignores the others.
     """
     settings = " ".join(f"--set {setting}" for setting in SHORT_TRAINING)
     commands = {
@@ -100,6 +101,7 @@ def judges_speed(out: Path) -> Measurement:
     """
     base, student = sorted(result.parent for result in out.glob("*/result.json"))
     Path("gates.toml").write_text(GATES)
+    # The exit code is ignored, because only the outcome for the speed matters.
     exit_code(f"compare {base} {student} --gates gates.toml --json {out}.json")
     outcomes = json.loads(Path(f"{out}.json").read_text(encoding="utf-8"))["outcomes"]
     (speed,) = (outcome for outcome in outcomes if outcome["metric"] == SPEED)

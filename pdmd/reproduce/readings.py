@@ -1,8 +1,10 @@
 """Turns a model's clips into readings that can be saved as JSON, for the table `freeze` of `pdmd reproduce`.
 
-A reading is what the reader of the test world `sprites` finds in a clip: its factors, such as colour and motion, and
-the track of its objects. The table compares the clips of different students with each other. model_results.py saves the
-readings with each model's result, so the table can be redrawn without the clips and without the students.
+The clips come from `sprites`, a built-in test world of simple moving shapes, whose `reader` recognises what a clip
+shows. A reading has the clip's factors, such as colour and motion, and the track of its objects.
+
+The table compares the clips of different students with each other. model_results.py saves the readings with each
+model's result, so the table can be redrawn without the clips and without the students.
 """
 
 from __future__ import annotations
@@ -25,7 +27,12 @@ DECIMALS = 4  # saved positions and distances are rounded to this many decimals
 
 @dataclass(frozen=True)
 class ClipReading:
-    """What was read in one clip. `factors` and `track` are as in `reader.Reading`, and `detail` is `clean_distance`."""
+    """What was read in one clip.
+
+    factors  each factor's value, or None if it cannot be read
+    track    the objects' mean position (x, y) in each frame, (frames, 2); NaN if a frame does not show them
+    detail   the clip's `clean_distance`, so lower is better
+    """
 
     factors: Mapping[str, str | None]
     track: np.ndarray
@@ -40,7 +47,8 @@ Clips = dict[str, ClipReading]
 class Readings:
     """What was read in a model's clips, and the checksum of its first expert, the network of a student's first phase.
 
-    The checksum is None for the base model, which is the teacher.
+    The checksum shows whether two students have the same first expert. It is None for the base model, which is the
+    teacher.
     """
 
     clips: Clips

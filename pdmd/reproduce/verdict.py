@@ -1,15 +1,16 @@
 """The statistical tests with which `pdmd reproduce` decides whether one model leads another. Pure functions.
 
-An ordering is a claim about one metric, such as "phased > sgts" in optical flow. Its evidence is the leads: the
-differences between the two models for each training seed and prompt. `judge_part` tests all claims of one comparison.
+An ordering is a claim about one metric, such as "phased > sgts": the method `phased` has more optical flow than `sgts`.
+Its evidence is the leads: the differences between the two models for each training seed and prompt. Start with
+`judge_part`, which tests all claims of a Part, one comparison in a table of results.
 
 Each ordering is tested twice. The test over prompts averages over training seeds, and asks whether the lead would hold
 for new prompts. The test over training seeds averages over prompts, and asks whether it would hold for new students. An
 ordering needs both tests, so its p-value is the larger of the two. With one training seed there is no second test and
 no verdict.
 
-Samples that miss their prompt can pass for diversity and motion. So these are judged only between models of about equal
-fidelity (prompt accuracy), which must also be near that of their teacher, the base model.
+Samples that miss their prompt can pass for diversity and motion. So diversity and motion are judged only between models
+of about equal fidelity (prompt accuracy). Their fidelity must also be near that of their teacher, the base model.
 """
 
 from __future__ import annotations
@@ -126,8 +127,8 @@ def holm(p_values: Sequence[float]) -> list[float]:
 def why_fidelities_differ(first: float, second: float, base: float, with_base: bool = False) -> str:
     """Return why two models with these fidelities may not be compared in diversity or motion, or "" if they may.
 
-    They may be compared if they are within 2 points of each other, and within 5 points of the base model. `with_base`
-    says that the first model is the base model, and then 5 points suffice.
+    They may be compared if they are within 2 percentage points of each other, and both within 5 points of the base
+    model. `with_base` says that the first model is the base model itself. Then only the limit of 5 points applies.
     """
     if not with_base and abs(first - second) > NEAR_EACH_OTHER + ROUNDING:
         return f"fidelity {first:.3f} against {second:.3f}"
@@ -140,7 +141,8 @@ def why_fidelities_differ(first: float, second: float, base: float, with_base: b
 def with_verdicts(family: Sequence[Ordering], looks: int = 1) -> list[Ordering]:
     """Return the orderings with their verdicts. Holm's method adjusts the p-values over the whole `family`.
 
-    `looks` says how often the growing data were analysed. The p-values are multiplied by it.
+    `looks` says how often the data were analysed while more were being added. Each analysis is another chance of a
+    false verdict, so the p-values are multiplied by it.
     """
     adjusted = holm([_larger_p(ordering) for ordering in family])
     return [_with_verdict(ordering, min(1.0, looks * p)) for ordering, p in zip(family, adjusted, strict=True)]
@@ -228,8 +230,8 @@ def leads(rows: Mapping[str, Row], pair: tuple[str, str], metric: str) -> np.nda
     """
     first_label, second_label = pair
     first, second = paired_values(rows[first_label][metric], rows[second_label][metric])
-    # A scale's `drops` are its first argument minus its second.
-    if metric == FLOW_READ:  # the benchmark declares no scale for this column
+    # A scale, such as Ratio, is a class. Its `drops` are its first argument minus its second, on that scale.
+    if metric == FLOW_READ:  # a kind of flow that is not among the benchmark's metrics, so `scale_of` does not know it
         return Ratio(first, second).drops
     scale = scale_of(metric, first.ravel(), second.ravel())
     if spec(metric).direction == "higher":

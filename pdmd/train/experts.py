@@ -5,7 +5,7 @@ changes its network where the teacher changes its expert. For that, this module 
 number of sampling steps that the student's first network takes. Training and dry runs both call it.
 
 Throughout, `bounds` are the noise levels at which the teacher changes its expert. They are empty for a teacher with one
-network.
+network. Despite its name, `plan.experts` is about the student: it has the index of the network that takes each step.
 """
 
 from __future__ import annotations
@@ -23,8 +23,10 @@ from pdmd.teachers import expert_at
 def on_teachers_experts(config: Config, bounds: Sequence[float]) -> Config:
     """Return the configuration with a `boundary` that puts each step on the teacher's expert for its noise level.
 
-    Without `student_experts`, or if the steps follow the teacher's experts already, the configuration is unchanged. A
-    `boundary` that the user has set is kept. Raises UserError if the steps then do not follow the teacher's experts.
+    Without `student_experts`, or if the steps follow the teacher's experts already, the configuration is unchanged.
+
+    Raises UserError if the method cannot follow the teacher's experts, or if the user has set a `boundary` that does
+    not follow them.
     """
     if not config.student_experts or _follows_experts(config.plan(), bounds):
         return config
@@ -63,5 +65,6 @@ def _teacher_expert_of_each_step(plan: Plan, bounds: Sequence[float]) -> list[in
 
 def _follows_experts(plan: Plan, bounds: Sequence[float]) -> bool:
     """Return whether the network of every step is initialised from the teacher's expert for that step."""
+    # `plan.level` is the noise level whose expert a network of the student starts from.
     initialised_from = [expert_at(plan.level(network), bounds) for network in plan.experts]
     return initialised_from == _teacher_expert_of_each_step(plan, bounds)

@@ -2,7 +2,8 @@
 `pdmd bench --dry-run` prints.
 
 A model's time is the operations (FLOPs) of its missing samples, divided by a GPU's speed. The dry run of training uses
-the same estimate. There is one request for each suite, and its models are stand-ins without weights (planned.py).
+the same estimate. A request says what to benchmark on one suite, which is a set of prompts with its metrics. In a dry
+run, its models are stand-ins without weights (planned.py). Its media are folders of existing samples, from --media.
 
 With --until-decided, a benchmark samples its prompts in rounds, and may stop after the first. So the tables show the
 cost of the first round as well as that of all prompts.
@@ -90,7 +91,7 @@ def work_of(request: Request, any_batch_size: bool) -> SuiteWork:
         batch_size = 1 if model.one_at_a_time else request.batch_size
         generation = Generation(suite, prompts, request_model, batch_size, request.codec)
         existing = existing_samples(generation, model, request, any_batch_size)
-        rounds = rounds_of(len(prompts.prompts))
+        rounds = rounds_of(len(prompts.prompts))  # each round includes the prompts of the rounds before
         first_ids = ids_in(rounds[0], prompts, suite, request.batch_size)
         all_ids = ids_in(rounds[-1], prompts, suite, request.batch_size)
         first_round.append(_work_for_prompts(model, suite, first_ids, existing))
@@ -123,7 +124,7 @@ def dry_run(requests: Sequence[Request], device: str, dtype: str, any_batch_size
         for suite in suites:
             lines += [*_table_of_models(suite, dtype), ""]
             works += suite.whole
-        if any(model.architecture for model in models):
+        if any(model.architecture for model in models):  # FLOPs can only be counted for a known architecture
             lines += [*_table_of_gpus(suites, dtype), ""]
         lines += _notes_on_unknowns(suites[0].whole)
     if requests[0].media:
@@ -172,7 +173,7 @@ def _total_size(sizes: Sequence[float | None]) -> str:
 
 def _table_of_models(suite: SuiteWork, dtype: str) -> list[str]:
     """Return the lines of a suite's table, which has each model's samples, time and price on one typical GPU."""
-    gpu = typical_gpu(read_gpus()[0])
+    gpu = typical_gpu(read_gpus()[0])  # from the list of GPUs in gpus.toml
     sections = {}
     if suite.prompts > FIRST_ROUND:
         sections[f"first round, {FIRST_ROUND} prompts"] = suite.first_round

@@ -1,11 +1,15 @@
 """Chooses the samples and plots that show a comparison in a browser or in a notebook.
 
+A comparison judges a student against a base model. A metric may have a gate, which fails if the student is worse by
+more than the gate's margin.
+
 The HTML page has the verdict, the table of metrics, and the prompts that changed most, with base and student side by
 side. ComparisonReporter renders it from templates/comparison.html.j2, and takes the template's variables from
 `exhibits`. A notebook shows less: the summary, and the pair of samples that lost most.
 
 A Change says how one metric differs between the two models. Its `prompts` run from the greatest loss to the greatest
-gain. An ArtefactCount says how many samples have an artefact, and lists their prompts.
+gain. An ArtefactCount says how many of the `base`'s and of the `student`'s samples have an artefact, and lists the
+student's affected prompts. `comparison.faults` has these counts.
 """
 
 from __future__ import annotations
@@ -42,7 +46,7 @@ PICTURE = Markup(
 )
 LATEST_PAGE = "compare.html"
 MAX_NAME_BYTES = 100  # of a model's name in a page's file name; file systems allow 255 in all
-SHOWN_PROMPTS = 3  # with the greatest losses of a metric, and as many with the greatest gains
+SHOWN_PROMPTS = 3  # under each heading of the gallery, such as a metric's greatest losses
 
 
 # The page.
@@ -103,11 +107,11 @@ def opening_evidence(comparison: Comparison) -> dict[str, str]:
     if not comparison.has_prompts:
         return {}
     greatest_loss = _greatest_failed_loss(comparison)
-    for count in sorted(comparison.faults, key=lambda count: count.base):
+    for count in sorted(comparison.faults, key=lambda count: count.base):  # artefacts that the base lacks come first
         base_has_it_too = count.base > 0
         if base_has_it_too and greatest_loss:
             break  # both samples of a pair may have this artefact, so the loss is clearer
-        if count.status == FAILED and count.name != MISSING and count.prompts:
+        if count.status == FAILED and count.name != MISSING and count.prompts:  # a missing sample cannot be shown
             return {count.prompts[0]: f"{count.what.capitalize()} that {count.says}"}
     return greatest_loss
 
@@ -129,14 +133,14 @@ def prompts_to_show(comparison: Comparison) -> list[PromptGroup]:
     """Return the groups of prompts for the page's gallery, each with its heading.
 
     Each artefact that stands out has a group. Each metric has a group for its greatest losses, and another for its
-    greatest gains. The groups of failed checks come first, and no prompt appears twice. Samples without prompts are
-    simply shown in order.
+    greatest gains. The groups of the artefacts and metrics that have failed come first, and no prompt appears twice.
+    Samples without prompts are simply shown in order.
     """
     if not comparison.has_prompts:
         return first_samples(comparison.results.student)
-    groups: list[tuple[str, str, tuple[str, ...]]] = []  # the check's name, the heading, and the prompt ids
+    groups: list[tuple[str, str, tuple[str, ...]]] = []  # the artefact or metric, the heading, and the prompt ids
     for check, count in comparison.with_evidence(ArtefactCount):
-        if count.stands_out and not check.is_repeat:
+        if count.stands_out and not check.is_repeat:  # a repeat is a fault that is shown under a better name
             groups.append((count.name, str(count), count.prompts))
     for change in comparison.changes:
         name = title(change.metric)
@@ -150,7 +154,11 @@ def prompts_to_show(comparison: Comparison) -> list[PromptGroup]:
 
 
 def _gains_or_rises(change: Change, comparison: Comparison) -> str:
-    """Return the word for a metric's better values: "gains", or the neutral "rises" if damage may have caused them."""
+    """Return the word for a metric's better values: "gains", or the neutral "rises" if artefacts may have caused them.
+
+    This concerns only metrics that artefacts can inflate. Such a metric states the largest factor by which a sound
+    model raises it. The word is "rises" if a prompt exceeds that factor, or if the headline mentions an artefact.
+    """
     max_factor = gate_spec_in(comparison.results.student.result, change.metric).max_sound_rise
     if max_factor is None:
         return "gains"
@@ -170,8 +178,9 @@ def forest(row: tables.TableRow) -> dict[str, float] | None:
     """
     if row.interval is None or row.change is None:
         return None
-    allowed = row.allowed or 0.0
-    # The axis has room for the change, the gate's margin, and the ends on the bad side (both ends without a gate).
+    allowed = row.allowed or 0.0  # the change at the gate's margin, such as -0.2; 0 without a gate
+    # The axis must reach the change, the margin, and each end of the interval on the bad side of "no change". The bad
+    # side has the sign of `allowed`. Without a gate, both ends count.
     bad_ends = [end for end in (row.interval.low, row.interval.high) if end * allowed >= 0]
     least_reach = allowed or _large_change(row)
     reach = 1.1 * max(abs(value) for value in (*bad_ends, least_reach, row.change)) or 1.0

@@ -4,8 +4,9 @@
 this file chooses the prompts to show: ordinary ones, extreme ones, and those with artefacts. `gallery` then loads their
 samples. The pages of a comparison and of a history use `gallery` too.
 
-A label is the name under which the page shows a model. Of several results, the first is the base, which the others are
-compared with.
+A result is one model's benchmark. A label is the name under which the page shows that model. Of several results, the
+first is the base, and the others are the students that are compared with it. The opening is the row of samples at the
+top of the page. "Flow" is optical flow, the measure of motion.
 """
 
 from __future__ import annotations
@@ -40,13 +41,15 @@ from .summary import blank_note, summary
 from .tradeoff_plot import plots
 from .visible_artefacts import ArtefactTable, unpaired_table
 
-CLIPS_PER_HEADING = 4  # clips under each heading
-MAX_PROMPTS = 42  # whose images a page shows
-ORDINARY_IMAGES = 2  # the prompts near the median that a page of several models' images shows first
-SHOWN_GROUPS = 6  # an unconditional model's samples are split into groups, which take the place of prompts
+CLIPS_PER_HEADING = 4
+MAX_PROMPTS = 42  # on a page of images
+ORDINARY_IMAGES = 2  # a page that compares the images of several models begins with this many ordinary prompts
+#: An unconditional model has no prompts, so its samples are split into groups that take their place. The page shows
+#: this many of these groups.
+SHOWN_GROUPS = 6
 MAX_SEEDS = 16  # images of one prompt
 
-#: The mean of each prompt's samples, as means[label][metric][prompt id].
+#: The mean of each prompt's samples, as means[label][metric][prompt id]. Parameters of this type are called `by_label`.
 Means = Mapping[str, Mapping[str, Mapping[str, float]]]
 
 
@@ -65,7 +68,7 @@ def results_page(saved: Mapping[str, SavedResult], folder: Path, overview: Overv
     """
     results = {label: entry.result for label, entry in saved.items()}
     first = next(iter(results.values()))
-    paper = paper_rows(first)
+    paper = paper_rows(first)  # published numbers for this suite, shown for comparison
     paper_columns = list(paper[0].values) if paper else []  # all rows of a suite have the same metrics
     names = _metric_names(results.values())
     means, averaged_means = _prompt_means(saved, names)
@@ -118,7 +121,8 @@ def _metric_names(results: Iterable[Result]) -> list[str]:
 
 
 def _prompt_means(saved: Mapping[str, SavedResult], names: Sequence[str]) -> tuple[Means, Means]:
-    """Return the means of all prompts, and the means of only those prompts that are part of their result's mean."""
+    """Return each prompt's means twice: for all prompts, and for only those that count towards their result's overall
+    mean. That mean leaves out prompts whose samples have another size or frame rate."""
     means, averaged_means = {}, {}
     for label, entry in saved.items():
         by_metric = {name: shown_values(entry, name) for name in names}
@@ -128,7 +132,10 @@ def _prompt_means(saved: Mapping[str, SavedResult], names: Sequence[str]) -> tup
 
 
 def _metric_specs(results: Iterable[Result], paper_columns: Sequence[str]) -> dict[str, MetricSpec]:
-    """Return the definition of each metric on the page, by name. What a result has stored overrides today's table."""
+    """Return the definition of each metric on the page, by name.
+
+    The unit and the direction that a result has stored override those that this version of pdmd defines.
+    """
     specs = {name: spec(name) for name in ("fidelity", *paper_columns)}
     user_specs: dict[str, MetricSpec] = {}
     for result in results:
@@ -161,7 +168,8 @@ def _opening(saved: Mapping[str, SavedResult], ordinary: Sequence[str], overview
 def shown_values(saved: SavedResult, metric: str) -> Values:
     """Return the values of a metric that a page may show for single prompts.
 
-    An unconditional model has none. Its rows hold the jackknife's pseudo-values, which mean nothing alone.
+    An unconditional model has none, because its metrics describe the whole set of samples. The values that it stores
+    for each group are the jackknife's pseudo-values, which mean nothing alone.
     """
     return values(saved, metric) if saved.result.has_prompts else Values({}, {}, {}, {}, {})
 
@@ -187,7 +195,8 @@ def ordinary_prompts(saved: Mapping[str, SavedResult], by_label: Means, artefact
     name = _first_with_values(by_label, chain.from_iterable(TOPICS.values()))
     if name is None:
         return []
-    # The top of a page shows only one clip of a prompt, so rank by that clip's value if it has one.
+    # The top of a page shows only one sample of a prompt. So rank by the value of the sample with the lowest seed, and
+    # fall back to the prompt's mean if that sample has no value.
     of_first_samples = {}
     for label, entry in saved.items():
         by_prompt = {}
@@ -294,7 +303,8 @@ def by_diversity(by_label: Means, texts: Mapping[str, str]) -> list[PromptGroup]
 
     With several models, a few prompts with a median change come first. `texts` has all prompts, by id.
     """
-    sorting_metrics = [name for name, metric_spec in METRICS.items() if metric_spec.ends]  # words for worst and best
+    # A metric can sort the images if it has `ends`: the words for its worst and its best prompt, for the heading.
+    sorting_metrics = [name for name, metric_spec in METRICS.items() if metric_spec.ends]
     sort_metric = _first_with_values(by_label, sorting_metrics)
     if sort_metric is None:
         return [PromptGroup("The images of each prompt", list(texts)[:MAX_PROMPTS])]
@@ -304,7 +314,7 @@ def by_diversity(by_label: Means, texts: Mapping[str, str]) -> list[PromptGroup]
     ordinary = []
     if len(by_label) > 1 and len(ranked) > ORDINARY_IMAGES + 1:
         ordinary = nearest_to_median(by_label, sort_metric)[:ORDINARY_IMAGES]
-    ranked += [prompt_id for prompt_id in texts if prompt_id not in scores]
+    ranked += [prompt_id for prompt_id in texts if prompt_id not in scores]  # prompts without a value come last
     others = evenly([prompt_id for prompt_id in ranked if prompt_id not in ordinary], MAX_PROMPTS - len(ordinary))
 
     worst, best = spec(sort_metric).ends
@@ -324,7 +334,8 @@ def by_motion(by_label: Means, texts: Mapping[str, str], artefacts: Mapping[str,
     candidates = [(f"Clips that {artefact}", ids) for artefact, ids in artefacts.items()]
     candidates += _extreme_clips(by_label, names, flow_metric, with_artefacts)
 
-    # The ordinary clips come from the half that is nearest to the median, and should not be under another heading.
+    # Take the ordinary clips from the half of the prompts that is nearest to the median. Avoid clips that have an
+    # artefact, and clips that another heading shows.
     nearest = nearest_to_median(by_label, flow_metric) if flow_metric else list(texts)
     nearer_half = nearest[: (len(nearest) + 1) // 2]
     near_median = [prompt_id for prompt_id in nearer_half if prompt_id not in with_artefacts] or nearest

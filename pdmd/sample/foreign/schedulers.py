@@ -54,11 +54,11 @@ def chosen_scheduler(original: Any, stated: Mapping[str, Any] | None, shift: flo
     scheduler_type = scheduler_class(stated) if stated else type(original)
     original_shift = _flow_shift(original)
     options: dict[str, Any] = {}
-    if original_shift is None:
+    if original_shift is None:  # the model is not a flow
         _refuse_flow_settings(scheduler_type, shift)
     else:
         options = _flow_options(scheduler_type, shift or original_shift)
-    if shift:  # these two would replace it
+    if shift:  # turn off the two options that would override the user's shift
         options |= {"use_dynamic_shifting": False, "shift_terminal": None}
 
     parameters = signature(scheduler_type).parameters

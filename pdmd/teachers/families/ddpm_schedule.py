@@ -1,8 +1,8 @@
 """Converts between a variance-preserving model (DDPM) and pdmd's rectified flow.
 
 DDPM's sample is alpha x0 + sigma eps, with alpha^2 + sigma^2 = 1. The flow's sample x_t = (1 - t) x0 + t eps is the
-same sample in other units: the noise level is t = sigma / (alpha + sigma), and DDPM's sample is x_t / radius(t). An
-Euler step of the flow is then a step of DDIM (arXiv 2010.02502).
+same sample in other units: the noise level is t = sigma / (alpha + sigma), and DDPM's sample is x_t / radius(t), with
+radius(t)^2 = (1 - t)^2 + t^2. An Euler step of the flow is then a step of DDIM (arXiv 2010.02502).
 
 `Schedule` turns noise levels into a network's timesteps, and the network's output into a velocity. In the other
 direction, it turns a student's grid, which is the list of its steps' noise levels, into a scheduler of diffusers. It
@@ -113,7 +113,8 @@ class Schedule:
     def student_grid(self, wanted: Sequence[float]) -> tuple[float, ...]:
         """Return the noise levels at which a student takes its steps. These are usually the `wanted` levels.
 
-        A short schedule may end below the second wanted level. All levels after the first are then multiplied by `top`.
+        A short schedule may end below the second wanted level, so that the network could not tell the first two steps
+        apart. All levels after the first are then multiplied by `top`, which moves them into the schedule.
         """
         if self.is_short and wanted[1] >= self.top:
             return (wanted[0], *(self.top * t for t in wanted[1:]))
@@ -156,8 +157,9 @@ class Schedule:
     def first_level(self, s: float) -> float:
         """Return the noise level from which a step of DDIM to s equals the flow's Euler step from 1 to s.
 
-        For a network that predicts noise, this level lies a little above `top`. The two steps then give the same weight
-        to the network's output, and their weights of the initial noise differ by at most 0.002.
+        It is 1, unless the network predicts noise. DDIM would then divide by alpha = 0 at level 1, so it has to start
+        lower, a little above `top`. From that level, DDIM's step gives the network's output the same weight as the
+        Euler step does. Their weights of the initial noise differ by at most 0.002.
         """
         if self.prediction != NOISE:
             return 1.0
@@ -175,7 +177,7 @@ class Schedule:
         spacing = TIMESTEPS // steps
         rising_levels = [*reversed(grid[1:-1]), self.first_level(grid[1])]
         levels = np.interp(np.arange(steps * spacing), spacing * np.arange(steps), rising_levels)
-        signal = ((1 - levels) / radius(levels)) ** 2
+        signal = ((1 - levels) / radius(levels)) ** 2  # alpha^2, which diffusers calls alphas_cumprod
         previous_signal = np.concatenate([[1.0], signal[:-1]])
         betas = 1 - np.divide(signal, previous_signal, out=np.ones_like(signal), where=previous_signal > 0)
         return DDIMScheduler(

@@ -24,11 +24,13 @@ def copy_of(net: nn.Module) -> nn.Module:
     copies: dict[int, Any] = {}
     for module in net.modules():
         for value in vars(module).values():
-            if isinstance(value, Tensor) and not value.is_leaf:  # the old weight_norm recomputes it at each call
+            # torch's old weight_norm stores such a tensor. It recomputes it at each call, so a detached copy will do.
+            if isinstance(value, Tensor) and not value.is_leaf:
                 copies[id(value)] = value.detach().clone()
     copied = copy.deepcopy(net, copies)
 
-    # `net.forward = torch.compile(net.forward)` is a function, which deepcopy shares. The copy gets its own method.
+    # After `net.forward = torch.compile(net.forward)`, `forward` is a plain function that is tied to the original.
+    # deepcopy does not copy functions, so replace it with the uncompiled method, bound to the copy.
     for module in copied.modules():
         for name, value in list(vars(module).items()):
             method = getattr(value, "_torchdynamo_orig_callable", None)

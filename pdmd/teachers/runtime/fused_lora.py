@@ -55,8 +55,11 @@ def fuse_adapters(base: nn.Module) -> None:
 def is_rounded_away(net: Adapted) -> bool:
     """Return whether autocast would lose much of this adapter once it is merged into float32 weights.
 
-    That happens to a briefly trained adapter on weights that were stored in bfloat16. Only the last adapted layer is
-    examined: the change that survives rounding is projected onto the true change.
+    That happens to a briefly trained adapter on weights that were stored in bfloat16. Its change is so small that
+    autocast rounds the merged weights back to the old ones.
+
+    Only the last adapted layer is examined. The share that survives is the projection of the change after rounding onto
+    the true change.
     """
     path = net.paths[-1]
     weight = layers_of(net.base)[path].base_layer.weight

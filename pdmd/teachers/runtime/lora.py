@@ -115,7 +115,7 @@ def round_merged_weight(x: Tensor, dtype: torch.dtype) -> Tensor:
     rng = torch.Generator().manual_seed(0)
     period = torch.randint(step, (ROUNDING_PERIOD,), generator=rng, dtype=torch.int32).to(x.device)
     offsets = period.repeat(math.ceil(x.numel() / ROUNDING_PERIOD))[: x.numel()].view(x.shape)
-    bits = (x.view(torch.int32) + offsets) & -step
+    bits = (x.view(torch.int32) + offsets) & -step  # -step has only the upper 16 bits set
     return bits.view(torch.float32).to(dtype)
 
 
@@ -183,6 +183,7 @@ class Adapted(nn.Module):
         self._base = (base,)  # in a tuple, so that torch does not count the base's weights as this network's
         layers = layers_of(base)
         self.paths, self._layers = list(layers), tuple(layers.values())
+        # Register the adapter's modules, so that `parameters()` finds them. A ModuleDict's keys must not contain dots.
         self.adapter = nn.ModuleDict(
             {
                 path.replace(".", "/"): nn.ModuleDict({"lora_A": layer.lora_A[name], "lora_B": layer.lora_B[name]})
@@ -225,10 +226,11 @@ def adapt(base: nn.Module, lora: Lora, targets: str) -> Adapted:
     config = LoraConfig(r=lora.rank, lora_alpha=lora.alpha, target_modules=targets)  # type: ignore[arg-type]
     with torch.random.fork_rng(devices=[]):  # PEFT initialises from the CPU's global random generator
         inject_adapter_in_model(config, base, lora.name)
-    del base.peft_config
+    del base.peft_config  # PEFT has stored its configuration on the base as an attribute
     for layer in layers_of(base).values():
-        layer.cast_input_dtype_enabled = False  # autocast would cast the input back at once
-    _switch(layers_of(base).values(), [])
+        # By default PEFT casts a layer's input to the adapter's float32. Autocast would only cast it back at once.
+        layer.cast_input_dtype_enabled = False
+    _switch(layers_of(base).values(), [])  # no adapter is active between calls
 
     net = Adapted(base, lora.name).float()
     _initialise(net, lora.seed)
@@ -247,7 +249,7 @@ def _initialise(net: Adapted, seed: int) -> None:
 
 
 def remove(base: nn.Module, name: str) -> None:
-    """Remove an adapter from the base, if there is one of this name."""
+    """Remove an adapter from the base, if there is one of this name. Afterwards no adapter is active."""
     layers = layers_of(base).values()
     for layer in layers:
         if name in layer.lora_A:
@@ -328,5 +330,6 @@ def active_adapters(layers: Collection[LoraLayer]) -> list[str]:
 
 
 def _switch(layers: Collection[LoraLayer], names: list[str]) -> None:
+    """Make the adapters with these names the active ones. An empty list turns all adapters off."""
     for layer in layers:
         layer._active_adapter = names  # PEFT's set_adapter would also change requires_grad

@@ -24,8 +24,8 @@ def left_out(original: Path, converted: Sequence[Path], dtype: str, preferred_pr
     `dtype`, the precision of the conversion. They may have been reshaped, transposed, or split into queries, keys and
     values.
 
-    Each converted tensor accounts for only one original. Among equal originals, those whose names begin with one of the
-    `preferred_prefixes` are matched first.
+    Each converted tensor accounts for only one original. So if two originals are equal and only one was converted, the
+    other is reported. Originals whose names begin with one of the `preferred_prefixes` are matched first.
     """
     precision = getattr(torch, dtype)
     original_tensors = tensor_files([original])
@@ -35,6 +35,7 @@ def left_out(original: Path, converted: Sequence[Path], dtype: str, preferred_pr
         for name in converted_tensors:
             unmatched[_fingerprint(read_weight(name, converted_tensors, {}).to(precision))] += 1
 
+    # A quantised file also has the scales of its weights and other marks of quantisation. These do not count as lost.
     scales = scales_in(original_tensors)
     weights = [name for name in original_tensors.keys() - scales.values() if not QUANTISATION_MARK.search(name)]
     lost = []
