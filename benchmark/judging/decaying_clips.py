@@ -140,7 +140,8 @@ def _check_decay(decay: Decaying, results: AlignedResults, gates: Gates) -> Chec
     status = decide_majority(is_damaged, gates)
     is_gross = decay.excess > GROSS
     many_are_gross = is_gross.sum() >= HEADLINE_PROMPTS and is_gross.mean() >= HEADLINE_RISE
-    if status == PASSED and (not many_are_gross or (base_excess > GROSS).any()):
+    deserves_headline = many_are_gross and not (base_excess > GROSS).any()
+    if status == PASSED and not deserves_headline:
         return None
 
     description = f"{decay.description} after about {_onset_in_words(decay, student)}"

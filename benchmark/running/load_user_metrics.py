@@ -236,7 +236,8 @@ def _with_fitting_max_margin(metric: MetricSpec) -> MetricSpec:
 
     The default limit of 1 catches a percentage that was meant as a share. It is too tight for two kinds of metric.
     """
-    if metric.max_margin != MetricSpec.max_margin:
+    is_set_by_user = metric.max_margin != MetricSpec.max_margin
+    if is_set_by_user:
         return metric
     if metric.scale == "difference":  # the margin is in the user's own unit
         return replace(metric, max_margin=math.inf)

@@ -61,13 +61,14 @@ class Caller:
 
         The block's random draws continue the caller's sequence, and the caller's generators keep them.
         """
-        pdmds_states = _generator_states() if self.generator_states else []
+        swaps_generators = bool(self.generator_states)
+        pdmds_states = _generator_states() if swaps_generators else []
         _restore(self.generator_states)
         try:
             with self.modes.applied():
                 yield
         finally:
-            if pdmds_states:
+            if swaps_generators:
                 self.generator_states = _generator_states()
                 _restore(pdmds_states)
 

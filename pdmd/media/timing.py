@@ -131,7 +131,8 @@ def _guess_step(gaps: np.ndarray, short_gap: float, unit: Fraction) -> float:
     """
     for frames_in_gap in (1, 2, 3):
         step = short_gap / frames_in_gap
-        if _are_multiples(gaps, step) and (frames_in_gap == 1 or step * unit * MAX_INFERRED_FPS >= 1):
+        is_plausible_rate = frames_in_gap == 1 or step * unit * MAX_INFERRED_FPS >= 1
+        if _are_multiples(gaps, step) and is_plausible_rate:
             return step
     return float(gaps[gaps < 2 * np.median(gaps)].mean())
 

@@ -44,9 +44,9 @@ def has_default_for_images(teacher: ModelSource) -> bool:
     Any teacher that makes only images does, unless it is named by the folder of a run. Such a teacher never got that
     default, and a command that worked in a released version must keep its method.
     """
-    named = teacher.alias_of or teacher
-    is_run = Path(named.name, STUDENT) == named.folder
-    return teacher.makes_only_images and not is_run
+    model = teacher.alias_of or teacher
+    is_named_by_run = Path(model.name, STUDENT) == model.folder
+    return teacher.makes_only_images and not is_named_by_run
 
 
 def is_complete(stated: Mapping[str, Any], base: Mapping[str, Any]) -> bool:

@@ -69,7 +69,8 @@ def learning_rates(options: ReproduceOptions, methods: Collection[str]) -> dict[
     lines = []
     for method, candidates in students.items():
         metrics_by_lr = _saved_sweep_metrics(options, candidates)
-        if method not in methods and len(metrics_by_lr) < len(candidates):
+        has_all_results = len(metrics_by_lr) >= len(candidates)
+        if method not in methods and not has_all_results:
             continue
         if not metrics_by_lr:
             raise UserError(f"{method} diverges at every learning rate: {next(iter(diverged.values()))}")
@@ -177,11 +178,12 @@ def part_result(part: Part, options: ReproduceOptions, rates: Mapping[str, float
     students = students_of(part, options, rates)
     by_name = results_of(options, part.samples, list(chain.from_iterable(students.values())), part.with_readings)
     results = {BASE: [by_name[BASE]]}
-    for label, row in students.items():
-        results[label] = [by_name[student.name] for student in row]
+    for label, row_students in students.items():
+        results[label] = [by_name[student.name] for student in row_students]
     metrics = ["fidelity"]
-    for name in part.metrics:  # keep the metrics for which every result has a column
-        if all(name in saved.rows(name)[0] for saved in by_name.values()):
+    for name in part.metrics:
+        all_have_column = all(name in saved.rows(name)[0] for saved in by_name.values())
+        if all_have_column:
             metrics.append(name)
     rows = {label: read_values(by_seed, metrics) for label, by_seed in results.items()}
     return PartResult(part, students, results, metrics, rows, judge_part(part, rows))

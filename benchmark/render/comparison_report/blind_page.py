@@ -58,7 +58,8 @@ def write_blind_page(results: AlignedResults, page: Path, question: str = QUESTI
 def _summary(results: AlignedResults, pair_count: int, total_bytes: int, clips_folder: Path | None) -> str:
     """Return a line such as "12 pairs, 3.4 MB, all inside the page". Embedded clips have no `clips_folder`."""
     base_samples, _ = results.samples
-    identical = len({row["id"] for row in base_samples.rows}) - pair_count
+    prompt_count = len({row["id"] for row in base_samples.rows})
+    identical = prompt_count - pair_count  # a prompt gets no pair if its two files are the same
     without = f", without {identical} whose files are the same" if identical > 0 else ""
     summary = f"{pair_count} pairs{without}, {total_bytes / 1e6:.1f} MB"
     if clips_folder is None:
@@ -87,7 +88,7 @@ def _write_copies(pair: BlindPair, folder: Path) -> dict[str, Path]:
 
 def _plays_at(path: Path, size: Size) -> bool:
     """Return whether a file is an MP4 of this size that browsers play."""
-    original = format_in(path.parent, True, path.name)
+    original = format_in(path.parent, moving=True, file=path.name)
     return playable(path) == MIME[".mp4"] and original is not None and original.pixels == size
 
 
@@ -120,8 +121,8 @@ def _render(pairs: Sequence[BlindPair], urls: Mapping[str, str], question: str, 
         clips = [{"id": name, "src": urls[name]} for name in sorted(pair.files)]  # this order hides the models
         shown.append({"prompt": visible(pair.prompt), "clips": clips, "moving": pair.moving, "small": pair.small})
     # The browser stores the votes under this key, so another question or other clips start without votes.
-    identity = " ".join([question, *sorted(urls)])
-    storage_key = f"pdmd {hashlib.sha256(identity.encode()).hexdigest()}"
+    question_and_clips = " ".join([question, *sorted(urls)])
+    storage_key = f"pdmd {hashlib.sha256(question_and_clips.encode()).hexdigest()}"
     return markup.render(
         "blind.html.j2",
         is_linked,

@@ -93,7 +93,11 @@ def match(
         samples = [sample for sample in samples if sample.id in first_ids]
     present = {sample.id for sample in samples}
     expected_ids = _expected_ids(matched.prompts, present) if matched.prompts else []
-    prompt_count = len(expected_ids) or max(len(present), matched.record.get("prompts", {}).get("n", 0))
+    if expected_ids:
+        prompt_count = len(expected_ids)
+    else:
+        recorded_count = matched.record.get("prompts", {}).get("n", 0)
+        prompt_count = max(len(present), recorded_count)
     lacking = [prompt_id for prompt_id in expected_ids if prompt_id not in present]
     record = _record(folder, suite, matched)
     return SampleFolder(
@@ -135,7 +139,7 @@ def how_matched(media: SampleFolder) -> str:
 def _match_folder(
     folder: Path,
     suite: Suite,
-    file: Path | None,
+    prompt_file: Path | None,
     limit: int | None,
     domain: str | None,
     alone: bool,
@@ -144,7 +148,7 @@ def _match_folder(
 ) -> Match:
     """Try the five ways of the module's docstring in order. The arguments are those of `match`."""
     domains = [domain] if domain else sorted(suite.prompt_files, key=lambda name: name != "open")  # "open" first
-    prompt_sets = [load_prompts(suite, name, file) for name in domains if name != NO_PROMPTS]
+    prompt_sets = [load_prompts(suite, name, prompt_file) for name in domains if name != NO_PROMPTS]
 
     # Ways 1 and 2: a manifest
     manifest = folder / "manifest.jsonl"
@@ -152,7 +156,7 @@ def _match_folder(
         rows = read_manifest(manifest)
         record = read_record(folder)
         if record is not None:
-            _check_record(folder, record, suite, file, domain)
+            _check_record(folder, record, suite, prompt_file, domain)
             return _match_record(rows, record, limit)
         fallback_domain = (domain or "open").replace(NO_PROMPTS, "open")
         return _match_rows(with_relative_paths(folder, rows), prompt_sets, limit, fallback_domain)
@@ -160,10 +164,12 @@ def _match_folder(
     # Way 3: the user's pattern
     media = sample_files(folder, images=suite.frames == 1, others=others)
     if pattern:
-        by_pattern = _match_pattern(folder, media.files, pattern, prompt_sets, limit, is_users_list=file is not None)
-        if file and not by_pattern.prompts:
+        by_pattern = _match_pattern(
+            folder, media.files, pattern, prompt_sets, limit, is_users_list=prompt_file is not None
+        )
+        if prompt_file and not by_pattern.prompts:
             unknown = by_pattern.samples[0].id
-            raise UserError(f"--prompts {file}: it has no prompt {unknown}, which --names finds in {folder}")
+            raise UserError(f"--prompts {prompt_file}: it has no prompt {unknown}, which --names finds in {folder}")
         return replace(by_pattern, left_out={**media.left_out, **by_pattern.left_out})
 
     # Way 4: files that are named after prompts
@@ -172,8 +178,8 @@ def _match_folder(
     if by_names:
         samples = list(_with_seeds(by_names, suite))
         return replace(by_names, samples=samples, left_out={**media.left_out, **by_names.left_out})
-    if file:
-        raise _unmatched_list_error(folder, media.files, file, prompt_sets[0])
+    if prompt_file:
+        raise _unmatched_list_error(folder, media.files, prompt_file, prompt_sets[0])
 
     # Way 5: no prompts
     samples = [Sample(str(path), "", 0, str(path), why=NAME) for path in media.files]
@@ -215,15 +221,21 @@ def _domain(record: Mapping[str, Any]) -> str:
     return str(record["model"].get("domain", "open"))
 
 
-def _check_record(folder: Path, record: Mapping[str, Any], suite: Suite, file: Path | None, domain: str | None) -> None:
+def _prompts_sha256(record: Mapping[str, Any]) -> Any:
+    return record.get("prompts", {}).get("sha256")
+
+
+def _check_record(
+    folder: Path, record: Mapping[str, Any], suite: Suite, prompt_file: Path | None, domain: str | None
+) -> None:
     """Raise UserError if a folder's record names another suite, domain or prompt file than the user has asked for."""
     name = record.get("suite", {}).get("name", suite.name)
     if name != suite.name:
         raise UserError(f"--media {folder}: its generation.json names suite {name!r}, not {suite.name!r}")
     if domain not in (None, NO_PROMPTS, _domain(record)):
         raise UserError(f"--domain {domain}: the generation.json in {folder} names domain {_domain(record)!r}")
-    if file and load_prompts(suite, _domain(record), file).sha256 != record.get("prompts", {}).get("sha256"):
-        raise UserError(f"--prompts {file}: the generation.json in {folder} names other prompts")
+    if prompt_file and load_prompts(suite, _domain(record), prompt_file).sha256 != _prompts_sha256(record):
+        raise UserError(f"--prompts {prompt_file}: the generation.json in {folder} names other prompts")
 
 
 def _record(folder: Path, suite: Suite, matched: Match) -> dict[str, Any]:
@@ -330,7 +342,8 @@ def _look_up_texts(texts: Mapping[str, str], prompts: PromptSet, is_users_list: 
     list of prompts may it also be the number of a line.
     """
     by_name = prompts_named(texts, prompts.prompts)
-    if is_users_list and (not by_name or not states_ids(prompts.prompts)):
+    may_be_line_numbers = is_users_list and (not by_name or not states_ids(prompts.prompts))
+    if may_be_line_numbers:
         first_line, by_line = prompts_by_line(texts, prompts.prompts)
         if by_line and by_line != by_name:
             return by_line, f"by --names, with the prompts numbered from {first_line}"

@@ -257,7 +257,8 @@ class PipelineModel:
             optional["callback_on_step_end"] = self._report_step
         call = {name: value for name, value in optional.items() if name in parameters}
         call |= self._arguments_from_settings(frames) | {"prompt": prompt + self.prompt_suffix}
-        if self.levels and not passes_levels(self.pipeline, self.levels):  # the scheduler has the levels already
+        levels_are_in_scheduler = self.levels and not passes_levels(self.pipeline, self.levels)
+        if levels_are_in_scheduler:  # `_set_scheduler` has put them there
             call = {name: value for name, value in call.items() if name not in LEVELS}
         if images is not None:
             call["image"] = self._as_pil(images)
@@ -373,13 +374,13 @@ def _read_pipeline(
     files: PipelineFolder, pipeline_type: Any, dtype: torch.dtype, name: str
 ) -> tuple[Any, dict[str, Any]]:
     """Read a pipeline from its downloaded folder. Returns the pipeline, and what identifies its files."""
-    weights = {"kind": "teacher", "family": pipeline_type.__name__, "path": str(files.path), "sha256": files.sha256}
+    origin = {"kind": "teacher", "family": pipeline_type.__name__, "path": str(files.path), "sha256": files.sha256}
     if files.is_modular:
         pipeline = modular.empty_pipeline(files)
-        weights["other_parts"] = fill_modular_pipeline(pipeline, files, dtype, name)
+        origin["other_parts"] = fill_modular_pipeline(pipeline, files, dtype, name)
     else:
         pipeline = whole_pipeline(files, pipeline_type, dtype, name)
-    identity: dict[str, Any] = {**weights, CONFIGURATION: files.configuration_sha256, **files.options}
+    identity: dict[str, Any] = {**origin, CONFIGURATION: files.configuration_sha256, **files.options}
     if convert_for_autoencoder(pipeline, dtype):
         identity["autoencoder"] = "float32"
     return pipeline, identity
@@ -392,7 +393,8 @@ def _check_arguments(pipeline_type: Any, name: str, stated: SamplingRecord) -> N
         raise UserError(f"{name}, a {pipeline_type.__name__}, takes no prompt; {advice}")
     for key, value in stated.values("height", "width", "steps", "negative_prompt").items():
         if value and key not in arguments.argument_names(pipeline_type):
-            where = "" if stated.options(key) else f" of {SETTINGS_FILE}"
+            is_from_option = bool(stated.options(key))
+            where = "" if is_from_option else f" of {SETTINGS_FILE}"
             setting = key.replace("_", " ")
             raise OptionError(f"{name}: {pipeline_type.__name__} takes no {setting}; leave it out{where}")
     if (stated.frames or 1) > 1 and not length_argument(pipeline_type):

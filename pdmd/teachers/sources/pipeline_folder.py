@@ -280,7 +280,8 @@ class PipelineFolder:
     def has_all(self, weights: Sequence[str]) -> bool:
         """Return whether these downloaded files are a network's complete weights: a whole file, or all shards."""
         for file in weights:
-            if file.endswith(".json"):
+            is_list_of_shards = file.endswith(".json")
+            if is_list_of_shards:
                 return set(shards_in(self.path / file)) <= {PurePosixPath(name).name for name in weights}
         return any("-of-" not in file for file in weights)
 
