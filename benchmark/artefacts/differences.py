@@ -3,10 +3,12 @@
 This module only measures. same_sample.py decides which differences are damage, and which are harmless drift, as another
 kernel or precision causes: things move a little, and details are drawn differently ("redrawn").
 
-`differences_of` compares all frames of two samples. `differences_of_signatures` compares what two results have stored
-of them, which is mainly their key frames: the first, the middle and the last. Both work on cells (cells.py). A frame is
-reduced to about 30 cells on its short side, each with its tone (Y, Cr and Cb) and its amount of detail. Detail is
-logarithmic, so its changes are given in doublings.
+`differences_of` compares all frames of two samples. `differences_of_signatures` compares only their signatures, the
+summaries that benchmark results store. A signature mainly holds the key frames: the first, the middle and the last.
+
+Both functions work on cells (cells.py). A frame is reduced to about 30 cells on its short side. Each cell has a tone
+(Y, Cr and Cb), and two amounts of detail: "detail" is measured in a reduced frame, and "fine detail" at full size. Both
+amounts are logarithmic, so their changes are given in doublings.
 """
 
 from __future__ import annotations
@@ -31,12 +33,13 @@ from .signature import Signature, Timeline, key_frame_indices
 REACH = 2  # cells by which drift may move a thing
 NEARBY = np.ones((2 * REACH + 1, 2 * REACH + 1), np.uint8)
 REGION = 4  # cells on each side of the smallest region that is judged
-#: A region's change is divided by the whole frame's change plus this floor, since the rest of the frame may not differ
-#: at all. Each floor is in the unit of its channel.
+#: A region's change is divided by the whole frame's change, which may be 0. So a constant, the floor, is added to the
+#: divisor. Each floor is in the unit of its channel.
 TONE_FLOOR, DETAIL_FLOOR = 10, 9
 FINE_STRIDE = 8  # fine detail is measured anew in every eighth frame
 ORDER_FRAMES = 16  # the number of new frames that are searched for in the reference
-#: What is measured in a pair of frames. The first six compare the cells' sorted values, so motion does not count.
+#: What is measured in a pair of frames. The first six compare the cells' values after sorting each channel, as
+#: histograms would, so motion does not count.
 #:
 #:   luma, chroma         how far they have changed, in grey levels
 #:   brightness           the change of the mean luma, and `contrast` that of its standard deviation
@@ -64,16 +67,16 @@ class Differences:
     by_frame    for each name in MEASURES, its values in these frames (n,)
     alignments  for each key frame, whether it shows the same scene, and how far that has moved
     in_place    for each name in IN_PLACE, its median over the key frames; a frame that has moved counts as 0
-    timelines   the mean colour and the step of every frame of each sample, as in a Signature
+    timelines   for each sample, every frame's mean colour and its difference from the frame before (frames, 4)
     spread      the largest range of the new sample's luma in a key frame, which is near 0 for a blank sample
 
     The remaining fields keep their defaults if only signatures were compared.
 
     sizes       the width and height of each sample
     rates       the frame rates, if they differ; the caller fills them in
-    patterns    by how much `grid` and `line` of frame_statistics.py have risen; a line may be one of colour alone
+    patterns    how much more the new middle frame shows a "grid" of blocks, and a straight "line" in luma or in chroma
     noisy       the indices of the key frames that are nothing but noise, where the reference shows a picture
-    misplaced   the result of `_misplaced`, which shows frames that come at the wrong time
+    misplaced   for some new frames, how much better they fit at another time of the reference; 1 if they do not
     rearranged  the median `distance` that no change of light or colour explains, in grey levels of one channel
     """
 
@@ -127,7 +130,7 @@ def differences_of(reference: Frames, new: Frames) -> Differences:
         after = at_size_of(before, after)
         if index % FINE_STRIDE == 0:
             reference_cells, new_cells = cells_of(before), cells_of(after)
-        else:
+        else:  # copy the fine detail from the previous frame, since it is slow to measure
             reference_cells = cells_of(before, earlier=reference_cells)
             new_cells = cells_of(after, earlier=new_cells)
         measures[index] = _measures(reference_cells, new_cells)
@@ -143,6 +146,8 @@ def differences_of(reference: Frames, new: Frames) -> Differences:
     timelines = reference_previews.timeline.values(), new_previews.timeline.values()
     differences = _from_cells(range(length), measures, key_cells, timelines)
     values = differences.by_frame
+    # `luma` and `chroma` ignore where things are, and `distance` does not. So the remainder comes from things that have
+    # changed their place. It is a sum over three channels.
     rearranged = float(median(values["distance"] - values["luma"] - values["chroma"])) / 3
     misplaced = _misplaced(reference_previews.greys, new_previews.greys)
     return replace(differences, sizes=sizes, patterns=patterns, noisy=noisy, misplaced=misplaced, rearranged=rearranged)
@@ -298,6 +303,7 @@ def _in_place(reference: np.ndarray, new: np.ndarray) -> list[float]:
 
     tone_change = _tone(change)
     uneven = abs(tone_change - cv2.blur(tone_change, (7, 7)))  # each cell's change against that of its surroundings
+    # A redrawn thing changes both light and colour, so uneven light excuses uneven colour.
     blotches = median(uneven[..., RED] + uneven[..., BLUE]) / (1 + median(uneven[..., LUMA]) / 2)
 
     is_not_redrawn = cv2.blur(uneven[..., LUMA], (3, 3)) < REDRAWN_LEVELS

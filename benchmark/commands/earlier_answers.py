@@ -4,7 +4,8 @@ If the comparison ends in an error, CI would otherwise publish the old files as 
 that a refused `pdmd compare` deletes. pdmd marks the files that it writes, so a user's file of the same name is kept.
 
 `sides` are the command's two arguments, the base and the student. Each side is a folder of samples, a single sample, an
-archive or a stored result. A "page" is a comparison's HTML report.
+archive or a stored result. An "answer" is any file that a comparison writes, and a "page" is its HTML report. A "suite"
+is one of pdmd's benchmarks, such as "motion".
 """
 
 from __future__ import annotations
@@ -24,8 +25,10 @@ SETS_PAGE = "compare-sets.html"
 
 
 def remove_answers(paths: Sequence[Path | None]) -> None:
-    """Delete each of these files if a comparison wrote it. Call this before comparing, since the job may also be
-    killed. None is an option that was not given, and "-" is standard output."""
+    """Delete each of these files if a comparison wrote it. None (an option not given) and "-" (stdout) are skipped.
+
+    Call this before comparing, because a job that is killed cannot clean up afterwards.
+    """
     for path in paths:
         if path and path != Path("-"):
             remove_output(path, COMPARISON)
@@ -92,10 +95,11 @@ def _pages_of(sides: Sequence[Path], folder: Path) -> list[Path]:
     pages = []
     if unmeasured and _comparison_text(named_page):
         pages.append(named_page)
+        # LATEST_PAGE is a copy of the newest page, which may be about other sides.
         if _comparison_text(latest_page) == _comparison_text(named_page):
             pages.append(latest_page)
 
-    # All comparisons of sets share one file name, so only the page's text tells which sides it shows.
+    # All comparisons of unpaired sets share one file name, so only the page's text tells which sides it shows.
     base, student = distinct_names(sides)
     sets_page = folder / SETS_PAGE
     text = _comparison_text(sets_page)

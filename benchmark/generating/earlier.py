@@ -7,8 +7,9 @@ that model is run again. The file generation.json, called the record, tells whic
 `make_room_for_result` also moves two other things into earlier/, which are never restored: a baseline (a result that
 the user has accepted for later comparisons), and any files of the user's that are named like those of a result.
 
-A teacher's folder can have two names. It is NAME-teacher if its student is called NAME too, and NAME if the teacher is
-measured beside that student's checkpoints. Jobs read both names, so samples are copied from one folder to the other.
+A teacher's folder can have two names. Usually it is the teacher's NAME, but if another model of the benchmark is called
+NAME too, such as its student, the folder is NAME-teacher. So the samples may exist already under the other name. They
+are then copied and not moved, because the user's jobs may read both folders.
 """
 
 from __future__ import annotations
@@ -32,7 +33,8 @@ from ..results.schema import Result, load
 RECORD = "generation.json"
 #: The record's key for the timesteps and the guidance with which the network was called.
 SCHEDULE = "schedule"
-#: What a benchmark writes beside that record, with the samples last. Anything else in the folder is the user's.
+#: FILES is all that a benchmark writes beside the record: the result, the manifests that list the samples, and last the
+#: samples themselves. Anything else in the folder is the user's.
 RESULT_FILES = (
     *("result.json", "stale.txt", "report.md", "report.html", "clips.png", "seeds.png"),
     *("items.csv", "prompts.csv", "embeddings.npz", "dinov[23].npz", "signatures.npz"),
@@ -149,7 +151,7 @@ def _archive_name(record: Mapping[str, Any]) -> str:
     """Return SAMPLER-HASH, the name of the folder in earlier/ for the samples that a record describes.
 
     Two records with the same name describe the same series of samples. The hash covers the model, its settings and the
-    prompt file, but not --limit.
+    prompt file. It does not cover --limit, so a run with more prompts can reuse the samples of a run with fewer.
     """
     model = {
         key: value
@@ -160,7 +162,8 @@ def _archive_name(record: Mapping[str, Any]) -> str:
     if autocast := record.get("computed", {}).get("autocast"):
         media["autocast"] = autocast
     first_frames = list(record.get("first_frames", {}).get("of", {}).values())
-    prompts = record["prompts"].get("sha256"), first_frames[:1]  # the number of first frames depends on --limit
+    # For image-to-video, the record lists each prompt's input image. Only one is hashed, since --limit cuts that list.
+    prompts = record["prompts"].get("sha256"), first_frames[:1]
     sampler = re.sub(r"\W+", "-", str(model.get("sampler") or model.get("kind")))
     checksum = json_sha256([model, media, prompts], sort_keys=True)
     return f"{sampler}-{checksum[:8]}"
@@ -168,6 +171,7 @@ def _archive_name(record: Mapping[str, Any]) -> str:
 
 def _set_samples_aside(out: Path, record: Mapping[str, Any]) -> None:
     """Move the samples in `out`, which `record` describes, into earlier/ with their result, and warn the user."""
+    # An existing folder is used again if it has no samples, as after an interrupted move.
     place = free_place(out / EARLIER / _archive_name(record), may_go=lambda place: not (place / "media").exists())
     _move_samples_and_result(out, place)
     warn(f"{out} had the samples of another model, sampler, precision, batch size or prompts; they are now in {place}")
@@ -199,7 +203,7 @@ def make_room_for_result(out: Path) -> None:
     earlier = earlier_result(out)
     if earlier and earlier.is_baseline:
         set_aside(out, RESULT_FILES, "baseline", "a baseline")
-    elif not earlier and not has_own_items(out):
+    elif not earlier and not has_own_items(out):  # pdmd has left neither a result nor an unfinished one
         set_aside(out, RESULT_FILES, "files", "files that are named like those of a result")
 
 

@@ -1,9 +1,11 @@
 """Checks, and the verdict and exit code that follow from them.
 
-When pdmd compares a student with a base model, every rule returns `Check`s. A rule is, for example, a gate that limits
-the loss in one metric, or a count of the samples with an artefact. Only checks decide: the verdict is the worst status
-among them. All three kinds of comparison (prompt by prompt, of unpaired sets, and of samples from the same seed) derive
-from `CheckedResult`, and so share this logic.
+When pdmd compares a student with a base model, it applies rules, and a `Check` is what one rule has found. One kind of
+rule is a "gate", which limits how much worse the student may be in one metric. Another kind counts the samples that
+have a "fault", which is an artefact such as a blank frame. The verdict is the worst status among the checks.
+
+All three kinds of comparison (prompt by prompt, of unpaired sets, and of samples from the same seed) derive from
+`CheckedResult`, and so share this logic.
 """
 
 from __future__ import annotations
@@ -19,7 +21,7 @@ from ..artefacts.faults import Fault
 from ..metrics.table import title
 
 T = TypeVar("T")
-#: The statuses. They are plain strings, because programs print and store them.
+#: The statuses. They are plain strings, because users' scripts print and store them.
 FAILED, UNDECIDED, PASSED, NOT_MEASURED = "failed", "undecided", "passed", "not measured"
 WORST_FIRST = FAILED, UNDECIDED, PASSED
 
@@ -44,13 +46,14 @@ class Check:
 
     name         the name of the gate's metric, of the counted fault, or of the pair of samples
     status       one of the statuses above; empty for a finding that nothing judges
-    text         the finding in words, with further `details` for JUnit XML; no code reads either
+    text         the finding in words, with further `details` for JUnit XML; both are only shown, never parsed
     decides      False if the status does not count for the verdict, as for an undecided gate on a secondary metric
     fault        what was counted, or what is wrong with a pair
     evidence     the rule's numbers: an Outcome, an ArtefactCount or a CheckedPair
     would_fail   True if the check passes only because the user's gates allow its fault
     is_repeat    True if another check has a better name for the same fault, so that people are only shown the other
-    since_first  True if it compares the student with the first baseline that was ever accepted, and not with the base
+    since_first  True if it compares the student with the first baseline, and not with the base. A baseline is a result
+                 that the user has accepted for later comparisons
     """
 
     name: str
@@ -123,7 +126,7 @@ class CheckedResult:
         return [(check, check.evidence) for check in current if isinstance(check.evidence, kind)]
 
     def __bool__(self) -> bool:
-        """Return True, because existing programs may rely on every comparison being true.
+        """Return True, because users' existing code may rely on every comparison being true.
 
         `if comparison:` is probably a mistake, so a failed comparison warns. It never raises, even if warnings have
         been turned into errors.

@@ -2,9 +2,11 @@
 
 Scoring has stored a curve for each kind of decay, which compares a clip with its own first frame (artefacts/decay.py).
 Good clips change too, so a clip only counts if it decays clearly more than its partner, the base model's clip for the
-same prompt. The difference is called the excess, and is measured in multiples of a limit, so an excess above 1 counts.
+same prompt. The difference is called the excess. It is divided by the limit for that kind of decay, so a clip decays if
+its excess is above 1.
 
-judge.py calls `check_artefacts`, which returns the check of decay together with the checks of all other artefacts.
+judge.py calls `check_artefacts`, which returns the check of decay together with the checks of all other artefacts. A
+check is a finding with a status, such as passed or failed. `gates` are the rules that decide that status.
 """
 
 from __future__ import annotations
@@ -27,9 +29,10 @@ from .gates import decide_majority
 
 #: A clip that moves more than its partner shows more new things. So its limits grow with the ratio of the two optical
 #: flows, to the power MOTION_POWER. They grow by at most the factor MAX_ALLOWANCE, since decay causes optical flow too.
-#: SLOW, a share of the short side, is added to both flows.
+#: SLOW, a share of the frame's short side, is added to both flows, so that nearly still clips get a ratio near 1.
 MOTION_POWER, MAX_ALLOWANCE, SLOW = 0.5, 2.0, 0.004
-#: An excess above this is gross. The headline names even a minority of such clips, if the base has none.
+#: An excess above this is gross. The comparison's headline mentions such clips even if they are a minority, provided
+#: that the base has none.
 GROSS = 2
 #: The student must have this many times as many decaying clips as the base, since cuts and fades occur in both.
 MIN_LEAD = 3
@@ -103,14 +106,14 @@ def _in_words(student: Samples, discolours: np.ndarray, fades: np.ndarray) -> st
 def check_artefacts(results: AlignedResults, gates: Gates) -> tuple[Check, ...]:
     """Return the checks of all counts of artefacts, including the check of decay.
 
-    A simpler detector of colour casts has the same name, DRIFTING, and the check of decay usually replaces its check.
-    But if only the simpler check fails, it stays: its detector sees little, but that little is so rare in good clips
-    that a minority of the clips can prove it.
+    Two checks share the name DRIFTING, and only one of them is returned. One is the check of decay, which is usually
+    preferred. The other counts colour casts, and is preferred if it fails while the check of decay does not. Its
+    detector finds less, but what it finds is so rare in good clips that a minority of the clips is proof enough.
     """
     if not has_decay_curves(results):
         return tuple(count.as_check() for count in count_artefacts(results, gates))
     decay = decaying(results.student_samples)
-    is_decaying = decay.excess > 0 if decay else np.zeros(1, bool)
+    is_decaying = decay.excess > 0 if decay else np.zeros(1, bool)  # a single False broadcasts to all clips
     checks = tuple(count.as_check() for count in count_artefacts(results, gates, is_decaying))
     decay_check = _check_decay(decay, results, gates) if decay else None
     if decay_check is None:
@@ -128,11 +131,13 @@ def _check_decay(decay: Decaying, results: AlignedResults, gates: Gates) -> Chec
     Good models have a few decaying clips too. So decay is only reported if most clips decay, or if many decay grossly.
     """
     student = results.student_samples
-    base = Samples(student.partners, student.rows)
+    base = Samples(student.partners, student.rows)  # the same pairs, with the roles swapped
     base_decay = decaying(base)
     base_excess = base_decay.excess if base_decay else np.zeros(1)
     base_count = int(np.count_nonzero(base_excess))
-    cannot_decay = _is_ruined(student) & ~_is_ruined(base)  # such clips must not excuse the others
+    # A blank, noisy or frozen clip cannot decay. If only the student's clip is ruined in this way, it counts as damaged
+    # too, or else such clips would keep the decaying ones from being a majority.
+    cannot_decay = _is_ruined(student) & ~_is_ruined(base)
     is_damaged = (decay.excess > 0) | cannot_decay
     if np.count_nonzero(decay.excess) < 2 or is_damaged.sum() < MIN_LEAD * base_count:
         return None
@@ -147,6 +152,7 @@ def _check_decay(decay: Decaying, results: AlignedResults, gates: Gates) -> Chec
     description = f"{decay.description} after about {_onset_in_words(decay, student)}"
     count = count_of(DRIFTING, description, decay.excess, results, status, notable=True)
     check = replace(count, base=base_count).as_check()
+    # A user who allows soft samples also allows clips that lose their detail.
     is_allowed_blur = decay.kind == FADING and gates.allows(SOFT)
     return check.allowed() if is_allowed_blur else check
 

@@ -1,8 +1,10 @@
 """Estimates what a gate could have shown with its prompts, and how many prompts it would need to be decided.
 
-A gate allows the student a loss of at most `margin` in a metric. A "not-worse" gate fails if the confidence interval of
-the loss lies wholly beyond the margin, and any gate passes if the interval lies wholly within. gates.py stores these
-estimates in the gate's outcome. They are advice for the user, and decide nothing.
+A "loss" is how much worse the student is than its base model in one metric, and a gate allows a loss of at most
+`margin`. Every gate passes if the confidence interval of the loss lies wholly within the margin. A gate of the kind
+"not-worse" fails only if the interval lies wholly beyond the margin.
+
+gates.py stores these estimates in the gate's outcome. They are advice for the user, and decide nothing.
 """
 
 from __future__ import annotations
@@ -42,7 +44,8 @@ class Sensitivity:
     def p_of_staying_within(self) -> float:
         """The p-value of "the loss is within the margin", adjusted for multiple tests.
 
-        All losses that can fail a comparison share the lower tail, so the ratio of the tails is Bonferroni's factor.
+        The upper tail is the whole error rate. For the lower tail, that rate has been split among all losses that can
+        fail the comparison. So the ratio of the tails is Bonferroni's factor.
         """
         p = ndtr(-self._excess / self._error_below)
         return min(1.0, float(p) * self.tails[1] / self.tails[0])
@@ -58,6 +61,7 @@ class Sensitivity:
         drop = self._on_normal_scale(self.margin) + self._error_below * float(ndtri(POWER) - ndtri(self.tails[0]))
         if self.scale != Ratio.name:
             return drop
+        # `stated` turns the log ratio back into a share of the base.
         return Ratio.stated(drop) if self.direction == "higher" else RisingRatio.stated(drop)
 
     @property
@@ -67,7 +71,7 @@ class Sensitivity:
 
     @property
     def unchanged(self) -> float:
-        """The probability that a model without a loss passes."""
+        """The probability that an unchanged model, whose true loss is 0, passes the gate."""
         return float(ndtr(self._on_normal_scale(self.margin) / self._error_above + ndtri(self.tails[1])))
 
     def prompts_needed(self, prompts: int) -> int:

@@ -20,7 +20,7 @@ from pdmd.errors import UserError, first_line
 from pdmd.io.files import is_pointer, write_atomically
 
 FILE = "signatures.npz"
-#: The signature of the image that a clip had to start from has this prefix and the clip's sha256 as its key.
+#: For image-to-video, the input image has a signature too. Its key is this prefix, followed by the clip's sha256.
 INPUT = "input-"
 
 T = TypeVar("T")
@@ -56,7 +56,8 @@ def reader(path: Path, parse: Callable[[bytes], T]) -> Iterator[Callable[[str], 
         if f"{key}.npy" not in members:
             return None
         with _naming_damage(path):
-            # The header of an .npy is one line. Parsing it would take as long as unpacking the bytes that follow.
+            # Skip the header of the .npy, which is one line. np.load would parse it, and that takes as long as
+            # unpacking the bytes that follow.
             _, _, content = archive.read(f"{key}.npy").partition(b"\n")
             return parse(content)
 

@@ -1,9 +1,12 @@
 """Loads the metrics of `--metric FILE.py:NAME` and of `metrics=[...]`, and refuses those that cannot work.
 
-A Request calls `load_metrics` when it is made. The user gives either a plain function of one sample, or a MetricSpec,
+request.py calls `load_metrics` for each benchmark. The user gives a plain function of one sample, or a MetricSpec,
 which also says what the values mean. Each becomes a UserMetric (scoring/call_user_metrics.py) with two kinds of
 checksum. Its `cache_key` decides whether cached scores can be reused. Its `code` (metric_code.py) is stored in the
 result, and decides whether two results have measured the same thing.
+
+A MetricSpec may state a `margin`. The metric then gets a "gate", which limits how much worse than its base model a
+student may be. A metric's `source` is what messages call it, such as "--metric my_metrics.py:redness".
 """
 
 from __future__ import annotations
@@ -40,16 +43,19 @@ from ..scoring.items import Item
 from .metric_code import code_in_file, code_in_memory, definition_of, plain_values, weights_in
 
 CHECKSUM_LENGTH = 12
-#: The limit for the margin of a ratio in which lower values are better. Such a value can rise by more than itself, but
-#: a margin of this share or more was probably meant in percent.
+#: The limit for the margin of a metric that is compared by ratio, and in which lower is better. A margin of 2 is valid
+#: there, and allows a rise by 200%. But a margin of 5 or more was probably meant in percent.
 MAX_RISE = 5.0
-#: The fixed keys of a result's provenance. Each metric's estimator is stored beside them, under the metric's name.
+#: The fixed keys of a result's provenance, which records how the result was made. Each metric gets a key there too.
 PROVENANCE_KEYS = "accepted causes command created flow git judging name packages platform python speed stopped threads"
 
 
 class LoadedFile(NamedTuple):
-    """A Python file that has run. `directory` is the working directory that it has chosen for the calls of its
-    functions, or None if that is the job's directory."""
+    """A Python file that has run.
+
+    A file may change the working directory as it runs. `directory` is where its functions must then be called, or None
+    if they are called in pdmd's current directory.
+    """
 
     module: ModuleType
     directory: Path | None
@@ -115,8 +121,8 @@ def _cache_key(file: Path, checksum: str, code: MetricCode, imported_before: Seq
     """Return the key under which the scores of a file's metric are cached. It covers the file's `checksum`, the user's
     modules that the file imports, and any weights that they may load.
 
-    Python does not import a module twice. If a program or a notebook has imported one of those modules already, the
-    code that runs may not be the code on disk. The key is then random, so that no cached score is used.
+    Python does not import a module twice. If the script or notebook that calls pdmd has imported one of those modules
+    already, the code that runs may not be the code on disk. The key is then random, so that no cached score is used.
     """
     helpers = users_imports(file)
     inputs = [checksum, code.stated_version, code.weights, *map(sha256, helpers), *_weights_beside([file, *helpers])]
@@ -168,7 +174,7 @@ def _is_any_imported(files: Sequence[Path], modules: Sequence[ModuleType]) -> bo
 
 
 def _from_memory(metric: Any) -> UserMetric:
-    """Return the UserMetric for a function or a MetricSpec that a program has passed.
+    """Return the UserMetric for a function or a MetricSpec that was passed in a call from Python.
 
     Such a function may depend on any variable. So it gets a random cache key, and no score of an earlier run is reused.
     """
@@ -212,16 +218,18 @@ def _checked_spec(metric: Any, name: str, source: str) -> MetricSpec:
     if not isinstance(metric, MetricSpec):
         if not callable(metric):
             raise UserError(f"{source} is a {type(metric).__name__}; give a function of one sample, or a MetricSpec")
+        # The unit, the direction, and the words for a better and for a worse value
         return MetricSpec("no unit", "higher", "higher", "lower", of_sample=metric, max_margin=math.inf)
 
     formulas = [formula for formula in (metric.of_sample, metric.of_seeds, metric.of_flow) if formula]
+    # `of_reading` and `of_folder` are only for pdmd's own metrics. `by_prompt` is true if the spec has an `interval`.
     if len(formulas) != 1 or metric.of_reading or metric.of_folder or not metric.by_prompt:
         raise UserError(f"{source}: a MetricSpec needs an interval, and one of of_sample, of_seeds and of_flow")
     if metric.network not in (None, "ocr", "sprites", *SOURCES):
         raise UserError(
             f"{source}: pdmd has no network {metric.network!r}; load yours in the function (docs/extend.md)"
         )
-    if metric.margin is not None:  # the loss that its gate allows
+    if metric.margin is not None:
         metric = _with_fitting_max_margin(metric)
         if isinstance(metric.margin, bool) or not isinstance(metric.margin, int | float) or metric.margin <= 0:
             raise UserError(f"{source}: its margin must be a number above 0, not {metric.margin!r}")
@@ -234,7 +242,8 @@ def _checked_spec(metric: Any, name: str, source: str) -> MetricSpec:
 def _with_fitting_max_margin(metric: MetricSpec) -> MetricSpec:
     """Return the spec with a limit for its margin that fits its scale, unless the user has set that limit.
 
-    The default limit of 1 catches a percentage that was meant as a share. It is too tight for two kinds of metric.
+    The default limit of 1 catches a percentage that was meant as a share. It is too tight for two kinds of metric:
+    those that are compared by their difference, and those that MAX_RISE describes.
     """
     is_set_by_user = metric.max_margin != MetricSpec.max_margin
     if is_set_by_user:
@@ -251,7 +260,7 @@ def _taken_names() -> set[str]:
     check, and a key in the provenance, so it must not clash with any of these."""
     # The statistics of artefacts are columns too. Their names are found by running them over a tiny random clip.
     statistics = ClipStatistics(np.random.default_rng(0).integers(0, 256, (3, 64, 64, 3), np.uint8), None)
-    for _ in statistics:
+    for _ in statistics:  # it measures each frame as it yields it
         pass
     columns = {*statistics.values(), *(field.name for field in fields(Item)), "image"}
     return {*METRICS, *names_of_counts(), *columns, *PROVENANCE_KEYS.split(), USER_CODE}
@@ -269,7 +278,7 @@ def check_measured(saved: SavedResult, metrics: Sequence[UserMetric]) -> None:
 def _mismatch(saved: SavedResult, metric: UserMetric) -> str:
     """Return how a stored result differs from this metric, as the words between "was measured" and the metric's name.
     The string is empty if nothing differs."""
-    # A metric of flow is stored under a name that ends in _dis if DIS has estimated the flow.
+    # A metric of optical flow is stored as NAME_dis if OpenCV's DIS has estimated the flow instead of RAFT.
     name = metric.name if saved.result.metric(metric.name) else metric.name + DIS
     judging = recorded_judging(saved.result, name)
     stored_spec = user_metrics_of(saved.result).get(name)

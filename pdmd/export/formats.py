@@ -48,8 +48,8 @@ def check(spec: str, to: Path, form: str) -> None:
 def find_measured(source: ModelSource, path: Path, measured: Sequence[Mapping[str, Any]]) -> int:
     """Return which of the models in the benchmark result at `path` is the student `source`, as an index.
 
-    `measured` has what the result records about each of its models. A record fits if it has the student's sha256, or no
-    sha256 at all. Raises UserError if no record fits.
+    `measured` has the "identity" of each of these models, which is the dict that the result records about it. The first
+    model is chosen whose identity has the student's sha256, or no sha256 at all. Raises UserError if there is none.
     """
     files = source.downloaded().files
     for index, identity in enumerate(measured):

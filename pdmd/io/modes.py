@@ -116,8 +116,9 @@ class Modes:
             if self.inference != before.inference:
                 stack.enter_context(torch.inference_mode(self.inference))
             stack.enter_context(torch.set_grad_enabled(self.gradients))
-            # Where autocast is turned off, so is its cache of cast weights. The cache is stale after an update, and
-            # only the outermost autocast block would clear it.
+            # Where autocast is turned off, turn off its cache of cast weights too. torch clears that cache only when
+            # the outermost autocast block ends, and that is the caller's block. So after an update of the weights, an
+            # autocast block inside pdmd would still get the old weights.
             for device in before.autocast.keys() - self.autocast.keys():
                 stack.enter_context(torch.autocast(device, enabled=False, cache_enabled=False))
             for device, dtype in self.autocast.items() - before.autocast.items():
@@ -185,13 +186,14 @@ def _hidden_bars() -> Set[str]:
 
 
 def _show_bars(hidden_before: Set[str]) -> None:
-    """Turn the progress bars on again that pdmd has turned off to load a model."""
+    """Turn the progress bars on again that pdmd has turned off to load a model. Those in `hidden_before` stay off."""
     turned_off = _hidden_bars() - hidden_before
     if not turned_off:
         return
     if "diffusers" in turned_off:
         sys.modules["diffusers.utils.logging"].enable_progress_bar()
-    # The bars of transformers follow those of the hub, which an environment variable can turn off for good.
+    # Turning on the bars of transformers would turn on those of the hub too. So stop here if the hub's bars must stay
+    # off, because the caller or an environment variable has turned them off.
     if "huggingface_hub" in hidden_before or sys.modules["huggingface_hub.constants"].HF_HUB_DISABLE_PROGRESS_BARS:
         return
     if "transformers" in turned_off:

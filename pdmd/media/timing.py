@@ -19,7 +19,7 @@ import numpy as np
 
 #: The highest plausible frame rate. A shorter gap is an error in the file.
 MAX_FPS = 240
-#: The highest frame rate that is inferred when even the shortest gap lasts 2 or 3 frames.
+#: The shortest gap may be taken for 2 or 3 frames, but only if the frame rate is then at most this.
 MAX_INFERRED_FPS = 60
 #: How far a gap may be from a whole number of frames. Files round their timestamps, and phones record frames late.
 GAP_TOLERANCE = 0.24
@@ -29,7 +29,7 @@ RATE_TOLERANCE = Fraction(1, 200)
 MAX_GAP = 60
 #: A single frame that stays for longer than this is a clip that stands still.
 STILL_SECONDS = Fraction(1, 4)
-#: The frame rate that such a clip is given. It states no rate itself, and fits every other rate.
+#: The frame rate that such a clip is given. The clip states no rate itself, so it fits clips of any other rate.
 STILL_FPS = Fraction(10)
 
 
@@ -63,7 +63,7 @@ def resample_evenly(times: Times, max_frames: int) -> tuple[np.ndarray, Fraction
     `max_frames` limits the resampled length, because a damaged file may state a length of years.
     """
     unchanged = np.arange(times.count)
-    starts = np.sort(np.array(times.starts, np.int64))  # AVI states the times of decoding, in another order
+    starts = np.sort(np.array(times.starts, np.int64))  # an AVI's times are those of decoding, so not in order
     if len(starts) == 1:
         duration = (times.end - times.starts[0]) * times.unit
         if duration > STILL_SECONDS:
@@ -81,9 +81,12 @@ def resample_evenly(times: Times, max_frames: int) -> tuple[np.ndarray, Fraction
     middles = (np.arange(length) + 0.5) * float(step)
     shown = np.searchsorted(starts - starts[0], middles, side="right") - 1
 
-    off_by_one = times.fps is not None and abs(len(shown) - len(unchanged)) <= 1  # as in a trimmed video
+    # A video with a stated rate is not resampled for the sake of one frame more or less, which trimming can cause.
+    off_by_one = times.fps is not None and abs(len(shown) - len(unchanged)) <= 1
     if not off_by_one and not np.array_equal(shown, unchanged):
         return shown, estimated_fps
+
+    # The frames stay as they are, and only their rate remains to be chosen.
     if times.fps and np.ptp(gaps) <= 1:  # the gaps differ only by rounding, so the stated rate holds
         return unchanged, times.fps
     return unchanged, estimated_fps
@@ -119,7 +122,7 @@ def _estimate_step(gaps: np.ndarray, unit: Fraction) -> tuple[Fraction, Fraction
     step = Fraction(span, steps_in_span)
 
     # Of the rates that fit within the error, take the simplest, such as 30 for 29.99.
-    error = max(RATE_TOLERANCE, Fraction(1, span))
+    error = max(RATE_TOLERANCE, Fraction(1, span))  # rounding may have changed the span by one time unit
     return step, _simplest_fraction((1 - error) / (step * unit), (1 + error) / (step * unit))
 
 

@@ -1,8 +1,9 @@
 """Keeps the defaults of earlier versions of pdmd for the recipes and runs that were written with them.
 
-When a default changes, a user's recipe file must still train the same student, and an unfinished run must resume as it
-began. Each function here recognises one such case. `find_recipe` calls the first three, and the last two serve code
-that reads a stored run.
+A recipe is a file of training settings. Each teacher has a built-in recipe, and a user's recipe overrides some of its
+settings. When a default changes, a user's recipe must still train the same student, and an unfinished run must resume
+as it began. Each function here recognises one such case. `find_recipe` calls the first three, and the last two serve
+code that reads a stored run.
 """
 
 from __future__ import annotations
@@ -15,16 +16,16 @@ from typing import Any
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.run_layout import STUDENT
 
-#: In earlier versions a user's recipe had to be complete, and was used alone. A file is still used alone if it sets all
-#: of these keys, except for those that its teacher's recipe does not set either.
+#: In earlier versions a user's recipe had to be complete, and was used without the teacher's recipe. That still holds
+#: for a user's recipe that sets each of these keys that the teacher's recipe sets.
 COMPLETE_RECIPE_KEYS = ("student", "fake", "steps", "shift", "weight", "fits", "generator_steps", "batch", "lr", "pool")
 #: In earlier versions the critic was one network, also for a teacher with several experts.
 SINGLE_CRITIC = {"fake_experts": False}
 #: In earlier versions the pool, which caches the samples that a later phase starts from, was never refilled.
 FIXED_POOL = {"pool_refresh": 0}
 #: A "stock" teacher runs the sampling loop of its diffusers pipeline. In version 0.4.0 it also took its default
-#: settings from the pipeline's `__call__`. Today the pipelines below get the defaults of their family, which is pdmd's
-#: own class for them. For each pipeline, these are the settings whose defaults differ.
+#: settings from the pipeline's `__call__`. Today the pipelines below get pdmd's own defaults instead.
+#: OTHER_STOCK_DEFAULTS lists, for each pipeline, the settings whose defaults have changed in this way.
 WAN_KEYS = ("guidance", "negative_prompt", "steps", "shift", "height", "width", "frames", "fps")
 OTHER_STOCK_DEFAULTS = {
     "WanPipeline": WAN_KEYS,
@@ -39,10 +40,10 @@ EARLIER_METHOD_NOTE = "earlier versions trained this recipe with --method phased
 
 
 def has_default_for_images(teacher: ModelSource) -> bool:
-    """Return whether a teacher gets the default method for images.
+    """Return whether a teacher is distilled by the default method for image models, and not by the general default.
 
-    Any teacher that makes only images does, unless it is named by the folder of a run. Such a teacher never got that
-    default, and a command that worked in a released version must keep its method.
+    That holds for teachers that make only images. The exception is an earlier student that the user names by its run's
+    folder. Released versions gave such a teacher the general default, and the same command must keep its method.
     """
     model = teacher.alias_of or teacher
     is_named_by_run = Path(model.name, STUDENT) == model.folder
@@ -57,7 +58,8 @@ def is_complete(stated: Mapping[str, Any], base: Mapping[str, Any]) -> bool:
 def complete_recipe_defaults(stated: Mapping[str, Any]) -> dict[str, Any]:
     """Return the defaults from the time when a complete recipe was written.
 
-    The key `t_shift` tells that time: recipes have set it since the version in which the critic got several experts.
+    The key `t_shift` dates the recipe. Recipes have set it since the version in which the critic got several experts,
+    so a recipe without that key was written for a single critic.
     """
     return FIXED_POOL if "t_shift" in stated else FIXED_POOL | SINGLE_CRITIC
 
@@ -74,8 +76,8 @@ def teacher_as_begun(teacher: ModelSource, identity: Any) -> ModelSource:
     """Return the teacher of a resumed run, with the default settings that the run began with.
 
     `identity` is what the run has recorded about its teacher. Only a stock teacher is affected: it gets the recorded
-    values of its OTHER_STOCK_DEFAULTS. A value that the teacher's pdmd.json states is not overridden, so that a change
-    in that file is still noticed.
+    values of its OTHER_STOCK_DEFAULTS. A value that the user states in pdmd.json, the teacher's file of settings, is
+    not overridden. So if the user has edited that file since the run began, the change is still noticed.
     """
     if not isinstance(identity, dict) or identity.get("family") != "stock":
         return teacher

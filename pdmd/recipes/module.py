@@ -20,13 +20,14 @@ NOT_FOR_MODULES = (
     *("context", "checkpointing", "keep_attention", "offload", "compile", "attention"),
     *("sizes", "size_shares", "frames", "image_every", "image_fits", "aspect_ratio", "prompt_count", "embeddings"),
 )
-#: If the teacher was trained as in DDPM, half of the updates are a warm start by regression. docs/python.md has the
-#: reason.
+#: If the teacher was trained as in DDPM, the method "phased" spends half of its updates on a warm start by regression.
+#: docs/train.md explains what a warm start is for.
 FOR_DDPM = {"phased": {"warm_start": 100, "warm_start_lr": 2e-4}}
 #: The usual weight of the student's gradient, "normalised", divides by a normaliser for each sample. If a sample is a
-#: single number, that normaliser can nearly vanish. Such samples then dominate, and the student collapses.
+#: single number, that normaliser can nearly vanish. Such samples then dominate, and the student collapses. So modules
+#: of scalars get the weight "paper" instead.
 FOR_SCALARS = {"weight": "paper"}
-#: The high learning rates of vectors.toml are only for networks with at most this many parameters.
+#: The built-in recipe vectors.toml has high learning rates. It is only for networks with at most this many parameters.
 SMALL_NETWORK = 10**6
 
 
@@ -55,7 +56,8 @@ def module_defaults(module: FlowModel) -> dict[str, Any]:
 def check_module_settings(module: FlowModel, settings: Mapping[str, Any], defaults: Mapping[str, Any]) -> None:
     """Raise UserError if a run's `settings` change a setting that cannot apply to the module.
 
-    A setting counts as changed if it differs from its value in `defaults`, or in the module's own defaults.
+    A setting counts as changed if it differs from its default. That is the value from `module_defaults` if there is
+    one, and otherwise the value in `defaults`.
     """
     defaults = {**defaults, **module_defaults(module)}
     keys = NOT_FOR_MODULES if module.condition else (*NOT_FOR_MODULES, "prompts")

@@ -1,7 +1,10 @@
 """Makes the tables of `pdmd reproduce` that tables.py defines as data.
 
 A table consists of parts. Each part compares some rows, which are variants of distillation methods, with each other and
-with their teacher, the base model. A row has one student for each training seed. command.py makes tables in two steps:
+with their teacher, the base model. A row has one student for each training seed. A part's `samples` names what its
+models generate, such as "images", and its claims say which row should beat which.
+
+command.py makes tables in two steps:
 
 1. `prepare` chooses each method's learning rate in a small sweep. It then trains and measures the students that have
    no saved result.
@@ -33,7 +36,7 @@ from .students import ReproduceOptions, StudentRun, base_model, train, train_all
 from .tables import ALL_METHODS, BASE, TABLES, Part
 from .verdict import judge_part
 
-SWEEP = "sweep"  # the name of the sweep's kind of samples, and of its page
+SWEEP = "sweep"  # names what the sweep's students generate, as a part's `samples` does, and the sweep's page
 LEARNING_RATES = (1e-4, 2e-4, 4e-4)
 SWEEP_SEED = 0  # so that the student with the chosen learning rate can be reused in the tables
 SWEEP_METRICS = ("fidelity", FRECHET, "factor_diversity", "sprites_distance")
@@ -45,8 +48,10 @@ def learning_rates(options: ReproduceOptions, methods: Collection[str]) -> dict[
     """Return the learning rate of each method: the value of `--set lr`, or else the best of LEARNING_RATES.
 
     The best rate is the one whose student has the smallest Fréchet distance from the teacher. The sweep is written to
-    sweep.md. Other methods are included, on the page and in the returned rates, if all their results are saved. Raises
-    UserError if a method diverges at every learning rate.
+    sweep.md. Only the `methods` are trained. Any other method whose sweep has been saved in full is included too, both
+    on the page and in the returned rates.
+
+    Raises UserError if a method diverges at every learning rate.
     """
     if options.lr is not None:
         return dict.fromkeys(methods, options.lr)
@@ -134,7 +139,7 @@ def students_of(part: Part, options: ReproduceOptions, rates: Mapping[str, float
 
 
 def prepare(parts: Sequence[Part], options: ReproduceOptions) -> dict[str, float]:
-    """Train and measure every student that these comparisons lack. Returns each method's learning rate.
+    """Train and measure every student that these parts lack. Returns each method's learning rate.
 
     Each student is measured right after its training, so a crash costs one student at most.
     """
@@ -147,7 +152,7 @@ def prepare(parts: Sequence[Part], options: ReproduceOptions) -> dict[str, float
                 methods_without_lr.append(variant.method)
     rates = learning_rates(options, methods_without_lr)
 
-    unmeasured: dict[StudentRun, list[Part]] = {}  # the parts that have no result of each student
+    unmeasured: dict[StudentRun, list[Part]] = {}  # for each student, the parts that still lack its result
     for part in parts:
         for student in chain.from_iterable(students_of(part, options, rates).values()):
             if not find_result(options, part.samples, student, part.with_readings):
@@ -157,7 +162,7 @@ def prepare(parts: Sequence[Part], options: ReproduceOptions) -> dict[str, float
         for part in unmeasured[student]:
             results_of(options, part.samples, [student], part.with_readings)
 
-    # Seed by seed, so that an interrupted run leaves complete seeds.
+    # Train seed by seed, so that after an interruption the first seeds are complete in all rows.
     train_all(options, sorted(unmeasured, key=lambda student: student.seed), benchmark_student)
     return rates
 

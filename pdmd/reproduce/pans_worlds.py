@@ -23,7 +23,10 @@ from pdmd.pans.world import CELLS, FRAMES, TOP_SPEED
 
 
 class Transformer(nn.Module):
-    """A transformer with a token for each row of the latent. Like the MLP, it predicts x0 and returns the velocity."""
+    """A transformer with a token for each row of the latent, which is (FRAMES + 1, CELLS).
+
+    Like the MLP, it predicts x0 and returns the flow's velocity.
+    """
 
     def __init__(self, width: int = 64, depth: int = 2, heads: int = 4) -> None:
         super().__init__()

@@ -23,12 +23,14 @@ from pdmd.teachers.sources.pipeline_folder import read_table
 def empty_teacher(source: ModelSource, family: type[PipelineTeacher], overrides: Mapping[str, Any]) -> PipelineTeacher:
     """Return a pipeline as a teacher of the class `family`, whose networks have no weights.
 
-    `overrides` are keys as in a pdmd.json. Raises UserError if the configuration files cannot be read.
+    `overrides` replace some of the model's settings, and have the keys of its file of settings, pdmd.json. Raises
+    UserError if the configuration files cannot be read.
     """
     files = source.files
-    files.check_classes(source.name)
+    files.check_classes(source.name)  # raises if a network's class is missing or cannot be loaded safely
     with explained(f"cannot read {source.name}"):
-        # diffusers takes these in place of the parts in the folder, and loads only the rest, such as the scheduler.
+        # Make a stand-in for each part that has weights or is not needed: None, or a network without weights. diffusers
+        # takes the stand-ins as they are, and loads only the other parts, such as the scheduler.
         stand_ins: dict[str, Any] = dict.fromkeys(family.unused_parts)
         for part in family.encoders:
             stand_ins[part] = family.absent_encoder(files, part)

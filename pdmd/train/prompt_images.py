@@ -62,8 +62,11 @@ class ImageFiles(Sequence[References]):
 
 @dataclass(frozen=True)
 class Cropped(Sequence[References]):
-    """First frames, cropped at their centre to the aspect ratio of a size. A run with `sizes` uses each first frame at
-    every size, and the pipeline would stretch a wide image to fill a tall clip."""
+    """First frames, cropped at their centre to the aspect ratio of `height` and `width`. They are not resized.
+
+    A run with the setting `sizes` trains at several sizes, and uses each first frame at all of them. Without the crop,
+    the pipeline would stretch a wide image to fill a tall clip.
+    """
 
     images: Sequence[References]
     height: int
@@ -112,7 +115,8 @@ def column_warning(teacher: Teacher, rows: Sequence[Row], path: Path) -> str:
         for columns in image_columns(rows, teacher.edits):
             used |= dict.fromkeys(columns)
     unused = unused_columns(rows, used)
-    if path.is_dir() or path.suffix.lower() == ".txt" or not unused:  # captions name their files in no column
+    # A folder of captions and a text file have no columns that the user has written, so there is nothing to warn of.
+    if path.is_dir() or path.suffix.lower() == ".txt" or not unused:
         return ""
     if used:
         reason = f"the teacher starts from {_quoted(list(used))}"

@@ -31,7 +31,8 @@ def read_teacher_option(teacher: FlowModel | str | None) -> tuple[ModelSource | 
     except UserError as error:
         raise type(error)(f"--teacher {teacher}: {error}") from error
     if source.kind == PIPELINE:
-        model = source.alias_of or source  # `alias_of` is the model that a folder of settings names
+        # A folder may hold only settings for another model. `alias_of` is then that model.
+        model = source.alias_of or source
         if not source.files.index and not model.student:
             raise UserError(f"--teacher {teacher} has no model_index.json; name the folder of the model itself")
         return None, MovedTeacher(source, has_weights=source.may_have_weights)
@@ -72,8 +73,10 @@ def check_is_used(moved: MovedTeacher | None, models: Sequence[ModelSource]) -> 
 
 
 def _descends_from(model: ModelSource, moved: MovedTeacher) -> bool:
-    """Return whether the moved teacher is a student's teacher. If that teacher is a LoRA student itself, the moved
-    teacher may also be its base."""
+    """Return whether `model` is a student of the moved teacher, directly or through other LoRA students.
+
+    A LoRA student holds only adapters for its `base`, the model that it was trained on. That base may be a student too.
+    """
     if not model.student:
         return False
     if moved.has_weights(model.student.teacher.get("sha256")):

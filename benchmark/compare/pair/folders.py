@@ -4,8 +4,11 @@ Measuring may take hours, so a comparison that cannot work is refused here, and 
 sides.py calls `pair_and_check`.
 
 All functions take the two sides in the order base, student. Each of the two `paths` is a folder of media or a result,
-and `saved` has the results by their paths. `request` is the benchmark Request that will measure the folders. The
-outcome of pairing is a JointTable, which lists the prompts that both sides have, and those that one side has `alone`.
+which is what an earlier benchmark has stored. `saved` has the results by their paths. `request` describes the benchmark
+that will measure the folders, including its suite, which brings its own prompts.
+
+The outcome of pairing is a JointTable. Its `pairs` are the prompts that both sides have, and `alone` has each side's
+other prompts. Its `readings` tell the user how the file names were understood, and its `doubts` question the pairs.
 """
 
 from __future__ import annotations
@@ -82,6 +85,7 @@ def pair_and_check(
 
     pair_checks.check_pairs(table, paths, same_noise)
     # Reading a format means decoding the file, so all pairs are read only if a spot check finds a mismatch.
+    # `check_formats` returns a warning if some pairs differ in size or frame rate, and raises if all do.
     if not all(base.fits(student) for base, student in pair_checks.some_format_pairs(table, formats)):
         warn(pair_checks.check_formats(pair_checks.format_pairs(table, formats), sample_folders))
     return to_measure
@@ -122,8 +126,8 @@ def pair_folders(
 
     Returns the table of pairs, and the folders of `request.media` with the ids that their samples have in that table.
 
-    Files are first matched to the suite's prompts. Files that are not named after these prompts are not lost: if many
-    of them have a partner, all files are paired by name instead, and no prompts are known.
+    Files are first matched to the suite's prompts, which leaves out any file that is not named after such a prompt. If
+    pairing by file names alone finds clearly more pairs, that pairing is used instead, and no prompts are known.
     """
     folders = request.match_media(alone=False)
     table = _table_of(paths, saved, folders)
@@ -137,7 +141,7 @@ def pair_folders(
 
     samples_at = dict(zip((path.resolve() for path in paths), table.sides, strict=True))
     folders = [folder.with_samples(samples_at[folder.path.resolve()], table.readings) for folder in folders]
-    left_out_notes = []  # they join the table's `readings`, which say how the names were understood
+    left_out_notes = []
     for folder in folders:
         if reasons := [f"{file}: {reason}" for file, reason in folder.left_out.items()]:
             left_out_notes.append(f"left out of {folder.name}: {listed(reasons, '; ')}")

@@ -77,7 +77,8 @@ def flow_plot(by_label: Mapping[str, SavedResult]) -> FlowPlot | None:
 def _quantiles_against_base(by_label: Mapping[str, SavedResult]) -> dict[str, np.ndarray]:
     """Return an array (n, 2) by label, with the quantiles of the base's flow and of that model's flow as its columns.
 
-    Only the prompts that both results have count. A model that shares too few prompts with the base is left out.
+    Only the prompts that both results have count. A model that shares too few prompts with the base is left out. The
+    flow is the base's first metric of motion, with blank frames counted as still.
     """
     (_, base), *others = by_label.items()
     metric = base.result.first_metric(TOPICS["motion"])

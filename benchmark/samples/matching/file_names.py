@@ -22,8 +22,9 @@ WAN = re.compile(
     r"_(?P<prompt>.+)_\d{8}_\d{6}",
     re.DOTALL,
 )
-#: These count as one word although they contain punctuation: a date with a time, a random id, and a decimal fraction
-#: such as the setting 7.5. NEGATIVE is a placeholder, which SIGNED fills with a pattern for negative numbers.
+#: A compound counts as one word although it contains punctuation. It is a "time" (a date with a time of day), an "id"
+#: (a UUID), or a "setting" (a decimal fraction, such as the guidance 7.5). NEGATIVE is a placeholder. UNSIGNED drops
+#: it, and SIGNED fills it with a pattern by which a negative number is a setting too.
 COMPOUND = (
     r"(?P<time>(?<!\d)20\d\d-?[01]\d-?[0-3]\d[-_ T]?[0-2]\d[-_:.h]?[0-5]\d(?:[-_:.m]?[0-5]\d)?(?!\d))"
     r"|(?P<id>[0-9a-fA-F]{8}-(?:[0-9a-fA-F]{4}-){3}[0-9a-fA-F]{12})"
@@ -33,8 +34,8 @@ UNSIGNED = re.compile(COMPOUND.replace("NEGATIVE", ""))
 SIGNED = re.compile(COMPOUND.replace("NEGATIVE", r"(?<=[\s_=])-\d+(?:\.\d+)?(?![^\W_])|"))
 #: The seconds since 1970 of the years 2017 to 2033, perhaps with milliseconds or a fraction.
 UNIX_TIME = re.compile(r"(?P<seconds>1[5-9]\d{8})(\d{3}|\.\d+)?")
-#: These limits tell Unix times from seeds that look like them. Random seeds lie further apart than a run takes, and
-#: consecutive seeds lie closer together than files are written.
+#: These limits tell Unix times from seeds that look like them. Read as times, random seeds would span years, which is
+#: too long for one run. Consecutive seeds would lie one second apart, which is too fast for writing samples.
 MIN_TIMES, MIN_SECONDS_PER_FILE, MAX_SECONDS_PER_RUN = 3, 2, 90 * 24 * 3600
 #: A name that ends in a running number as ComfyUI writes it. That number is not a seed.
 COUNTED = re.compile(r"(?:.*[-_ ])?(?:\d{5,}_|0\d{4,})", re.DOTALL)
@@ -116,10 +117,10 @@ class Name:
     has_prompt: bool = False
 
     def marked_seeds(self, apart: bool = True) -> dict[int, int]:
-        """Return the seeds that the word "seed" marks, by the index of each word that spells them.
+        """Return the seeds that the word "seed" marks, by the index of each word that belongs to such a mark.
 
-        "cat_seed42" gives {1: 42}. With `apart`, the number may also be a separate word, so "cat_seed_42" gives
-        {1: 42, 2: 42}.
+        "cat_seed42" gives {1: 42}. With `apart`, the number may also be a separate word. "cat_seed_42" then gives
+        {1: 42, 2: 42}, with an entry for "seed" and one for "42".
         """
         seeds = {}
         for i, word in enumerate(self.words):
@@ -221,6 +222,7 @@ def _split(part: str, compounds: re.Pattern[str]) -> Iterator[tuple[str, int, in
         yield from _plain_words(part[position : compound.start()], position)
         kind = str(compound.lastgroup)
         sign = "minus " if compound[0].startswith("-") else ""
+        # The setting -7.5 becomes "minus 7 5", so that it differs from 7.5 and from 75. Times and ids are run together.
         separator = " " if kind == "setting" else ""
         yield sign + separator.join(words(compound[0])), compound.start(), compound.end(), kind
         position = compound.end()

@@ -13,8 +13,9 @@ scoring. Five ways of matching are tried, in this order:
 5. No prompt is known. Each file then counts as a separate prompt, unless the names show that several files are seeds of
    one prompt (pairing.py).
 
-A suite has a set of prompts for each domain: "open" for real models, and others for pdmd's small test worlds. Unless
-the user names the domain, all these sets are tried.
+A suite is one of pdmd's benchmarks, such as "motion". It has a set of prompts for each domain: "open" for real models,
+and others for pdmd's small test worlds. Unless the user names the domain, all these sets are tried. A sample's `id` is
+the id of its prompt, so the samples of one prompt share their id and differ in their seed.
 """
 
 from __future__ import annotations
@@ -119,7 +120,8 @@ def match(
 def _expected_ids(prompts: PromptSet, present: Set[str]) -> list[str]:
     """Return the ids of the prompts that should have a sample. `present` are the ids that have one.
 
-    A list may repeat a prompt, or have several captions for one file. A sample for one of these prompts is then enough.
+    Usually these are all prompts. But a list may repeat a text, or have several captions for one clip. Once one of
+    these duplicates has a sample, the others are not expected.
     """
     covered = {prompt.file or prompt.text for prompt in prompts.prompts if prompt.id in present}
     return [p.id for p in prompts.prompts if p.id in present or (p.file or p.text) not in covered]
@@ -158,6 +160,7 @@ def _match_folder(
         if record is not None:
             _check_record(folder, record, suite, prompt_file, domain)
             return _match_record(rows, record, limit)
+        # A manifest with its own prompts needs a real domain, even if the user has said that there are no prompts.
         fallback_domain = (domain or "open").replace(NO_PROMPTS, "open")
         return _match_rows(with_relative_paths(folder, rows), prompt_sets, limit, fallback_domain)
 
@@ -182,7 +185,7 @@ def _match_folder(
         raise _unmatched_list_error(folder, media.files, prompt_file, prompt_sets[0])
 
     # Way 5: no prompts
-    samples = [Sample(str(path), "", 0, str(path), why=NAME) for path in media.files]
+    samples = [Sample(str(path), "", 0, str(path), why=NAME) for path in media.files]  # the path is the id for now
     samples = table_from_names(samples, max_samples=len(suite.seeds) if alone else 1, others=other_files)
     return Match(samples, NO_PROMPTS, "no prompts: each file is an item of its own", left_out=media.left_out)
 
@@ -256,9 +259,10 @@ def _record(folder: Path, suite: Suite, matched: Match) -> dict[str, Any]:
 
 
 def _once_each(samples: Sequence[Sample]) -> tuple[list[Sample], dict[str, str]]:
-    """Return the first sample for each id and seed, and the reason for each of these files that is refused.
+    """Return one sample for each id and seed, and the reasons for refusing some of these samples, by file name.
 
-    A file is refused if other files have the same id and seed, since there is no way to know which of them counts.
+    If several files have the same id and seed, there is no way to know which of them counts. The first file then stays
+    in the list, but is refused, which means that its sample counts as missing.
     """
     files = grouped(samples, lambda sample: (sample.id, sample.seed))
     refused = {}
@@ -325,7 +329,7 @@ def _match_pattern(
         known, how = _look_up_texts(texts, prompts, is_users_list)
         rows = [replace(row, id=known[row.id].id, prompt=known[row.id].text) for row in samples if row.id in known]
         unknown = {row.file: f"{prompts.file} has no prompt {row.id}" for row in samples if row.id not in known}
-        if len(rows) > len(unknown):
+        if len(rows) > len(unknown):  # most files name a prompt of this set
             matches.append(Match(rows, prompts.domain, how, prompts, left_out | unknown))
     best = _largest(matches, limit)
     if best:
@@ -338,8 +342,9 @@ def _match_pattern(
 def _look_up_texts(texts: Mapping[str, str], prompts: PromptSet, is_users_list: bool) -> tuple[dict[str, Prompt], str]:
     """Return the prompt for each sample id, and how the prompts were found, in words.
 
-    `texts` has the text of {prompt} for each sample id. It is usually a prompt's id or text. Only in the user's own
-    list of prompts may it also be the number of a line.
+    `texts` has what {prompt} matched in the file names, by sample id. That is usually a prompt's id or text. With the
+    user's own list of prompts, it may also be the number of a line. Line numbers are tried if no id or text was found,
+    or if the list states no ids.
     """
     by_name = prompts_named(texts, prompts.prompts)
     may_be_line_numbers = is_users_list and (not by_name or not states_ids(prompts.prompts))
@@ -385,6 +390,7 @@ def match_names(files: Sequence[PurePosixPath], prompts: PromptSet, others: Sequ
             left_out[file] = f"fits several prompts ({several}); name the files after their ids"
         else:
             prompt, seed = named[file].prompts[0], named[file].seed
+            # In a list of captions, the name of the clip that a caption describes counts as an id too.
             has_id = prompt.id in file or PurePosixPath(file).stem in prompt.file
             all_have_ids = all_have_ids and has_id
             why = "prompt id" if has_id else "prompt text"

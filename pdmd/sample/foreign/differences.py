@@ -1,7 +1,8 @@
 """Finds the settings that a diffusers pipeline has accepted and then not followed.
 
 After its first sample, `PipelineModel` passes in two things. The `SamplingRecord` has the settings that were asked for.
-The `Schedule` has the timesteps and the kind of guidance that the network really got.
+The `Schedule` has the timesteps and the kind of guidance that the network really got. `is_flow` says whether the model
+is a flow-matching model.
 """
 
 from __future__ import annotations
@@ -63,6 +64,8 @@ def _guidance_difference(record: SamplingRecord, schedule: Schedule) -> str:
     has_cfg = schedule.guidance == GuidanceKind.CFG
     if not uses_guidance(record.guidance):
         return "states no guidance, but its pipeline takes several passes for a step" if has_cfg else ""
+    # A guidance-distilled network takes a scale as an input, which comes from the pipeline's `guidance_scale`. In a
+    # pipeline that also has `true_cfg_scale`, the stated guidance goes there instead, and so misses that input.
     sets_embedded_scale = guidance_argument(record.pipeline_class) == "guidance_scale"
     if has_cfg or (schedule.guidance == GuidanceKind.EMBEDDED and sets_embedded_scale):
         return ""

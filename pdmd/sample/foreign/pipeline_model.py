@@ -4,8 +4,9 @@
 model's files have stated. The function loads the pipeline, applies these settings, and fills the gaps in the record
 with the pipeline's defaults. `PipelineModel` then turns the record into the arguments of each call.
 
-"Levels" are stated timesteps or sigmas. The setting `call` holds further arguments for the pipeline's call. A model's
-`identity` describes its weights and settings, and samples are reused only for the same identity.
+"Levels" are stated timesteps or sigmas, and a "flow" is a flow-matching model. The setting `call` holds further
+arguments for the pipeline's call. A model's `identity` is a dict that describes its weights and settings. Samples are
+reused only for the same identity.
 
 If the pipeline also makes audio, that is neither saved nor measured.
 """
@@ -69,8 +70,8 @@ DENOISER = re.compile(r"(.+_)?(unet|transformer)(_\d)?")
 GLOBAL_SEED_MASK = 0x5EED_5EED
 #: SANA-Sprint's default `intermediate_timesteps` fits only this number of steps.
 SPRINT_STEPS = 2
-#: Up to version 0.9.0, a flow's scheduler shifted stated timesteps and sigmas. Where that moved them, the identity now
-#: has this entry, so that the old samples are not reused.
+#: Up to version 0.9.0, pdmd let a flow's scheduler shift the stated levels. Today they are used as they are stated. If
+#: that makes a difference to a model, its identity gets this entry, so that the old samples are not reused.
 UNSHIFTED = {"levels": "as stated"}
 #: The fields of a SamplingRecord that a pipeline has defaults for.
 SETTINGS = tuple(field.name for field in fields(Settings) if field.name != "base")
@@ -109,13 +110,13 @@ class PipelineModel:
         self.settings = settings
         self.levels = self.record.values(*LEVELS)  # the stated "timesteps" or "sigmas"; usually empty
         self.sampling = in_words(self.record)
-        self.noise_order = self.record.noise or AS_PIPELINE
+        self.noise_order = self.record.noise or AS_PIPELINE  # how a seed's random numbers fill the latent (noise.py)
         self.size = settings.height, settings.width  # 0 where only the pipeline's call knows them
         self.device = torch.device(self.compute.device)
-        self.pin = self.source.pin
+        self.pin = self.source.pin  # the model's commit on the hub
         self.domain = settings.domain
         self.fps = settings.fps
-        self.first_frames = bool(settings.image)
+        self.first_frames = bool(settings.image)  # whether it takes an image as well as a prompt
         self.frames = settings.frames or _default_frames(type(self.pipeline))
         self._check_level_count()
 
@@ -143,6 +144,7 @@ class PipelineModel:
 
     @property
     def identity(self) -> dict[str, Any]:
+        """What determines the samples: the weights, the settings, the arguments of the call, and `compute`."""
         sampler = self.record.values("sampler", "steps", "guidance")
         stated = self.record.values("shift", "negative_prompt", "prompt_suffix", *LEVELS)
         stated = {key: value for key, value in stated.items() if value}
@@ -193,14 +195,18 @@ class PipelineModel:
     def _sample(
         self, prompt: str, seed: int, frames: int | None, images: References | None, stopwatch: Stopwatch | None
     ) -> np.ndarray:
-        """Return the pixels of one sample. If the GPU runs out of memory, save some memory and try again."""
+        """Return the pixels of one sample.
+
+        If the GPU runs out of memory, try again with idle parts offloaded, and then with decoding in tiles.
+        """
         with during("sampling"):
             while True:
                 try:
                     with self._metered(stopwatch):
                         return self._pixels(prompt, seed, frames, images)
                 except MemoryError as error:
-                    failure = MemoryError(first_line(error.__cause__ or error))  # a traceback keeps the tensors alive
+                    # Keep only the message, because the error's traceback would keep the tensors on the GPU.
+                    failure = MemoryError(first_line(error.__cause__ or error))
                 if not save_memory(self.pipeline, self.device, self.name):
                     raise failure
 
@@ -208,7 +214,7 @@ class PipelineModel:
         output = self._call(prompt, seed, frames, images, "np")
         with explained(f"{self.name}, with seed {seed}"):
             pixels = as_pixels(output)
-        if images is not None:  # most pipelines choose their size only in the call
+        if images is not None:  # `_call` warns too, but most pipelines' size is only known now
             warn_of_shape(self, images, pixels.shape[1:3])
         return pixels
 
@@ -273,11 +279,12 @@ class PipelineModel:
             raise UserError(f"frames {frames}: {self.name} makes single images")
         call = arguments.stock_arguments(pipeline_type, replace(self.settings, frames=frames or self.settings.frames))
 
-        # `stock_arguments` turns this cache off, but only a teacher has to do without it.
+        # `stock_arguments` also serves training, which cannot use the KV cache and so turns it off. Here the pipeline
+        # keeps its default, unless the user has set one.
         if "use_kv_cache" not in (self.settings.call or {}):
             call.pop("use_kv_cache", None)
         if "intermediate_timesteps" in parameters and (self.settings.steps != SPRINT_STEPS or self.levels):
-            call.setdefault("intermediate_timesteps", None)
+            call.setdefault("intermediate_timesteps", None)  # turns off SANA-Sprint's default
         is_wan = pipeline_type.__name__.startswith(("Wan", "FastWan"))
         if is_wan and self.pipeline.tokenizer.model_max_length < LONGEST_PROMPT:
             call.setdefault("max_sequence_length", self.pipeline.tokenizer.model_max_length)  # as it was trained
@@ -400,7 +407,7 @@ def _check_arguments(pipeline_type: Any, name: str, stated: SamplingRecord) -> N
     if (stated.frames or 1) > 1 and not length_argument(pipeline_type):
         raise OptionError(f"{name}: {pipeline_type.__name__} makes single images; leave out frames")
     if stated.scheduler:
-        scheduler_class(stated.scheduler)
+        scheduler_class(stated.scheduler)  # called only for its errors: an unknown class or option
 
 
 def _set_scheduler(
@@ -416,7 +423,8 @@ def _set_scheduler(
             raise OptionError(f"{name} has no scheduler to change; remove scheduler, shift and timesteps")
         return stated, {}
     try:
-        with explained("its scheduler cannot be made"), without_logged_warnings():  # about options of its own scheduler
+        # The hidden warnings are about options of the pipeline's original scheduler.
+        with explained("its scheduler cannot be made"), without_logged_warnings():
             chosen = chosen_scheduler(pipeline.scheduler, stated.scheduler, settings.shift)
             pipeline.scheduler = chosen
             stated = _with_final_zero(stated, chosen, name, settings.steps)
@@ -447,14 +455,14 @@ def _with_final_zero(stated: SamplingRecord, scheduler: Any, name: str, steps: i
 
 
 def _set_guidance(pipeline: Any, name: str, stated: SamplingRecord, settings: Settings) -> Settings:
-    """Check that a pipeline can follow the stated guidance. Raises UserError if it cannot.
+    """Apply the stated guidance to a pipeline. Raises UserError if the pipeline cannot follow it.
 
     Most pipelines get their guidance as an argument of the call. Some have a guider component instead, which gets its
     weight here. Returns the settings, which lose their negative prompt if guidance is off.
     """
     if problem := arguments.lora_scale_problem(settings):
         raise OptionError(f"{name}: {problem}")
-    if stated.guidance is not None and not isinstance(settings.guidance, Sequence):
+    if stated.guidance is not None and not isinstance(settings.guidance, Sequence):  # one scale, not one per expert
         guiders = arguments.stock_parts(pipeline, settings.guidance)
         takes_guidance = guiders or arguments.guidance_argument(type(pipeline))
         if uses_guidance(settings.guidance) and not takes_guidance:
@@ -473,7 +481,8 @@ def _warn_of_ignored_scale(pipeline: Any, name: str, settings: Settings) -> None
     """Warn if `call` has a `guidance_scale` that the network ignores.
 
     In a pipeline that also has `true_cfg_scale`, the `guidance_scale` only reaches a guidance-distilled network, and
-    Qwen-Image's is not one. A scale that turns guidance off is harmless if there is no CFG either.
+    Qwen-Image's is not one. There is no warning if both that scale and the setting `guidance` turn guidance off, since
+    the user then gets what they asked for.
     """
     scale = (settings.call or {}).get("guidance_scale")
     if scale is None:

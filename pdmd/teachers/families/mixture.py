@@ -6,6 +6,9 @@ the spread within a mode. The tests of the method therefore use it.
 The teacher is a formula, so there is no network for a student to copy. Students start instead from an MLP that `fit`
 has regressed on the exact velocity. `FAMILY` holds the functions with which load.py loads this teacher, and saves,
 loads and starts its students. interface.py explains the teacher's methods that have no docstring here.
+
+The flow is x_t = alpha_t x0 + t eps, with alpha_t = 1 - t. A student may have several networks, its "experts", each for
+some of its steps. An "identity" is the dict by which runs and results record which model they used.
 """
 
 from __future__ import annotations
@@ -98,7 +101,7 @@ class MLP(nn.Module):
             nn.init.kaiming_uniform_(layer.weight, nonlinearity="relu", generator=rng)
             nn.init.zeros_(layer.bias)
             layers += [layer, nn.SiLU()]
-        self.layers = nn.Sequential(*layers[:-1])
+        self.layers = nn.Sequential(*layers[:-1])  # no activation after the last layer
 
     def forward(self, x: Tensor, t: Tensor) -> Tensor:
         t = t.float().view(-1, 1)
@@ -188,7 +191,7 @@ class Mixture(Teacher):
             raise UserError("teacher mixture takes no LoRA: leave student and fake at full")
 
     def network(self, t: float = 1.0, lora: Lora | None = None) -> nn.Module:
-        self.check_student((), lora is not None)
+        self.check_student((), lora is not None)  # refuses a LoRA
         return copy.deepcopy(_initial_network(self))
 
     def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: Tensor) -> Tensor:
@@ -232,6 +235,7 @@ def _load_teacher(source: ModelSource, options: TeacherOptions) -> Mixture:
 
 
 def _check_compute(compute: Compute) -> None:
+    """Raise UserError unless all settings for computing, such as the dtype and the device, have their defaults."""
     if compute != Compute():
         raise UserError(
             "teacher mixture runs as it is: leave out dtype, checkpointing, offload, compile, device, attention"
@@ -241,7 +245,10 @@ def _check_compute(compute: Compute) -> None:
 def _save_student(
     teacher: Mixture, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], folder: Path
 ) -> None:
-    """Write a file for each of a student's networks, and its student.json. `steps` has the expert of each step."""
+    """Write a file for each of a student's experts, and its student.json.
+
+    `grid` has the student's noise levels, and `steps` has the index of the expert that takes each step.
+    """
     for k, expert in enumerate(experts):
         save_file(expert.state_dict(), folder / f"expert_{k}.safetensors")
     StudentFile(list(grid), list(steps), teacher.identity()).write(folder)

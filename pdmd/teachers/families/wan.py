@@ -40,14 +40,15 @@ def scheduler_shift(pipeline: Any) -> float:
 def settings_of(pipeline: Any, names: Sequence[str]) -> Settings:
     """Return the default settings for a Wan pipeline: those of the published model among `names` that it matches.
 
-    Models are matched by their signature, which consists of the boundary between the experts, whether each token has
-    its own timestep, and the number of attention heads. A pipeline that matches no model, such as one of another size,
-    gets the settings of the first model with the same structure, without Wan's negative prompt.
+    Models are matched by their signature: the boundary between the experts, whether each token has its own timestep,
+    and the number of attention heads. A pipeline of another size matches no model. It gets the settings of the first
+    model with the same `_structure`, or else of the first model of all, but without Wan's negative prompt.
 
-    A shift of 0 in the result stands for the shift of the pipeline's scheduler. That shift is used if no model matches,
-    and if the scheduler has another shift than Wan's own folders have.
+    The published time shift is kept only if a model matches and the pipeline's scheduler has FOLDER_SHIFT. Otherwise
+    the result has the shift 0, which means "use the shift of the pipeline's scheduler".
     """
     heads = {"num_attention_heads": pipeline.transformer.config.num_attention_heads}
+    # A Blueprint describes an architecture. This one has only the entries that the signature is read from.
     signature = Blueprint("", dict(pipeline.config), heads, {}, {}, {}).signature
     by_signature = {PUBLISHED[name].blueprint.signature: PUBLISHED[name].settings for name in names}
     if signature in by_signature:
@@ -99,6 +100,7 @@ class Wan(PipelineTeacher):
     pipeline_class = WanPipeline
     text_width = "text_dim"
     adapted_layers = r"blocks\.\d+\.(attn[12]\.to_(q|k|v|out\.0)|ffn\.net\.(0\.proj|2))"
+    # The replacements that turn diffusers' names of weights into ComfyUI's
     comfyui_names: ClassVar = {
         "condition_embedder.time_embedder.linear_1": "time_embedding.0",
         "condition_embedder.time_embedder.linear_2": "time_embedding.2",
@@ -125,8 +127,8 @@ class Wan(PipelineTeacher):
 
     @staticmethod
     def defaults(pipeline: Any) -> Settings:
-        # TI2V-5B's pipeline gives the network a noise level for each token, for clips that start from an image. From
-        # text alone they are all the same, and one is enough.
+        # TI2V-5B can use this class although its pipeline gives each token its own timestep. These timesteps differ
+        # only in a clip that starts from an image, so for text-to-video a single timestep is enough.
         return settings_of(pipeline, ("wan2.1-14b", "wan2.1-1.3b", "wan2.2-t2v-a14b", "wan2.2-ti2v-5b"))
 
     @property
@@ -220,11 +222,12 @@ class Wan(PipelineTeacher):
 
 
 def stretched_scheduler(grid: Sequence[float]) -> Any:
-    """Return a scheduler that gives a student's noise levels in a pipeline that passes it no levels, such as Wan's.
+    """Return a scheduler that arrives at a student's noise levels when it is told only the number of steps.
 
-    `grid` has N steps with the time shift k. A scheduler that gets no levels starts from other points than j / N, so it
-    cannot simply be given the shift k. It gets another shift k', and a `shift_terminal` that pins its last level before
-    0 to the grid's. k' is derived as follows:
+    That is all that Wan's pipeline tells its scheduler. `grid` has the student's levels t_0 ... t_N, which are the
+    points 1 - j / N with the time shift k. The scheduler starts from other points, so it cannot simply be given the
+    shift k. It gets another shift k', and a `shift_terminal` that pins its last level above 0 to the grid's. k' is
+    derived as follows:
 
     1. The scheduler starts from u_j = 1 - j (1 - s) / (N - 1), where s = k' / (999 + k') is the shifted 1 / 1000.
     2. It shifts these levels by k', and stretches the result linearly, so that the last level is the terminal.

@@ -73,17 +73,18 @@ def complete_network(net: Any, files: Sequence[Path]) -> None:
     lacking = [name for name, p in net.named_parameters() if p.is_meta]  # diffusers leaves them on the meta device
     if lacking:
         raise ValueError(f"{class_name}: {missing_weights_message(lacking)}")
-    if not isinstance(net, ModelMixin) or net.config.get("quantization_config"):  # its quantiser reads the files
+    # The rest needs one of diffusers' own networks. If it is quantised, its quantiser has dealt with the files.
+    if not isinstance(net, ModelMixin) or net.config.get("quantization_config"):
         return
 
     unused = _unused_tensors(net, stored)
-    if any(SPARSE_GATE in name for name in unused):
+    if any(SPARSE_GATE in name for name in unused):  # the layers that FastVideo's sparse attention adds
         raise ValueError(NEEDS_SPARSE_ATTENTION)
 
     is_autoencoder = class_name.startswith("Autoencoder")
     if is_autoencoder and scales_in(stored):
         raise ValueError(f"{class_name}: its weights have scales; give the autoencoder in 16 or 32 bits")
-    unused -= _apply_scales(stored, net.get_parameter)
+    unused -= _apply_scales(stored, net.get_parameter)  # changes the weights, and so uses the scales' tensors
 
     extra_layers = [name for name in unused if name.endswith(".weight") and not CHANGES_WEIGHTS.search(name)]
     if extra_layers and not is_autoencoder:
@@ -96,7 +97,7 @@ def complete_network(net: Any, files: Sequence[Path]) -> None:
 def _unused_tensors(net: Any, stored: Mapping[str, Path]) -> set[str]:
     """Return the names of the stored tensors that a network has no place for, except those that its class ignores."""
     renamed = dict(stored)
-    ModelMixin._fix_state_dict_keys_on_load(net, renamed)  # the older names of attention layers
+    ModelMixin._fix_state_dict_keys_on_load(net, renamed)  # updates old names of attention layers, in place
     unused = renamed.keys() - net.state_dict().keys() - dict(net.named_buffers()).keys()
     for pattern in net._keys_to_ignore_on_load_unexpected or ():
         unused = {name for name in unused if not re.search(pattern, name)}
@@ -115,7 +116,7 @@ def complete_encoder(encoder: nn.Module, files: Sequence[Path], loading_info: Ma
         return
     stored = tensor_files(files)
     applied = _apply_scales(stored, lambda name: encoder_parameter(encoder, name))
-    applied |= {name.removeprefix("text_model.") for name in applied}
+    applied |= {name.removeprefix("text_model.") for name in applied}  # CLIP lacks this prefix in transformers 5
     _check_unused(type(encoder).__name__, set(loading_info["unexpected_keys"]) - applied, stored)
 
 
@@ -130,6 +131,7 @@ def _apply_scales(stored: Mapping[str, Path], get_parameter: Callable[[str], nn.
 
 def _check_unused(class_name: str, names: Collection[str], stored: Mapping[str, Path]) -> None:
     """Warn of the unused tensors with these names. Raises ValueError if one of them should have changed the weights."""
+    # A quantisation mark only says how to compute in eight bits. pdmd computes in 16 or 32, so it needs no warning.
     unused = [name for name in names if not QUANTISATION_MARK.search(name)]
     if needed := [name for name in unused if CHANGES_WEIGHTS.search(name)]:
         raise ValueError(

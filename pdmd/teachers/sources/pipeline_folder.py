@@ -69,7 +69,9 @@ def chosen_weights(files: Iterable[str], preferred: str | None = None) -> list[s
     """
     weights = sorted(filter(WEIGHTS.search, files))
     with_usual_name = [file for file in weights if LOADED_NAME.match(PurePosixPath(file).name)]
-    if any(file.endswith(WEIGHT_SUFFIXES) for file in with_usual_name):  # a list of shards may also name other files
+    # Ignore backups and the like if some weights have a usual name. A list of shards with a usual name is not enough,
+    # because the shards that it lists may have any names.
+    if any(file.endswith(WEIGHT_SUFFIXES) for file in with_usual_name):
         weights = with_usual_name
     for suffix in WEIGHT_SUFFIXES:
         variants = [variant_of(file) for file in weights if file.endswith(suffix)]
@@ -114,7 +116,8 @@ class PipelineFolder:
     path   where the folder is
     names  the relative paths of the files in the folder and in its direct subfolders. For a model on the hub, they
            include files that are not downloaded yet
-    index  the content of its model_index.json, or else of its modular_model_index.json; empty if it has neither
+    index  the content of its model_index.json, or else of the modular_model_index.json that diffusers' modular
+           pipelines have instead; empty if it has neither
     """
 
     path: Path
@@ -207,7 +210,8 @@ class PipelineFolder:
     def weights_of(self, part: str) -> list[str]:
         """Return the files of weights that a part is loaded from.
 
-        The pipeline's `variant` is preferred. Encoders are loaded one by one, so each may have a variant of its own.
+        For most parts, the pipeline's `variant` is preferred. Encoders, the parts from transformers, are loaded
+        separately, so they ignore it and prefer their plain weights.
         """
         is_encoder = part in self.parts and self.parts[part][0] == "transformers"
         return chosen_weights(self.inside(part), None if is_encoder else self.variant)
@@ -273,6 +277,7 @@ class PipelineFolder:
             if library in LIBRARIES and self.is_network(part) and not hasattr(import_module(library), name):
                 raise LibraryError(f"the {part} of {model} is a {name}, {missing_class(library)}")
             kernel = str(self.config(f"{part}/config.json").get("attn_implementation"))
+            # A kernel comes from the hub if it is named as owner/name, or if it replaces a missing flash_attn.
             is_from_hub = "/" in kernel or ("flash" in kernel and not find_spec("flash_attn"))
             if is_from_hub and os.environ.get("USE_HUB_KERNELS", "").upper() not in ("1", "ON", "YES", "TRUE"):
                 raise UserError(f"the {part} of {model} runs {kernel} from the hub; to allow that: USE_HUB_KERNELS=YES")
@@ -283,7 +288,7 @@ class PipelineFolder:
             is_list_of_shards = file.endswith(".json")
             if is_list_of_shards:
                 return set(shards_in(self.path / file)) <= {PurePosixPath(name).name for name in weights}
-        return any("-of-" not in file for file in weights)
+        return any("-of-" not in file for file in weights)  # shards cannot be loaded without their list
 
     # Checksums
 
@@ -295,7 +300,7 @@ class PipelineFolder:
         version of diffusers that converted it.
         """
         if self.is_converted:
-            return self.path.name
+            return self.path.name  # the folder is named after that hash
         return self._sha256_of(file for file in self.weights if file.endswith(WEIGHT_SUFFIXES))
 
     def earlier_sha256s(self) -> Iterator[str]:
