@@ -142,7 +142,8 @@ def corrected_flow(flow: np.ndarray, before: np.ndarray, after: np.ndarray) -> n
     # Give flat regions the flow of their surroundings.
     slope = _squared_slope(start)
     is_flatter_than_grain = slope < FLAT_GRAIN * grain
-    is_known = ~is_flatter_than_grain & ((slope > FLAT) | (magnitude(flow) < 1))
+    has_texture, moves_under_a_pixel = slope > FLAT, magnitude(flow) < 1
+    is_known = ~is_flatter_than_grain & (has_texture | moves_under_a_pixel)
     if not is_known.all():
         flow = filled(flow, is_known)
         residual = residual_after(flow, start, end)

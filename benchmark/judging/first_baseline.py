@@ -38,7 +38,8 @@ def with_first(comparison: Comparison, since_first: Comparison, is_early: bool) 
     """Return `comparison` with the checks and caveats from `since_first`, the comparison with the first baseline."""
     # A student with the current baseline's files needs no further round: those files have already been judged against
     # the first baseline with all prompts.
-    checks = *comparison.checks, *_checks_since_first(since_first, is_early and not comparison.same_files)
+    awaits_more_prompts = is_early and not comparison.same_files
+    checks = *comparison.checks, *_checks_since_first(since_first, awaits_more_prompts)
     caveats = _caveats_on_changed_code(comparison, since_first.results)
     changes_without_prompts = tuple(replace(change, prompts=()) for change in since_first.changes)
     first = replace(since_first, changes=changes_without_prompts)

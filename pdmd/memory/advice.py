@@ -122,7 +122,10 @@ def check_disk(size: Size, config: Config, folder: Path) -> str | None:
     if disk_needs(size, replace(config, keep=1)) <= free:
         return f"{message}; make room, or add --set keep=1"
     message += "; make room, or name another disk with --out"
-    if disk_needs(size, replace(config, keep=1, teacher_lora="")) > free:  # the LoRA's share is only an estimate
+    # A LoRA that is merged into the teacher is saved with a LoRA student. Its size is only an estimate, so it is left
+    # out here and cannot be the reason to refuse a run.
+    least_needed = disk_needs(size, replace(config, keep=1, teacher_lora=""))
+    if least_needed > free:
         raise UserError(message)
     return message
 
@@ -158,11 +161,16 @@ def fits_all_experts(size: Size, config: Config) -> bool:
 
     It is False for a teacher with a single network, and for a run that is not on a GPU.
     """
-    if not size.bounds or not config.device.startswith("cuda"):
+    if _expert_count(size) == 1 or not config.device.startswith("cuda"):
         return False
-    offloaded_experts = len(size.bounds) + 1 - estimate.experts_on_device(size, config)
+    offloaded_experts = _expert_count(size) - estimate.experts_on_device(size, config)
     needed = estimate.total(size, config) + offloaded_experts * estimate.expert_bytes(size, config)
     return needed <= room(config.device, 1)
+
+
+def _expert_count(size: Size) -> int:
+    """Return the number of the teacher's experts. `size.bounds` has the noise levels between them."""
+    return len(size.bounds) + 1
 
 
 def should_keep_attention(size: Size, config: Config) -> bool:
@@ -206,7 +214,7 @@ def published_student_advice(config: Config) -> str | None:
 
 def download_bytes(size: Size) -> int:
     """Return the bytes of a pipeline's weights in float32, as Wan2.1's are published. bfloat16 takes half of that."""
-    return 4 * (size.parameters * (len(size.bounds) + 1) + size.encoder + size.autoencoder)
+    return 4 * (size.parameters * _expert_count(size) + size.encoder + size.autoencoder)
 
 
 def check_download(source: ModelSource, size: Size) -> str | None:
@@ -303,11 +311,11 @@ def largest_micro_batch(size: Size, config: Config, processes: int, usable: floa
 
     The micro-batch divides a process's share of the batch evenly. It is 1 if nothing larger fits.
     """
-    rows = replace(config, accumulate=1).rows_at_once(processes)
-    for accumulate in range(1, rows):
+    samples_per_process = replace(config, accumulate=1).rows_at_once(processes)
+    for accumulate in range(1, samples_per_process):
         needed = estimate.memory_by_activity(size, replace(config, accumulate=accumulate), processes)
-        if rows % accumulate == 0 and max(needed[estimate.STEP], needed[estimate.SAMPLING]) <= usable:
-            return rows // accumulate
+        if samples_per_process % accumulate == 0 and max(needed[estimate.STEP], needed[estimate.SAMPLING]) <= usable:
+            return samples_per_process // accumulate
     return 1
 
 
@@ -558,10 +566,11 @@ def _larger_micro_batches(size: Size, config: Config, processes: int, by_gpu: Ma
     for name, on_gpu in by_gpu.items():
         if on_gpu["enough_memory"] and on_gpu["micro_batch"] > config.rows_at_once(processes):
             gpus_by_micro_batch.setdefault(on_gpu["micro_batch"], []).append(name)
-    rows = replace(config, accumulate=1).rows_at_once(processes)
+    samples_per_process = replace(config, accumulate=1).rows_at_once(processes)
     options = {}
     for micro_batch, names in sorted(gpus_by_micro_batch.items()):
-        options[as_options({"accumulate": rows // micro_batch})] = f"{micro_batch} at a time on {', '.join(names)}"
+        option = as_options({"accumulate": samples_per_process // micro_batch})
+        options[option] = f"{micro_batch} at a time on {', '.join(names)}"
     return options
 
 

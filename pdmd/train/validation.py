@@ -102,7 +102,8 @@ class StageMonitor:
 
 def validate(run: Run, trainer: RunTrainer, stage: int, validation_set: ValidationSet, warn: Log) -> dict[str, float]:
     """Return the validation metrics of the student's EMA, after a step of this stage that has been saved."""
-    if trainer.finished or trainer.stage != stage:  # a stage ends with the EMA in place of the latest weights
+    stage_has_ended = trainer.finished or trainer.stage != stage
+    if stage_has_ended:  # the trainer has then already replaced the student's weights by their EMA
         return _validate(run, trainer, stage, validation_set, warn)
     trainer.swap_ema()
     metrics = _validate(run, trainer, stage, validation_set, warn)
@@ -155,7 +156,7 @@ def _keep_best(
     """
     best, gap = processes.broadcast((run.best(), metrics.gap(reference)))  # ranks that disagreed would deadlock
     if trainer.finished:
-        _keep_best_if_better(run, best, metrics, reference, warn)
+        _remove_best_unless_better(run, best, metrics, reference, warn)
     else:
         _save_if_best(run, trainer, best, gap)
 
@@ -174,7 +175,7 @@ def _save_if_best(run: Run, trainer: RunTrainer, best: tuple[Path, float] | None
         shutil.rmtree(best_folder)
 
 
-def _keep_best_if_better(
+def _remove_best_unless_better(
     run: Run, best: tuple[Path, float] | None, metrics: ValidationMetrics, reference: ValidationMetrics, warn: Log
 ) -> None:
     """At the end of a run, remove the `best` student unless it is clearly better than the last, which has `metrics`."""

@@ -94,8 +94,8 @@ class Point:
             return False
         old, new = before.metrics[metric], self.metrics[metric]
         has_same_format = all(old.details.get(key) == new.details.get(key) for key in CURVE_DETAILS)
-        smaller_count, larger_count = sorted([old.n + old.missing, new.n + new.missing])
-        return old.estimator == new.estimator and has_same_format and smaller_count >= MIN_PROMPT_SHARE * larger_count
+        fewer_prompts, more_prompts = sorted([old.n + old.missing, new.n + new.missing])
+        return old.estimator == new.estimator and has_same_format and fewer_prompts >= MIN_PROMPT_SHARE * more_prompts
 
 
 def stored_metrics_of(replaced: Result) -> list[dict[str, Any]]:

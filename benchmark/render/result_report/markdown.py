@@ -157,7 +157,8 @@ def metric_details(metric: Metric, result: Result) -> str:
 
     sentences = []
     better = spec_in(result, metric.name).better  # such as "more diverse"
-    if better != metric.direction:
+    says_more_than_direction = better != metric.direction  # avoids "Higher is higher"
+    if says_more_than_direction:
         sentences.append(f"{metric.direction.capitalize()} is {better}")
     sentences += [f"n = {metric.n}, {metric.missing} missing", f"Estimator: {metric.estimator}"]
     sentences.append(f"Interval: {metric.interval.method if metric.interval else 'none, too few samples'}")

@@ -49,7 +49,10 @@ def next_seeds(comparison: Comparison) -> int:
     Returns 0 if more seeds would not help, if too many are needed, or if pdmd did not sample both models.
     """
     needed = seeds_needed(comparison)
-    if not needed or comparison.results.base.may_lack_prompts or comparison.results.student.may_lack_prompts:
+    if not needed:
+        return 0
+    has_other_tools_samples = comparison.results.base.may_lack_prompts or comparison.results.student.may_lack_prompts
+    if has_other_tools_samples:
         return 0
     return needed if _seeds_now(comparison) < needed <= MAX_ADVISED_SEEDS else 0
 
