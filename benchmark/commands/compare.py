@@ -169,7 +169,8 @@ def compare(
     uses_default_pages = not (html or accept or by_sample)
     with removing_pages_on_error(sides if uses_default_pages else (), out, suite), json_output(json) as write_json:
         # Check the options.
-        if (by_sample or tolerance is not None or allow) and (accept or blind):
+        asks_for_same_seed = by_sample or tolerance is not None or allow
+        if asks_for_same_seed and (accept or blind):
             raise UserError(
                 "--accept and --blind need an ordinary comparison; to replace a reference, copy the new file"
             )
@@ -303,7 +304,8 @@ def _folder_of_new_results(comparison: Comparison, sides: Sequence[Path]) -> Pat
     from ..results.saved import locate
 
     for result in comparison.results.base.path, comparison.results.student.path:
-        if result not in map(locate, sides):
+        is_newly_measured = result not in map(locate, sides)
+        if is_newly_measured:
             return result.parents[1]  # the result is FOLDER/NAME/result.json
     return None
 

@@ -64,7 +64,7 @@ def bench(
         if name in values:
             request[name] = values.pop(name)
     values["weights"] = [f"{name}={file}" for name, file in values.get("weights", {}).items()] or None
-    module = values.pop("teacher") if isinstance(values.get("teacher"), FlowModel) else None
+    teacher_in_memory = values.pop("teacher") if isinstance(values.get("teacher"), FlowModel) else None
     values["teacher"] = optional(as_name, "teacher", values.get("teacher"))
 
     # Build the options.
@@ -78,7 +78,7 @@ def bench(
     # Run the benchmark. The options take prompts only as a file, so a list is written into a temporary file.
     is_list = prompts is not None and not isinstance(prompts, str | os.PathLike)
     texts = _prompt_texts(prompts) if is_list else []
-    call = Call(in_memory, module, texts, request, shows_results=not options.quiet)
+    call = Call(in_memory, teacher_in_memory, texts, request, shows_results=not options.quiet)
     with restoring_bars(), tempfile.TemporaryDirectory() as scratch:
         file = prompt_file(texts, Path(scratch)) if is_list else optional(as_path, "prompts", prompts)
         return run_bench(replace(options, prompts=file), call)
@@ -115,7 +115,8 @@ def _source_of(model: Any) -> ModelSource:
         return InMemory.of(model, model.name, LOADED)
     if isinstance(model, FlowModel):
         return of_module(model)
-    if not callable(model) or hasattr(model, "state_dict") or hasattr(model, "components"):
+    is_function = callable(model) and not hasattr(model, "state_dict") and not hasattr(model, "components")
+    if not is_function:
         raise UserError(
             f"pdmd.bench cannot sample a {type(model).__name__} in models; wrap a module in pdmd.FlowModel, and a "
             "pipeline in a function make(prompt, seed)"

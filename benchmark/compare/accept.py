@@ -150,7 +150,8 @@ def _check_first_folder(baseline: Path, new: SavedResult) -> None:
         return
     if new.path.resolve().is_relative_to(baseline.resolve()):
         check_not_above_results(baseline)
-    if new.items and all((baseline / row["file"]).exists() for row in new.items):
+    holds_matching_samples = new.items and all((baseline / row["file"]).exists() for row in new.items)
+    if holds_matching_samples:
         raise UserError(f"{HAS_SAMPLES.format(baseline)}; a first baseline needs another folder")
 
 
@@ -205,7 +206,8 @@ def _why_first_is_reset(baseline: Path, comparison: Comparison | None) -> str:
         return "this one, since it cannot be compared with the one before"
     if comparison.failed:
         return "this one, since a gate failed"
-    if comparison.first is None and first_of(baseline):
+    first_was_compared = comparison.first is not None
+    if not first_was_compared and first_of(baseline):
         return "the one before, since the first one cannot be compared"
     return ""
 
@@ -228,7 +230,8 @@ def _keep_old_baselines(baseline: Path, comparison: Comparison | None) -> dict[s
         becomes_first = False
         must_clear_first = first.is_file()
     else:
-        becomes_first = comparison.first is None
+        first_was_compared = comparison.first is not None
+        becomes_first = not first_was_compared
         must_clear_first = becomes_first and bool(_files_of(first))
 
     set_aside = {}

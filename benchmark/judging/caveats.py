@@ -198,9 +198,10 @@ def _why_skipped(gate: Gate, results: AlignedResults, failures: Mapping[str, str
     cause = why_one_sided(results, metric) or failures.get(stored_name)
     if cause:
         return cause
-    if metric in CONTENT and can_compare(results.base, metric):
+    has_embeddings = metric in CONTENT and can_compare(results.base, metric)
+    if has_embeddings:
         return "too few samples"
-    if gate.optional or spec(metric).world:  # only the built-in toy worlds have a metric with `world`
+    if gate.optional or spec(metric).world:  # `world` marks a metric that only the built-in test worlds have
         return ""
     return "measured on neither side"
 
@@ -264,7 +265,8 @@ def _changed_metrics(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat
     if is_custom(base, SHARPNESS) != is_custom(student, SHARPNESS) and SHARPNESS not in judged:
         yield Caveat("sharpness was not judged", "only one result has your own metric of that name")
     for saved in results.base, results.student:
-        if saved.stored and saved.stored.result.metric("factor_diversity") != saved.result.metric("factor_diversity"):
+        on_disk = saved.stored
+        if on_disk and on_disk.result.metric("factor_diversity") != saved.result.metric("factor_diversity"):
             yield Caveat("factor diversity has only the factors that an earlier pdmd read", "measure both again")
     for values in aligned.values:
         is_judged = values.metric in judged
@@ -296,7 +298,8 @@ def _unknown_definition(metric: str, recorded: Judging | None, is_judged: bool) 
     """Yield a caveat for a user's metric whose version and scale at most one of the results has `recorded`."""
     name = title(metric)
     if recorded:
-        if recorded.version != "1":
+        has_had_other_versions = recorded.version != "1"
+        if has_had_other_versions:
             yield Caveat(f"{name} may have changed", "only one result records its version; measure both again")
     elif is_judged and spec(metric) is UNKNOWN_METRIC:
         yield Caveat(f"{name} was judged by its difference", "neither result records its scale; measure both again")

@@ -35,7 +35,8 @@ def check_missing(results: AlignedResults) -> tuple[Check, ...]:
         elif any(row["file"] not in results.student.not_samples for row in base_rows):
             absent.append(prompt)  # an older base may also list grids of samples, which the student rightly left out
     total = len(absent) + present_samples
-    tolerated = MAX_DAMAGED_SHARE * total if results.student.may_lack_prompts else 0
+    is_from_other_tool = results.student.may_lack_prompts
+    tolerated = MAX_DAMAGED_SHARE * total if is_from_other_tool else 0
     if not absent and len(unreadable) <= tolerated:
         return ()
 

@@ -126,7 +126,8 @@ def _is_of_model(result: Result, model: str) -> bool:
     # The same name is usually enough. But a folder that does not exist may be mistyped, so its name counts only if the
     # result does not say where its model was.
     result_has_location = len(recorded_path.parts) > 1
-    may_be_mistyped = result_has_location and Path(model).name != model and not os.path.exists(model)
+    is_path = Path(model).name != model
+    may_be_mistyped = result_has_location and is_path and not os.path.exists(model)
     if result.model == Path(model).name and not may_be_mistyped:
         return True
 

@@ -50,7 +50,8 @@ class SameSeedReporter(Reporter[SameSeedComparison]):
         listed_pairs = comparison.with_evidence(CheckedPair)[:limit]
         means = comparison.mean_cells()
         in_table = listed_pairs if comparison.rule.has_metrics else []
-        failures = comparison.failures[:limit] if len(listed_pairs) > 1 else []  # one pair is in the headline
+        has_several_pairs = len(listed_pairs) > 1
+        failures = comparison.failures[:limit] if has_several_pairs else []  # the headline covers a single pair
         return Findings(
             headline=comparison.headline,
             answers=failures,
@@ -91,7 +92,8 @@ class SameSeedReporter(Reporter[SameSeedComparison]):
         """
         cases = []
         for check, checked in self.comparison.with_evidence(CheckedPair):
-            is_skipped = checked.pair.new is None and not checked.damage
+            is_missing = checked.pair.new is None
+            is_skipped = is_missing and not checked.damage
             cases.append(replace(check, status=NOT_MEASURED) if is_skipped else check)
         return cases
 

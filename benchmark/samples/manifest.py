@@ -118,7 +118,8 @@ def read_manifest(path: Path, torn_tail: bool = False) -> list[Sample]:
         elif text.strip() != manifest_line(sample).strip():
             raise _damaged(path, number)
         samples.append(sample)
-    if 0 < len(unchecked_lines) < len(samples):  # pdmd wrote the other lines, so these lines are damaged
+    is_mixed = 0 < len(unchecked_lines) < len(samples)
+    if is_mixed:  # pdmd wrote this manifest, so a line without a checksum is damaged
         raise _damaged(path, unchecked_lines[0])
     return samples
 

@@ -66,7 +66,8 @@ def odd_formats(items: Sequence[Item]) -> dict[int, str]:
     """
     formats = {}
     for index, item in enumerate(items):
-        if item.frames:
+        is_readable = bool(item.frames)
+        if is_readable:
             formats[index] = frame_format(item.width, item.height, item.fps, item.file, item.frames)
     if not formats:
         return {}

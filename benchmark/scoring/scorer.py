@@ -158,7 +158,8 @@ class Scorer:
             if domain_of(domain).is_world:
                 possible = spec.network in (None, "ocr")
             else:
-                possible = domain != NO_PROMPTS or asked_for or not spec.needs_prompt
+                prompts_are_known = domain != NO_PROMPTS
+                possible = prompts_are_known or asked_for or not spec.needs_prompt
             if possible:
                 names.append(name)
         return names

@@ -71,7 +71,8 @@ def generated(model: Model, name: str, seeds: range, encoder: Dinov2, batch_size
         progress(start, len(seeds))
         pixels, chunk_embeddings = _cached_or_new(model, seeds[start : start + CHUNK], encoder, batch_size)
         embeddings.append(chunk_embeddings)
-        if len(shown) == start:  # the shown images must belong to the first seeds, without a gap
+        all_earlier_are_shown = len(shown) == start
+        if all_earlier_are_shown:  # the shown images must belong to the first seeds, without a gap
             shown += list(pixels[: SHOWN - len(shown)])
     progress(len(seeds), len(seeds))
     return ImageSet(name, np.concatenate(embeddings), shown, shipped_set.provenance if shipped_set else None)

@@ -74,7 +74,9 @@ def run_command(command: Callable[[], object]) -> None:
         raise Stopped
 
     previous_handlers = {}
-    if "LOCAL_RANK" not in os.environ:  # torchrun ends the other processes after the first one has reported its error
+    # Under torchrun, the default handlers stay. It ends the other processes once the first has reported its error.
+    is_under_torchrun = "LOCAL_RANK" in os.environ
+    if not is_under_torchrun:
         for number in signal.SIGINT, signal.SIGTERM:
             previous_handlers[number] = signal.signal(number, stop)
     try:

@@ -257,7 +257,8 @@ class Sampler(ABC):
         try:
             return flow(x, cond)
         except torch.OutOfMemoryError:
-            if not self.teacher.experts_fit_on_device or len(self.teacher.experts) < 2:
+            holds_several_experts = self.teacher.experts_fit_on_device and len(self.teacher.experts) >= 2
+            if not holds_several_experts:
                 raise
         self.teacher.experts_fit_on_device = False  # outside the except block, whose traceback keeps the tensors alive
         warn(OFFLOADED.format(name=self.name, device=self.device))
@@ -357,7 +358,8 @@ class Guided(Sampler):
     def _student_grid(self, steps: int) -> Sequence[float] | None:
         """Return the grid of the pdmd student whose LoRA is merged into the teacher. Returns None if there is no such
         student, or if it has another number of steps."""
-        return self.resolved.grid if len(self.resolved.grid or ()) == steps + 1 else None
+        has_these_steps = len(self.resolved.grid or ()) == steps + 1
+        return self.resolved.grid if has_these_steps else None
 
     def flow(self, x: Tensor, cond: Cond) -> Tensor:
         return self._euler_steps(x, cond, self.steps, self.progress)
@@ -475,7 +477,8 @@ class Student(Sampler):
     @property
     def identity(self) -> dict[str, Any]:
         identity = self._identity | self.record.values("sampler", "steps", "grid", "guidance")
-        if self._loaded_sha256:  # somebody has had access to the experts, and may have changed them
+        caller_had_access = bool(self._loaded_sha256)
+        if caller_had_access:  # the caller may have changed the experts
             sha256 = self._experts_sha256()
             if sha256 != self._loaded_sha256:
                 identity["changed_in_memory"] = sha256

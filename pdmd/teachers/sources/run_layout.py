@@ -68,7 +68,8 @@ def model_folder(path: Path) -> Path:
         raise UserError(
             f"{path} is a checkpoint without its run; put it into {CHECKPOINTS}/ beside the run's config.json"
         )
-    if not (path / "config.json").is_file() or (path / INDEX).exists():
+    may_be_run = (path / "config.json").is_file() and not (path / INDEX).exists()
+    if not may_be_run:
         return path
     if (path / STUDENT / STUDENT_FILE).is_file():
         return path / STUDENT

@@ -322,7 +322,8 @@ def warn_of_other_configuration(base: PipelineTeacher, folder: Path, student: St
     """
     assert student.lora
     recorded = student.teacher.get(CONFIGURATION)
-    if base.spec == student.lora.base or recorded is None or (folder / SETTINGS_FILE).exists():
+    has_moved = base.spec != student.lora.base
+    if not has_moved or recorded is None or (folder / SETTINGS_FILE).exists():
         return
     identities = chain([base.identity()], base.earlier_identities())
     if all(identity.get(CONFIGURATION) != recorded for identity in identities):
