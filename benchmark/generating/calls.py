@@ -52,7 +52,8 @@ def check_length(generation: Generation, frames: int) -> None:
     they are sampled.
     """
     model, suite = generation.model, generation.suite
-    if suite.frames is None and frames == 1 and model.frames == 0:
+    suite_needs_clips = suite.frames is None
+    if suite_needs_clips and frames == 1 and model.frames == 0:
         raise OptionError(f"model {model.name} makes single images, but suite {suite.name} needs clips")
 
 

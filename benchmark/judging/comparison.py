@@ -164,7 +164,9 @@ class Change:
     def has_still_base(self) -> bool:
         """Whether this is the optical flow of a base without visible motion. Its ratio then means little, since it only
         reflects the floor that stands in for a flow of zero."""
-        return self.metric.removesuffix(DIS) == FLOW and all(row.name != MEAN for row in self.rows)
+        is_flow = self.metric.removesuffix(DIS) == FLOW
+        lacks_mean_row = all(row.name != MEAN for row in self.rows)  # flow gets that row only if the base moves
+        return is_flow and lacks_mean_row
 
     @property
     def losses(self) -> tuple[float, float]:
@@ -319,7 +321,8 @@ class Comparison(CheckedResult):
             if not outcome.needed:
                 continue
             is_significant = outcome.bound is not None and outcome.bound > 0
-            if outcome.rows[0].loss > outcome.margin and is_significant:
+            worst_row = outcome.rows[0]
+            if worst_row.loss > outcome.margin and is_significant:
                 to_fail.append(outcome.needed)
             to_pass.append(outcome.needed)
         return min(to_fail) if to_fail else max(to_pass, default=0)

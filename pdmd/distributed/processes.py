@@ -61,10 +61,10 @@ def meet(timeout: timedelta = TIMEOUT) -> dist.Store:
     warning.daemon = True
     warning.start()
     try:
-        store, own_rank, count = next(dist.rendezvous("env://", timeout=RENDEZVOUS_TIMEOUT))
-        store = attempt_store(store, own_rank, count)
+        store, own_rank, processes = next(dist.rendezvous("env://", timeout=RENDEZVOUS_TIMEOUT))
+        store = attempt_store(store, own_rank, processes)
         backend = "cpu:gloo,cuda:nccl" if torch.cuda.is_available() else "gloo"  # flags are on the CPU, also with GPUs
-        dist.init_process_group(backend, store=store, rank=own_rank, world_size=count)
+        dist.init_process_group(backend, store=store, rank=own_rank, world_size=processes)
         store.set_timeout(timeout)
         group: Any = dist.group.WORLD
         group._get_backend(torch.device("cpu"))._set_default_timeout(timeout)

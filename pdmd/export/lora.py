@@ -65,7 +65,9 @@ def _write_for_peft(folder: Path) -> None:
         return
     for name in student.lora.files:
         stored = load_file(folder / name)
-        if any(".lora_" not in key or key.startswith("text_encoder") for key in stored):
+        has_dense_differences = any(".lora_" not in key for key in stored)
+        changes_text_encoder = any(key.startswith("text_encoder") for key in stored)
+        if has_dense_differences or changes_text_encoder:
             continue  # PEFT cannot store dense differences, or the changes of a second network
         tensors = {key.partition(".")[2]: x for key, x in stored.items()}  # without a prefix such as "transformer."
         to = folder / f"{Path(name).stem}_peft"

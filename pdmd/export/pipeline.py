@@ -119,9 +119,10 @@ class Expert:
         for names in _split_into_shards(weights).filename_to_tensors.values():
             shard_bytes.append(sum(weights[name].nbytes for name in names))
         lora_bytes = sum(file.stat().st_size for file in self.loras)
-        copy_bytes = 4 * max(x.numel() for x in weights.values())
-        copies = 5 if (self.loras or self.is_merged) and dtype == "bfloat16" else 3
-        return max(shard_bytes) + copies * copy_bytes + lora_bytes, sum(shard_bytes)
+        largest_in_float32 = 4 * max(x.numel() for x in weights.values())
+        rounds_stochastically = (self.loras or self.is_merged) and dtype == "bfloat16"
+        copies = 5 if rounds_stochastically else 3
+        return max(shard_bytes) + copies * largest_in_float32 + lora_bytes, sum(shard_bytes)
 
     def save(self, compute: Compute, to: Path) -> None:
         """Write the transformer into the folder `to` in diffusers' format, one shard at a time.

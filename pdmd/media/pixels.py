@@ -84,7 +84,8 @@ def as_array(output: Any, strict: bool = False) -> np.ndarray:
 def _pipeline_output_as_array(output: Any, strict: bool) -> np.ndarray:
     """Return the samples in a diffusers pipeline's output as an array. Raises ValueError for any other object."""
     samples = samples_of(output)
-    if samples is output:
+    is_pipeline_output = samples is not output
+    if not is_pipeline_output:
         what = "an empty list" if isinstance(output, list | tuple) else type(output).__name__
         raise ValueError(f"it is {what}, not pixels" if strict else f"it returned {what}, not an image or a clip")
     are_images = samples is getattr(output, "images", None)

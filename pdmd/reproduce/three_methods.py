@@ -97,9 +97,9 @@ class Measure:
 
     def of(self, row: str, replicates: Replicates) -> np.ndarray:
         """Return a row's value in each replicate, as it is shown."""
-        values = np.array([lines[row]["values"][self.key] for lines in replicates])
+        values = np.array([replicate[row]["values"][self.key] for replicate in replicates])
         if self.relative:
-            values = values / [lines[TEACHER]["values"][self.key] for lines in replicates]
+            values = values / [replicate[TEACHER]["values"][self.key] for replicate in replicates]
         return self.scale * values
 
     def text(self, values: np.ndarray, sign: str = "", unit: str | None = None) -> str:
@@ -192,14 +192,14 @@ def table(replicates: Replicates, rows: Sequence[str], measures: Sequence[Measur
     """Return a Markdown table of these models and measures. `with_nfe` adds each model's network calls per sample."""
     header = ["", "NFE"] if with_nfe else [""]
     header += [measure.title for measure in measures]
-    lines = []
+    body = []
     for row in rows:
         cells = [LABELS[row]]
         if with_nfe:
             cells.append(replicates[0][row]["network_calls"])
         cells += [measure.text(measure.of(row, replicates)) for measure in measures]
-        lines.append(cells)
-    return grid(header, lines)
+        body.append(cells)
+    return grid(header, body)
 
 
 def verdicts(replicates: Replicates, comparisons: Sequence[tuple[str, str]]) -> str:
@@ -212,16 +212,16 @@ def verdicts(replicates: Replicates, comparisons: Sequence[tuple[str, str]]) -> 
     tests = list(product(comparisons, TESTED))
     leads = [measure.of(first, replicates) - measure.of(second, replicates) for (first, second), measure in tests]
     p_values = holm([t_test(lead) or 0.0 for lead in leads])  # with this many replicates, `t_test` never returns None
-    lines = []
+    body = []
     for ((first, second), measure), lead, p in zip(tests, leads, p_values, strict=True):
         verdict = "no difference shown"
         if p <= ALPHA:
             verdict = "**higher**" if lead.mean() > 0 else "**lower**"
         fidelity = _fidelity_gap(FIDELITY_OF[measure], first, second, replicates) if measure in FIDELITY_OF else ""
         models = [LABELS[first], LABELS[second]]
-        lines.append([*models, measure.title, verdict, measure.difference_text(lead), f"{p:.2g}", fidelity])
+        body.append([*models, measure.title, verdict, measure.difference_text(lead), f"{p:.2g}", fidelity])
     columns = ["model", "against", "measure", "test", "difference", "p after Holm", "difference in prompt accuracy"]
-    return grid(columns, lines)
+    return grid(columns, body)
 
 
 def _fidelity_gap(fidelity: Measure, first: str, second: str, replicates: Replicates) -> str:
@@ -236,21 +236,21 @@ def _fidelity_gap(fidelity: Measure, first: str, second: str, replicates: Replic
 
 def costs(options: ReproduceOptions, rows: Sequence[str]) -> str:
     """Return a Markdown table with the networks, updates and training compute of the students among these rows."""
-    lines = []
+    body = []
     for row, student in Replicate(options, 0).students().items():
         if row in rows:
             config = student.config(options)
             networks = len(set(config.plan().experts))
-            lines.append([LABELS[row], networks, config.generator_steps, f"{training_compute(config):,.0f}"])
-    return grid(["", "networks", "updates", "training compute"], lines)
+            body.append([LABELS[row], networks, config.generator_steps, f"{training_compute(config):,.0f}"])
+    return grid(["", "networks", "updates", "training compute"], body)
 
 
 def _sources(replicates: Replicates, rows: Sequence[str]) -> str:
     """Return the sentence that names the commits and the metrics' weights behind the values of these rows."""
     commits, weights = set(), set()
-    for lines, row in product(replicates, rows):
-        commits.add(lines[row]["commit"])
-        weights |= {f"{name} {checksum[:8]}" for name, checksum in lines[row]["weights"].items()}
+    for replicate, row in product(replicates, rows):
+        commits.add(replicate[row]["commit"])
+        weights |= {f"{name} {checksum[:8]}" for name, checksum in replicate[row]["weights"].items()}
     return f"Measured at commit {' and '.join(sorted(commits))}, with the weights {', '.join(sorted(weights))}."
 
 

@@ -87,8 +87,8 @@ class ParameterChange:
             return x
         after = x if self.is_new else before + x
         if self.norms is not None:
-            by_row = self.norms.ndim == 1 or len(self.norms) == len(after)
-            dim_of_norms = 0 if by_row else 1
+            has_norm_per_row = self.norms.ndim == 1 or len(self.norms) == len(after)
+            dim_of_norms = 0 if has_norm_per_row else 1
             dims = [dim for dim in range(after.ndim) if dim != dim_of_norms]
             current_norms = torch.linalg.vector_norm(after, dim=dims, keepdim=True) + torch.finfo(after.dtype).eps
             after = after * (self.norms.reshape(current_norms.shape) / current_norms)
@@ -187,7 +187,7 @@ def _layer_changes(layer: str, by_role: dict[str, Tensor], config: Mapping[str, 
     changes = {}
     scale = _configured_scale(config, layer)
     try:
-        weight_change = _product(by_role, scale)
+        weight_change = _multiply_factors(by_role, scale)
     except KeyError as error:
         raise ValueError(f"it has no {layer}.{error.args[0]}") from None
     if weight_change is not None:
@@ -205,7 +205,7 @@ def _layer_changes(layer: str, by_role: dict[str, Tensor], config: Mapping[str, 
     return changes
 
 
-def _product(by_role: dict[str, Tensor], scale: float) -> ParameterChange | None:
+def _multiply_factors(by_role: dict[str, Tensor], scale: float) -> ParameterChange | None:
     """Return the weight change that a layer's LoRA, LoHa or LoKr factors define; None if it has no such factors.
 
     The product is scaled by alpha / rank, or by `scale` if the layer has no alpha or no rank. The tensors that are used

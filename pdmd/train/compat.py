@@ -142,8 +142,8 @@ def correction_warnings(run: Run, teacher: ModelSource | None = None) -> list[st
                 )
 
     if run.has_earlier_rules and teacher:
-        files_by_transformer = by_transformer(teacher, config.lora_files, 1.0)[0]
-        if files_by_transformer != config.lora_files:
+        files_in_right_order, _ = by_transformer(teacher, config.lora_files, strength=1.0)
+        if files_in_right_order != config.lora_files:
             warnings.append(
                 "begun with an older pdmd, which merged the files of teacher_lora into the wrong transformers: the run "
                 "continues with the right ones; to use them from the first step, start it again with another --out"

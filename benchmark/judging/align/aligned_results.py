@@ -95,7 +95,8 @@ class AlignedResults:
     @property
     def has_seeds(self) -> bool:
         """Whether any prompt has more than one readable sample of the student to compare."""
-        return any(len(rows) > 1 for rows in self.readable[1].values())
+        _, student = self.readable
+        return any(len(rows) > 1 for rows in student.values())
 
     @cached_property
     def black_pairs(self) -> frozenset[Key]:
@@ -122,7 +123,8 @@ class AlignedResults:
         partners = Samples(base.partners, base.rows)
         is_ruined = newly_pure_noise(base) | (blank(base) & ~blank(partners))
         ruined = {key_of(row): row["file"] for row in compress(base.rows, is_ruined) if not is_black_image(row)}
-        return ruined if 2 * len(ruined) <= len(base.rows) else {}
+        most_are_ruined = 2 * len(ruined) > len(base.rows)
+        return {} if most_are_ruined else ruined
 
     @cached_property
     def skipped_pairs(self) -> frozenset[Key]:
@@ -170,7 +172,10 @@ class AlignedResults:
         differing = []
         for key, base_row in base.items():
             student_row = student.get(key)
-            if not (student_row and base_row["fps"] and student_row["fps"]):
+            if not student_row:
+                continue
+            both_have_frame_rates = base_row["fps"] and student_row["fps"]
+            if not both_have_frame_rates:
                 continue
             if not nearly(base_row["frames"], student_row["frames"], apart=1):
                 differing.append((base_row, student_row))

@@ -167,8 +167,9 @@ def _line_of_count(check: Check, count: ArtefactCount, headline: Headline, is_br
     """
     examples = listed(count.as_judged.prompts)
     is_suspicion = check.fault is not None and check.fault.is_suspicion
-    table_says_all = check.blocks_pass and not count.joint and not is_suspicion
-    if count.brief in headline.reason or table_says_all:
+    table_has_numbers = check.blocks_pass and not count.joint and not is_suspicion
+    headline_has_numbers = count.brief in headline.reason
+    if headline_has_numbers or table_has_numbers:
         return f"{count.title}: {examples}"
     if count.notable or (count.stands_out and not is_brief):
         return f"{count.brief}: {examples}"

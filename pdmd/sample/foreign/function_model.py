@@ -78,7 +78,8 @@ class FunctionModel:
         user's modules that the file imports count as its configuration.
         """
         identity = {"kind": FUNCTION, "sha256": self.code_sha256, "first_sample": self.first_sample}
-        if self.sha256_with_imports != self.code_sha256:
+        imports_user_modules = self.sha256_with_imports != self.code_sha256
+        if imports_user_modules:
             identity[CONFIGURATION] = self.sha256_with_imports
         if self.file:
             identity["path"] = str(self.file)

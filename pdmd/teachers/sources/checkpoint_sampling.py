@@ -92,9 +92,10 @@ def read_sampling(file: Path, opened: Any, is_xl: bool) -> CheckpointSampling:
         elif prediction not in (None, "epsilon"):
             ignored.append(f"{file} is said to predict {prediction!r}, which pdmd does not know")
 
-    if zero_snr and "prediction_type" in scheduler:
+    predicts_noise = "prediction_type" not in scheduler
+    if zero_snr and not predicts_noise:
         scheduler["rescale_betas_zero_snr"] = True
-    elif zero_snr and not marked:
+    elif zero_snr and not marked:  # with the mark `ztsnr`, `scheduler` has the option already
         ignored.append(f"{file} was trained with zero terminal SNR, and is sampled without, because it predicts noise")
 
     if is_xl and clip_skip > 1:

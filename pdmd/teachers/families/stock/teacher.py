@@ -111,12 +111,12 @@ class StockTeacher(PipelineTeacher):
 
     def _velocity(self, loop: Loop, net: nn.Module, x: Tensor, t: Tensor, cond: Conditions) -> Tensor:
         """Return the velocity (n, ...) that a loop computes with the network `net`, at x (n, ...) and t (n,)."""
-        level = t.view(-1, *[1] * (x.ndim - 1))
-        latents = (x / self.levels.scale(level)).split(1)
+        t_broadcast = t.view(-1, *[1] * (x.ndim - 1))
+        latents = (x / self.levels.scale(t_broadcast)).split(1)
         samples = [batches.Sample(*fields) for fields in zip(latents, t.split(1), cond, strict=True)]
         with self.hold(net):
             outputs = self._model_outputs(loop, net, samples)
-        return self.levels.velocity(torch.cat(outputs).float(), x, level)
+        return self.levels.velocity(torch.cat(outputs).float(), x, t_broadcast)
 
     def _model_outputs(self, loop: Loop, net: nn.Module, samples: Sequence[batches.Sample]) -> list[Tensor]:
         """Return the model output that the pipeline hands to its scheduler, for each sample.
@@ -183,7 +183,8 @@ class StockTeacher(PipelineTeacher):
         UserError with the reason if the teacher and the pipeline differ. It also raises if a LoRA has been merged into
         the weights, and the settings try to weaken it through an argument of the call.
         """
-        if self.merged:
+        has_merged_lora = bool(self.merged)
+        if has_merged_lora:
             problem = arguments.lora_scale_problem(self.settings)
             if problem:
                 raise UserError(f"teacher {self.name}: {problem}")
@@ -312,7 +313,8 @@ class StockTeacher(PipelineTeacher):
 
     def turn_guidance_off(self) -> None:
         """Turn classifier-free guidance off. Pipelines need different numbers for that, and the survey has found it."""
-        if self.survey.guided.passes > 1:
+        uses_guidance = self.survey.guided.passes > 1  # more than one pass through the network in each step
+        if uses_guidance:
             self.guidance, self.weights = self.guidance_off, [self.guidance_off] * len(self.weights)
             self.check_parity()
 
@@ -448,16 +450,16 @@ class StockTeacher(PipelineTeacher):
         return stated_licence(self.folder)
 
     @property
-    def _unguided(self) -> Settings:
+    def _unguided_settings(self) -> Settings:
         """The teacher's settings, with guidance turned off."""
         return arguments.with_guidance(self.settings, self.guidance_off)
 
     @property
     def stock_arguments(self) -> dict[str, Any]:
-        return arguments.stock_arguments(self.pipeline_class, self._unguided)
+        return arguments.stock_arguments(self.pipeline_class, self._unguided_settings)
 
     def student_settings(self, grid: Sequence[float]) -> Settings:
-        return replace(self._unguided, steps=len(grid) - 1, shift=0.0)
+        return replace(self._unguided_settings, steps=len(grid) - 1, shift=0.0)
 
     def student_parts(self, experts: Sequence[nn.Module], bounds: Sequence[float]) -> dict[str, Any]:
         return super().student_parts(experts, bounds) | arguments.stock_parts(self.pipeline, self.guidance_off)
