@@ -31,8 +31,8 @@ class OptionError(UserError):
     """A model cannot follow an option, such as --steps. Nothing is wrong with the model itself."""
 
 
-#: What helps when the memory runs out, by what the program was doing. Once a run has begun, train/advice.py knows
-#: better, from the run's settings.
+#: What helps when the memory runs out, by what pdmd was doing. Once a run has begun, train/advice.py gives more
+#: specific advice, from the run's settings.
 OUT_OF_MEMORY_ADVICE = {
     "loading the teacher": "free some memory; --dry-run shows what the run needs, and which settings would fit",
     "encoding the prompts": "the text encoder needs the GPU for itself: end what else runs there",
@@ -86,7 +86,7 @@ def explained(failure: str) -> Iterator[None]:
 def without_logged_warnings() -> Iterator[None]:
     """Hide the warnings that libraries log in this block, because they would repeat."""
     disabled = logging.root.manager.disable
-    if disabled >= logging.WARNING:  # each change visits every logger, which is slow inside a loop
+    if disabled >= logging.WARNING:  # already hidden; skip `logging.disable`, which is slow as it visits every logger
         yield
         return
     logging.disable(logging.WARNING)
@@ -104,11 +104,14 @@ def out_of_memory(error: BaseException) -> bool:
 
 
 class Stopped(BaseException):
-    """Ctrl-C or SIGTERM. It replaces KeyboardInterrupt, for which typer exits without a message."""
+    """Ctrl-C or SIGTERM has arrived. It replaces KeyboardInterrupt, for which typer exits without a message."""
 
 
 class Interrupted(Exception):  # noqa: N818 - a stop that was asked for
-    """Ctrl-C, SIGTERM or a closed terminal has stopped a run. Holds the step whose state is saved."""
+    """Ctrl-C, SIGTERM or a closed terminal has stopped a training run.
+
+    Unlike `Stopped`, it holds the step whose state is saved, from which the run can resume.
+    """
 
 
 MAX_LISTED_NAMES = 12  # a hint with a similar name also lists the known names, if there are at most this many

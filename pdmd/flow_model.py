@@ -127,7 +127,7 @@ class FlowModel:
     @property
     def has_pixels(self) -> bool:
         """Whether its samples are images or clips, or can be decoded into them."""
-        if self.to_pixels or self.frames:
+        if self.to_pixels or self.frames:  # `frames` declares that the samples are clips
             return True
         # The shape of pixels ends in height and width, and has the channels somewhere before them.
         possible_channels = self.shape[:-2] if len(self.shape) in (3, 4) else ()
@@ -144,7 +144,7 @@ class FlowModel:
 
     @property
     def dtype(self) -> Literal["float32", "bfloat16"]:
-        """The precision that the module runs in by default. One with 16-bit weights may rely on that precision."""
+        """The default precision: bfloat16 if the module has 16-bit weights, since its code may rely on 16 bits."""
         return "bfloat16" if any(parameter.itemsize == 2 for parameter in self.net.parameters()) else "float32"
 
 
@@ -152,7 +152,7 @@ def _as_prompts(values: object) -> Sequence[str]:
     """Return the prompts as strings, in a tuple if they came in a tuple, and otherwise in a list."""
     try:
         prompts = as_list("prompts", values, as_text)
-    except UserError:
+    except UserError:  # refused below, with an example
         prompts = []
     if not prompts:
         raise UserError('prompts must be a list of strings, such as ["cat", "dog"] or ["0", "1"]')

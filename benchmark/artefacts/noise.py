@@ -30,9 +30,14 @@ def picture_score(statistic: Callable[[str], Any]) -> np.ndarray:
     `statistic(name)` returns a statistic of `frame_statistics.structure`, for one sample or as an array for many. It
     returns NaN for a sample without that statistic, whose score is then NaN too.
     """
-    layout = abs(statistic("layout_correlation"))  # it is negative in a regular pattern
-    outlines = np.maximum(statistic("step_ratio") - GAUSSIAN_STEP_RATIO, 0)  # a blank picture has no steps
-    hard_outlines = np.maximum(statistic("step_ratio") - MAX_NOISE_STEP_RATIO, 0)  # confetti has random colours too
+    # The correlation of distant points. It is negative in a regular pattern, which is a layout too.
+    layout = abs(statistic("layout_correlation"))
+    # `step_ratio` is the RMS of the steps between pixels, divided by their mean size. Outlines raise it. A blank
+    # picture has no steps and a ratio of 0, which must not lower the score.
+    outlines = np.maximum(statistic("step_ratio") - GAUSSIAN_STEP_RATIO, 0)
+    # Outlines that are harder than in any noise count twice. That saves a picture of confetti, whose colours are as
+    # random as those of noise. `channel_independence` measures that randomness, from 0 to 1.
+    hard_outlines = np.maximum(statistic("step_ratio") - MAX_NOISE_STEP_RATIO, 0)
     return layout + outlines + hard_outlines - COLOUR_WEIGHT * statistic("channel_independence")
 
 

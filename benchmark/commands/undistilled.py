@@ -4,6 +4,9 @@ They show what speed is to be had without any training, so a student has gained 
 baseline is a row of the result table, and the code calls these rows "untrained". `calls` always means the NFE, the
 number of network evaluations for one sample. A step with CFG takes two.
 
+The solvers are "euler", "pc" (a predictor-corrector), and "unguided", which is Euler without CFG. A `Guided` is a
+sampler that runs a teacher with CFG, and its attribute `teacher` has the networks.
+
 models.py calls `untrained_rows`. A dry run loads no teacher, and calls only `plan_rows`.
 """
 
@@ -61,13 +64,16 @@ class UntrainedRow:
 
 
 def untrained_rows(teacher: Guided, calls: Sequence[int] = (), solvers: Sequence[str] = ()) -> list[Guided]:
-    """Return a sampler for each baseline that `plan_rows` plans. All of them share the teacher's networks."""
+    """Return a sampler for each baseline that `plan_rows` plans.
+
+    `teacher` is the teacher's usual sampler. All baselines share its networks, which are in `teacher.teacher`.
+    """
     models = []
     for row in plan_rows(teacher.name, teacher.steps, teacher.teacher.network_calls, calls, solvers):
         if row.solver == UNGUIDED:
             model: Guided = Unguided(teacher.teacher, row.steps, teacher.compute)
         else:
-            model = rung(teacher, row.solver, row.steps)
+            model = rung(teacher, row.solver, row.steps)  # a sampler with CFG, and with this solver and these steps
         model.name, model.untrained = row.name, True
         model.resolved = replace(model.resolved, prompt_suffix=teacher.resolved.prompt_suffix)
         models.append(model)
@@ -82,8 +88,8 @@ def plan_rows(
 
     For example, with CFG an NFE of 8 gives the row NAME-euler-8-calls with 4 steps, and NAME-unguided-8-calls with 8.
 
-    By default, all solvers that fit the teacher run at DEFAULT_CALLS. If only `calls` is given, the unguided solver is
-    left out, as it was in version 0.4.0.
+    An empty `calls` means DEFAULT_CALLS, and an empty `solvers` means "euler" and "pc". If both are empty and the
+    teacher has CFG, "unguided" is added. It is not added for explicit `calls`, which keep their rows of version 0.4.0.
 
     Raises UserError for an NFE that is too low for one step, or no lower than the teacher's NFE.
     """

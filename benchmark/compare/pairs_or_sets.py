@@ -1,6 +1,7 @@
 """The entry point of `pdmd compare` and `pdmd.compare`, which chooses how to compare a base with a student.
 
-The two paths are called the sides. There are three kinds of comparison:
+The base is the model that the student is held against, such as its teacher. The paths of the two are called the sides.
+A "result" is the saved output of `pdmd bench`. There are three kinds of comparison:
 
 - As pairs, which is the usual kind. The samples of two folders or results are matched prompt by prompt, and gates limit
   the student's loss in each metric (steps.py).
@@ -63,8 +64,11 @@ def as_pairs_or_sets(
 
     - Two single files, or any sides with `same_seed`, get the check from the same seed. `tolerance` multiplies its
       limits, and `allow` names the differences that may pass.
-    - The sides are compared as sets with `as_sets`, if one is an archive, or if they are folders of images without
-      pairs. Gates, the `ballots` of human voters, `needs_pairs` and the settings in NEED_PAIRS rule that out.
+    - With `as_sets`, or if a side is an archive, the sides are compared as sets.
+    - Two folders of images that turn out to have no pairs are compared as sets too.
+
+    Some options need pairs, and so rule sets out: gates, the `ballots` of human voters, `needs_pairs`, and the settings
+    in NEED_PAIRS.
 
     `same_noise` demands that paired samples have the same seeds, and `settings` say how folders are measured.
 
@@ -74,7 +78,9 @@ def as_pairs_or_sets(
     sides = [base, student]
     if same_seed or any(map(is_sample, sides)):
         _check_same_seed_options(sides, same_noise, ballots, as_sets, settings)
-        for name in ("downscale", "metrics", "most_must_pair"):  # the last is implied: each reference needs its partner
+        # Drop the settings that `compare_samples` has no use for. The first two are off, or they would have been
+        # refused above. `most_must_pair` adds nothing here, because every reference needs its partner anyway.
+        for name in ("downscale", "metrics", "most_must_pair"):
             settings.pop(name, None)
         rule = Rule(1.0 if tolerance is None else tolerance, allow, has_metrics=same_seed)
         return compare_samples(sides, rule, gates, **settings)
@@ -100,6 +106,7 @@ def _as_pairs_or_else_sets(
 ) -> Comparison | SetComparison:
     """Compare the sides as pairs. If they have no pairs but enough images, fall back to a comparison of sets."""
     base, student = sides
+    # The suite DIVERSITY reads images, unless it is told to read clips.
     asks_for_images = settings.get("suite") == DIVERSITY.name and not settings.get("clips")
     image_count = 0 if needs_pairs else _fewest_images(sides, beside_videos=asks_for_images)
     could_be_sets = image_count >= MIN_IMAGES

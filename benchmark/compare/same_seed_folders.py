@@ -42,7 +42,7 @@ def pairs_in(paths: Sequence[Path], out: Path, suite: str | None = None, clips: 
     request = Request(chosen_suite, models=(), out=out, media=folders, reports=False, **settings)
     pairs = _pair_by_name(paths, saved, request)
     pairs.caveats += stale_caveats(list(saved.values()))
-    if suite or saved:
+    if suite or saved:  # a named suite or a saved result has settled whether clips or images are meant
         return pairs
     return _with_image_pairs(pairs, paths, request)
 

@@ -1,7 +1,7 @@
 """DINOv2 and DINOv3, which describe what a picture shows by one vector. They hardly see noise, blur or flicker.
 
-The metrics compare these embeddings by their cosines. DINOv3 serves the paper's metric of diversity. The much smaller
-DINOv2 serves the metrics of content, and the comparison of sets of images.
+The metrics compare these embeddings by their cosines. DINOv3 serves the Phased DMD paper's metric of diversity. The
+much smaller DINOv2 serves the metrics of what samples show (their content), and the comparison of sets of images.
 
 An embedding is the CLS token after the final norm: `pooler_output` in transformers, `global_pool="token"` in timm. The
 libraries are slow to import, so they are imported when a network is needed.
@@ -88,7 +88,7 @@ class Dinov2(Network):
         return self.record("dinov2-small", preprocessing=PREPROCESSING.format(SIDE2))
 
     def load(self) -> None:
-        _ = self.net
+        _ = self.net  # the first use of this property loads the network
 
     def try_on(self, frames: np.ndarray) -> None:
         self.embed(frames)
@@ -118,6 +118,7 @@ class Dinov2(Network):
         except torch.OutOfMemoryError:
             warn(f"{self.device} {LACK_OF_MEMORY} for DINOv2 beside the other networks, so it runs on the CPU")
             self.device = "cpu"
+        # After a lack of memory, this second `to` brings back the weights that had already reached the GPU.
         return net.to(self.device).eval().requires_grad_(False)
 
     def embed(self, images: np.ndarray) -> np.ndarray:
@@ -187,8 +188,10 @@ def to_timm(tensors: Mapping[str, torch.Tensor]) -> dict[str, torch.Tensor]:
 
 
 def _split_joint_biases(state: dict[str, torch.Tensor]) -> None:
-    """Replace each joint bias of Meta's format by the biases of queries and values. Meta's file masks the keys'
-    bias."""
+    """Replace each joint bias of Meta's format by the biases of queries and values.
+
+    The bias of the keys is dropped, because Meta's file masks it out.
+    """
     joint_biases = [name for name in state if name.endswith("attn.qkv.bias")]
     for name in joint_biases:
         query_bias, _, value_bias = state.pop(name).chunk(3)
@@ -224,7 +227,7 @@ def load_dinov3(state: Mapping[str, torch.Tensor]) -> tuple[torch.nn.Module, str
     model_name = f"vit_{size}_patch16_dinov3"
     if "blocks.0.attn.q_bias" in state:
         model_name += "_qkvb"  # timm's variant with biases in its attention
-    with torch.device("meta"):
+    with torch.device("meta"):  # check the tensors against a network that takes no memory, before building the real one
         check(state, timm.create_model(model_name, num_classes=0, global_pool="token").state_dict())
     with torch.random.fork_rng(devices=[]):  # timm draws random weights, which are replaced below
         net = timm.create_model(model_name, num_classes=0, global_pool="token")

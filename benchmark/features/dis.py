@@ -32,12 +32,13 @@ AGREEMENT = 0.5  # the backward flow must reverse a flow to within this share of
 MAJORITY = 5  # of 3 x 3 pixels
 LUMA = np.array([0.299, 0.587, 0.114], np.float32)  # Rec. 601
 
-# The settings of dis-2. The "error of moving" is the squared difference of two frames once the flow is undone.
+# The settings of dis-2. The "error of moving" is the squared difference of two frames once the flow is undone, and the
+# "error of standing still" is their squared difference as they are. "Grain" is noise that changes from frame to frame.
 SIZE = 240  # pixels: frames are halved until their short side is less
 WINDOW = 3  # pixels a side: where the squared errors of moving and of standing still are compared
-ERROR_RATIO = 1.2  # how much smaller the error of moving has to be. With 2, half of a slow motion is lost
+ERROR_RATIO = 1.2  # the factor by which the error of moving has to be smaller. With 2, half of a slow motion is lost
 ROUNDING = 0.5  # squared grey levels: the error of moving that is always allowed
-FLAT = 1  # squared grey levels a pixel: the mean squared slope of a flat region. It may still move by under a pixel
+FLAT = 1  # squared grey levels a pixel: up to this mean squared slope, only a flow of under a pixel is believed
 SLOPE_WINDOW = 7  # pixels a side: where the slope is averaged
 COMPRESSION = 1  # squared grey levels: the error of moving in a clip without grain. What is above it is grain
 FLAT_GRAIN = 16  # times the grain: a region with a smaller mean squared slope is flat, and its flow is unknown
@@ -57,12 +58,12 @@ class Dis(Estimator):
     1. Halve the frames until their short side is under SIZE pixels.
     2. Compute DIS from each frame to the next.
     3. Give each flat region the flow of its surroundings, since DIS cannot know the flow there. Otherwise a clear sky
-       seems to race, and so does film grain on whatever is flatter than the grain.
+       seems to move fast. A region also counts as flat if its texture is weaker than the clip's film grain.
     4. Set the flow to zero where moving explains the picture no better than standing still. Otherwise the ground around
        an object moves with it.
 
-    Frames with a short side under MIN_SIDE are handed to `Dis1`, because their objects are so small that the outlines
-    count.
+    Frames with a short side under MIN_SIDE are handed to `Dis1`, because their objects are so small that the errors
+    along the outlines matter.
     """
 
     suffix = "_dis"
@@ -92,7 +93,8 @@ class Dis(Estimator):
     def pairs(self, frames: Iterable[np.ndarray], interval: int = 1) -> Iterator[PairFlow]:
         """Yield the flow between consecutive frames, and between every `interval`-th frame.
 
-        The flow over several frames is not estimated anew. Each point is followed through the flows between them.
+        The flow over several frames is not estimated anew. Each point is followed through the flows between them. A
+        PairFlow takes the flow without and with padding. DIS pads nothing, so every version passes its flow twice.
         """
         height, width, frames = with_size(frames)
         if min(height, width) < MIN_SIDE:
@@ -156,10 +158,14 @@ def corrected_flow(flow: np.ndarray, before: np.ndarray, after: np.ndarray) -> n
 
 
 def _grain(residual: np.ndarray) -> float:
-    """Return a clip's grain in squared grey levels: the median error of moving, beyond what compression causes."""
+    """Return the grain in squared grey levels: the median error of moving, beyond what compression causes.
+
+    `residual` (H, W) comes from `residual_after`.
+    """
     without_flicker = residual - cv2.blur(residual, (WINDOW, WINDOW))  # flicker is smoother than grain
     error = mean_square(without_flicker, WINDOW)
-    if 2 * np.count_nonzero(error > COMPRESSION) < error.size:  # this shows a low median without a slow sort
+    # A shortcut that avoids a slow sort: if fewer than half of the errors exceed COMPRESSION, the median does not.
+    if 2 * np.count_nonzero(error > COMPRESSION) < error.size:
         return 0.0
     return max(0.0, median(error) - COMPRESSION)
 
@@ -172,8 +178,7 @@ def _squared_slope(picture: np.ndarray) -> np.ndarray:
 
 
 def two_channels(share: np.ndarray) -> np.ndarray:
-    """Repeat a number or a boolean for each pixel (H, W) as float32 (H, W, 2), so that a flow can be multiplied by
-    it."""
+    """Return a mask or a weight (H, W) as float32 (H, W, 2), so that a flow can be multiplied by it."""
     return cv2.merge([share.astype(np.float32)] * 2)
 
 
@@ -184,8 +189,7 @@ def median(picture: np.ndarray) -> float:
 
 
 def residual_after(flow: np.ndarray, start: np.ndarray, end: np.ndarray) -> np.ndarray:
-    """Return by how many grey levels `end` differs from `start` (H, W), if every point moves with the flow (H, W,
-    2)."""
+    """Return by how many grey levels `end` differs from `start` (H, W), once the flow (H, W, 2) is undone."""
     return warp(end, flow, cv2.INTER_CUBIC) - start
 
 

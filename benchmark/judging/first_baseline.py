@@ -5,8 +5,9 @@ have lost a little against the one before, and these losses add up. So judge.py 
 baseline that was ever accepted. It does so with the gates from `gates_for_first_baseline`, and merges the two
 comparisons with `with_first`.
 
-A gate limits the loss in one metric. `is_early` means that the benchmark runs in rounds, and that more prompts can
-follow.
+A gate is a rule that limits the loss in one metric, and its margin is the loss that it allows. A check is what one rule
+found: a gate, or a count of faulty samples. A caveat tells the user what the verdict does not cover. `is_early` means
+that the benchmark runs in rounds, and that more prompts can follow.
 """
 
 from __future__ import annotations
@@ -27,8 +28,9 @@ from .gates import Outcome, may_fail_later
 def gates_for_first_baseline(gates: Gates, results: AlignedResults) -> Gates:
     """Return the gates to apply against the first baseline.
 
-    Every gate fails only if a loss beyond its margin is shown. The gate on speed is dropped, because the first baseline
-    may have been timed on another machine. So is a gate on a user's metric whose code has changed since then.
+    Every gate becomes NOT_WORSE: it fails only if a loss beyond its margin is shown. The gate on speed is dropped,
+    because the first baseline may have been timed on another machine. A gate on a user's metric is dropped too, if the
+    first baseline was measured with other code.
     """
     comparable = [gate for gate in gates.gates if not why_other_code(results, gate.metric)]
     return replace(gates, gates=tuple(replace(gate, require=NOT_WORSE) for gate in comparable), min_speedup=None)
@@ -79,13 +81,14 @@ def _checks_since_first(first: Comparison, is_early: bool) -> list[Check]:
 def _counts_for_verdict(check: Check, first: Comparison, is_early: bool) -> bool:
     """Return whether a check against the first baseline counts for the verdict.
 
-    A failure counts, and so does an undecided gate whose loss is significant. In an early round, any undecided check
-    counts that may still fail.
+    A failure always counts, and a pass never does. An undecided check counts in two cases: it is a gate whose loss is
+    significant, or this is an early round and the check may still fail.
     """
     if check.status != UNDECIDED:
         return check.status == FAILED
     is_gate = check.fault is None
     if is_gate and check.name in first.lost:
         return True
+    # Only a gate has an Outcome that tells its chances. Any other check is assumed to be able to fail.
     may_still_fail = not isinstance(check.evidence, Outcome) or may_fail_later(check.evidence)
     return is_early and may_still_fail

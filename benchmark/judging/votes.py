@@ -1,4 +1,5 @@
-"""Reads and counts people's votes on whether the student's samples or the base's are better.
+"""Reads and counts people's votes on whether a student's samples are better than those of the model it is compared
+with, the base.
 
 A voting page (render/comparison_report/blind_page.py) shows anonymous pairs of samples (blind_pairs.py), and saves each
 person's answers as a JSON file, a ballot. `pdmd compare --votes` reads these files with `read_ballots`. `count_votes`
@@ -62,8 +63,9 @@ class Preference:
     share     the student's share of the votes; a vote for "no difference" gives half to each side
     interval  the confidence interval of the share; None if a single person voted, or if all votes are on one prompt
     ties      how many of the `votes` are for "no difference"
-    more      how many more votes on the same prompts would probably decide: 0 if the question is decided, and None if
-              even MAX_VOTERS people would not decide it, or if there is no interval
+    more      how many more votes on the same prompts would probably decide the question, so that the interval excludes
+              one half. It is 0 if the question is decided. It is None without an interval, or if even MAX_VOTERS people
+              would be too few
     """
 
     question: str
@@ -173,10 +175,13 @@ def preference(question: str, prompts: Sequence[str], people: Sequence[str], sha
     The three sequences have an entry for each vote: its prompt, its voter, and what it gives to the student (0, 0.5 or
     1).
 
-    Votes on one prompt are correlated, and so are the votes of one person. The variance allows for both: Cameron,
-    Gelbach and Miller 2011, J. Business & Economic Statistics 29:238. It gives the effective number of independent
-    votes: Korn and Graubard 1998, Survey Methodology 24:193. For this number, the interval is Wilson's, with the
-    quantile of Student's t for the number of prompts or people, whichever is smaller.
+    Votes on one prompt are correlated, and so are the votes of one person. The interval therefore takes three steps:
+
+    1. Estimate the share's variance with both correlations (Cameron, Gelbach and Miller 2011, J. Business & Economic
+       Statistics 29:238).
+    2. Convert it to an effective number of independent votes (Korn and Graubard 1998, Survey Methodology 24:193).
+    3. Compute Wilson's interval for that number. Its quantile is Student's t for the number of prompts or people,
+       whichever is smaller.
     """
     scores = np.array(shares)
     n_votes, n_voters, n_prompts = len(scores), len(set(people)), len(set(prompts))
@@ -188,6 +193,7 @@ def preference(question: str, prompts: Sequence[str], people: Sequence[str], sha
     by_prompt = _variance(scores, prompts)
     by_person = _variance(scores, people)
     unclustered = _variance(scores, range(n_votes))
+    # Both clustered variances contain the unclustered one, so it is subtracted once.
     variance = max(by_prompt + by_person - unclustered, by_prompt, by_person)
     z = float(special.stdtrit(min(n_voters, n_prompts) - 1, (1 + LEVEL) / 2))
     below, above = _wilson_arms(share, int(_effective_votes(share, variance, n_votes)), z)
@@ -210,7 +216,7 @@ def _further_votes_needed(
     variances = prompt_variance + (variance - prompt_variance) * n_voters / voter_counts
     z = special.stdtrit(np.minimum(voter_counts, n_prompts) - 1, (1 + LEVEL) / 2)
     effective_votes = _effective_votes(share, variances, n_votes * voter_counts / n_voters)
-    is_decided = abs(share - 0.5) * np.sqrt(effective_votes) > z / 2
+    is_decided = abs(share - 0.5) * np.sqrt(effective_votes) > z / 2  # Wilson's interval then excludes one half
     if not is_decided.any():
         return None
     further_voters = voter_counts[is_decided.argmax()] - n_voters

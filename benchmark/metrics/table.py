@@ -4,7 +4,8 @@ Suites, results and gates files refer to metrics by these names. A metric of opt
 "optical_flow_dis", for values that OpenCV's DIS has measured instead of RAFT. `spec` accepts both names.
 
 Below the table are the groups of metrics that comparisons and reports ask for. There, "the base" is the model that a
-student is compared with.
+student is compared with, and a "gate" limits the student's loss in one metric. The "built-in world" is pdmd's toy
+domain of sprites.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from .sets import coverage, frechet_distance, kernel_distance, modes, precision
 from .world import factor_diversity, fidelity, frechet_sprites, sprites_distance, sprites_similarity
 
 METRICS = {
-    # The paper's four
+    # The four of the Phased DMD paper
     "optical_flow": optical_flow.SPEC,
     "dynamic_degree": dynamic_degree.SPEC,
     "dinov3_similarity": dinov3_similarity.SPEC,
@@ -49,7 +50,8 @@ METRICS = {
     "mode_weights": modes.WEIGHTS,
     "mode_spread": modes.SPREAD,
 }
-#: The metrics that come with pdmd. This is a copy, because programs for earlier versions add their own to METRICS.
+#: The metrics that come with pdmd. This is a copy, because users' scripts that were written for earlier versions of
+#: pdmd add their own metrics to METRICS.
 BUILT_IN = dict(METRICS)
 #: What is assumed about a metric that this version of pdmd does not know, in a result from another version.
 UNKNOWN_METRIC = MetricSpec("", "higher")
@@ -59,8 +61,8 @@ FLOW, SHARPNESS = "optical_flow", "sharpness"
 DIS = "_dis"  # ends the name of a metric that OpenCV's DIS has measured instead of RAFT
 #: Whether samples show their prompts: `fidelity` is for the built-in world, `prompt_match` for all others.
 PROMPT_FIDELITY_METRICS = "fidelity", "prompt_match"
-LIKENESS = "dinov3_likeness"
-SIMILARITY = "dinov3_similarity"  # for the base, this takes the place of `dinov3_likeness`
+LIKENESS = "dinov3_likeness"  # how similar the student's images are to the base's
+SIMILARITY = "dinov3_similarity"  # how similar one model's images are to each other; LIKENESS is held to the base's
 #: The metrics that a comparison computes from the DINOv2 embeddings of both results.
 CONTENT = "content", "prompts_alike", "seeds_alike"
 #: These metrics need the embeddings of both results, so a single result has no value for them. If a result lacks the
@@ -98,10 +100,10 @@ def spec(name: str) -> MetricSpec:
 
 
 def gate_spec(name: str) -> MetricSpec:
-    """Return the MetricSpec from which to read a metric's `diagnosis`, `secondary` and `max_sound_rise`.
+    """Return the MetricSpec from which a gate reads a metric's `diagnosis`, `secondary` and `max_sound_rise`.
 
-    For a built-in metric, this is the original MetricSpec, even if a program has replaced it in METRICS. That program's
-    results then get the same verdict from `pdmd compare`, which does not know of the replacement.
+    For a built-in metric, this is the original MetricSpec, even if a user's script has replaced it in METRICS. The
+    command `pdmd compare` does not know of that replacement, and this way the script gets the same verdict as it does.
     """
     return BUILT_IN.get(name.removesuffix(DIS)) or spec(name)
 

@@ -2,7 +2,8 @@
 
 running/load_user_metrics.py makes a UserMetric, and the Scorer takes its `guarded_spec`. A formula is the user's code
 that computes a value. It gets a "view": one sample (`of_sample`), the images of one prompt (`of_seeds`), or a clip
-whose optical flow follows (`of_flow`). It returns None or NaN for a sample that has no value.
+(`of_flow`). It returns None or NaN for a sample that has no value. Only `of_flow` differs: it returns a meter, which is
+then fed the clip's optical flow. A sample's `facts` are a dict of notes that are saved beside its values.
 
 Unlike pdmd's own formulas, a user's formula need not be thread-safe, and it gets its frames as an array. Any error in
 it ends the run, with a message that names the metric's file and the sample.
@@ -63,9 +64,14 @@ class UserMetric:
     code       the checksums by which two results can tell whether they have the same metric
     directory  the working directory that its file chose while it was loaded; None if that is the job's directory
 
-    The formula is first called without gradients, in the job's working directory. There are two fallbacks. After a
-    RuntimeError, the call is repeated with gradients. After any other error, or a further error, it is repeated in
-    `directory`. The two lists of errors record what caused each fallback, which then holds for all later calls.
+    The formula is first called without gradients, in the working directory of pdmd's command (the "job"). If it fails,
+    the call is repeated with one of two fallbacks:
+
+    1. With gradients. This is tried after a RuntimeError, unless the memory ran out.
+    2. In `directory`, if there is one. This is tried after any other error, or if gradients have not helped.
+
+    The error that turns a fallback on is appended to `errors_without_gradients` or `errors_in_job_folder`. So a list
+    that is not empty means that its fallback is on, and it stays on for all later calls.
     """
 
     name: str
@@ -123,7 +129,7 @@ class UserMetric:
 
     def _of_seeds(self, seeds: SeedsView) -> float:
         assert self.spec.of_seeds
-        watched = self.watching_prompt(seeds, seeds.readings)
+        watched = self.watching_prompt(seeds, seeds.readings)  # `readings` has the facts of each sample
         with _LOCK:
             return self.value(partial(self.spec.of_seeds, watched), f"the images of {seeds.prompt!r}", {})
 
@@ -135,8 +141,9 @@ class UserMetric:
         """Return the view to pass to the formula. If the sample's prompt is known, that is `view` itself.
 
         Otherwise pdmd has to find out whether the formula needs the prompt, so that it can warn the user. The returned
-        view is then of a subclass whose `prompt` is a property. Reading it gives the prompt in the file's name, if the
-        name has one, and leaves a note in each sample's facts: 0 for a prompt from the name, and 1 for no prompt.
+        view is then "watched": it is of a subclass whose `prompt` is a property. Reading that property gives the prompt
+        in the file's name, or "" if the name has none. It also leaves a note in each sample's facts, for
+        `warn_of_inputs`: 0 if the prompt came from the name, and 1 if it was empty.
         """
         if view.prompt:
             return view
@@ -146,7 +153,7 @@ class UserMetric:
 
         def read_prompt(watched_view: View) -> str:
             prompt = vars(watched_view)["prompt"]
-            if prompt:  # the formula has supplied it
+            if prompt:  # the formula has put its own prompt into the view
                 return prompt
             caller = sys._getframe(1)
             if caller.f_globals.get("__name__") == "dataclasses" or caller.f_code.co_name == "__repr__":
@@ -185,9 +192,14 @@ class UserMetric:
         """Raise MetricError if the formula has given no value for any readable sample. `name` is the metric's name in
         the result.
 
-        Two cases get only a warning. One is a metric that lacks the prompts that it needs, but has no margin and so no
-        gate. The other is a blank sample, which the verdict will report anyway.
+        Two cases get only a warning:
+
+        - The metric needs prompts and got none, but it cannot fail a comparison anyway. That is so if it has no
+          `margin`, the loss that a student is allowed.
+        - The first sample without a value is blank, which a comparison will report anyway.
         """
+        # A value belongs to a single sample (an Item) or to all samples of a prompt (a group), so collect both kinds.
+        # `item.frames` is 0 if the sample could not be read.
         readable: list[Item | PromptScore] = []
         for group in groups:
             readable += [item for item in group.items if item.frames]
@@ -234,8 +246,11 @@ class UserMetric:
 
     @contextmanager
     def running_on(self, sample: str) -> Iterator[None]:
-        """Run the user's code inside this block, with the fallbacks that are turned on. `sample` is what messages call
-        the sample. Raises MetricError if the code fails, or if it changes the working directory."""
+        """Run the user's code inside this block, with the fallbacks that are on. `sample` names the sample in messages.
+
+        Raises MetricError if the code fails, or if it changes the working directory. A failure also turns on the next
+        fallback, if one is left, so that `_repeated_if_needed` tries again.
+        """
         job_directory = Path.cwd()
         has_gradients = self._uses_gradients
         directory = self.directory if self.directory and self._uses_own_directory else job_directory
@@ -245,8 +260,11 @@ class UserMetric:
                 yield
         except (Exception, SystemExit) as error:
             cause = self._cause_of(error)
-            if has_gradients and cause not in self.errors_without_gradients:  # the fallback has led to another error
+            # If the code fails differently with gradients than without, the message names both errors.
+            if has_gradients and cause not in self.errors_without_gradients:
                 cause = f"{self.errors_without_gradients[0]}; with torch.enable_grad(), {cause}"
+
+            # Turn on at most one fallback: gradients if they may help, and otherwise the metric's own directory.
             may_need_gradients = not has_gradients and type(error) is RuntimeError and not out_of_memory(error)
             if may_need_gradients:
                 self.errors_without_gradients.append(cause)
@@ -258,7 +276,7 @@ class UserMetric:
         finally:
             has_moved = Path.cwd() != directory
             os.chdir(job_directory)
-        if has_moved:  # other threads read samples meanwhile
+        if has_moved:  # all threads share the working directory, and other threads are reading samples meanwhile
             raise MetricError(f"{self.source} changes the working directory in its call; instead, {ABSOLUTE_PATHS}")
 
     def _cause_of(self, error: BaseException) -> str:
@@ -281,7 +299,7 @@ def _advice_on(error: BaseException, directory: Path, may_need_gradients: bool) 
 
 
 def _gradients(enabled: bool) -> AbstractContextManager[object]:
-    if find_spec("torch") is None:  # as in the light installation
+    if find_spec("torch") is None:  # pdmd can be installed without torch
         return nullcontext()
     import torch
 

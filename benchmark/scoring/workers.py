@@ -109,7 +109,7 @@ def _wait_for_all(futures: Mapping[Future[R], TaskProgress], workers: int, progr
     """Wait until all tasks have ended, and report their progress meanwhile. Raises the error of a task that fails."""
     unfinished = dict(futures)
     while unfinished:
-        running = list(islice(unfinished, workers))  # tasks begin in order
+        running = list(islice(unfinished, workers))  # tasks begin in order, so the first unfinished ones are running
         done = wait(running, PROGRESS_INTERVAL, FIRST_COMPLETED).done
         if done:
             finished = done.pop()
@@ -134,7 +134,8 @@ def _same_gpu() -> Callable[[], None] | None:
 def _opencv_threads(count: int) -> Iterator[None]:
     """Limit OpenCV to a worker's share of the cores. More threads only slow each other down; values are not affected.
 
-    The number is set only if it shrinks: a forked process that sets it waits for threads that it does not have.
+    OpenCV's setting is left alone unless it has to shrink. In a forked process, `setNumThreads` can hang, because it
+    waits for threads that only the parent process has.
     """
     usual = cv2.getNumThreads()
     if count < usual:

@@ -21,8 +21,8 @@ from pdmd.io.checksums import REINSTALL
 from ..features.dino import PREPROCESSING
 
 FOLDER = Path(__file__).with_name("shipped_sets")
-#: The keys of a model's identity that say where and how it is computed. A shipped set is used whatever their values
-#: are, because they change the images far less than chance changes a metric.
+#: A model's "identity" is the dict that says which model it is. These keys of it say where and how the model is
+#: computed. They are ignored when a set is looked up, because their effect on a metric is far smaller than chance.
 OF_THE_MACHINE = ("path", "dtype", "device")
 
 

@@ -79,7 +79,8 @@ def write_experts(model: Sampler, folder: Path) -> None:
         grid = model.grid
         expert_of_step = model.expert_of_step
     elif isinstance(model, Guided) and (len(teacher.experts) == 1 or model.resolved.copies_denoiser):
-        # A teacher with one denoiser, or with copies of one. model.json has room for only one guidance weight.
+        # A teacher, which is sampled with CFG. model.json has room for only one guidance weight, so the teacher must
+        # have a single denoiser, or experts that are all copies of one denoiser.
         nets = teacher.experts
         guidance = teacher.weights[0]
         grid = [*model.noise_levels, 0.0]
@@ -120,7 +121,8 @@ def write_shared(model: Sampler, folder: Path) -> None:
         folder / "prompt.onnx",
     )
     save(DecoderGraph(teacher), {"x": torch.zeros(1, *teacher.shape(teacher.frames))}, folder / "pixels.onnx")
-    tokenizer.backend_tokenizer.save(str(folder / "tokenizer.json"))  # pads to the length of its last call
+    # The file keeps the padding of the tokenizer's last call above, so it pads to the length that prompt.onnx takes.
+    tokenizer.backend_tokenizer.save(str(folder / "tokenizer.json"))
 
 
 def save(module: nn.Module, inputs: Mapping[str, Tensor], path: Path) -> None:

@@ -7,6 +7,10 @@ The numbers come from estimate.py, and this module turns them into messages. It 
 
 Throughout, `size` holds the teacher's parameter counts, activations and FLOPs, and `processes` is the number of
 processes that train together, one for each GPU. "Room" is the memory or disk space that a run can use, in bytes.
+
+In the settings, `fake` is the critic and `fits` is the number of critic updates per student update. `probe_every` is
+the interval of validation. `context` is the number of processes that share one sample, and `accumulate` is the number
+of micro-batches in a batch. A teacher's "experts" are its denoisers, each for a range of noise levels.
 """
 
 from __future__ import annotations
@@ -48,7 +52,8 @@ from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.public_students import student_of
 from pdmd.teachers.sources.published import HUB_IDS
 
-#: Settings that save memory, in the order in which they are offered. `accumulate` is set to one sample a micro-batch.
+#: Settings that save memory, in the order in which they are offered. The value of `accumulate` depends on the batch:
+#: `settings_that_save` chooses it so that each micro-batch has one sample.
 SAVINGS: dict[str, Any] = {
     "dtype": "bfloat16",
     "checkpointing": True,
@@ -59,7 +64,7 @@ SAVINGS: dict[str, Any] = {
 }
 #: The dry run suggests cheaper settings only for a run of more GPU hours than this.
 CHEAP_GPU_HOURS = 24.0
-#: Two of those suggestions: a smaller batch, as in the default recipe, and fewer critic updates, as for `sprites`.
+#: Two of those suggestions: the default batch size, and as few critic updates as the toy teacher `sprites` gets.
 CHEAPER_BATCH, CHEAPER_CRITIC_UPDATES = 16, 1
 #: `keep_attention` is worth setting if it saves at least MIN_SAVING of a step's FLOPs. Settings that trade memory for
 #: speed may fill at most SAFE_SHARE of the memory, because the estimate of memory can be a fifth too low.
@@ -78,7 +83,8 @@ DISK_LABELS = {
     "embedding_bytes": "the cache of encoded prompts",
 }
 
-#: (device, number of processes) -> the bytes of the device's memory that each process can use.
+#: (device, number of processes) -> the bytes of the device's memory that each process can use. A parameter `room` of
+#: this type hides the imported function `room`, so that the caller can ask about another machine than this one.
 Room = Callable[[str, int], float]
 
 
@@ -188,7 +194,7 @@ def should_keep_attention(size: Size, config: Config) -> bool:
 def long_run_seconds(size: Size, config: Config) -> float | None:
     """Return the seconds that all steps of a run take on this machine, or None if they take less than an hour."""
     flops = config.generator_steps * estimate.step_flops(size, config)
-    if flops < SHORT_RUN_FLOPS:
+    if flops < SHORT_RUN_FLOPS:  # any device does these within an hour
         return None
     processes = distributed.processes.world_size()
     seconds = flops / (speed(config.device, config.dtype) * _busy_processes(config, processes))
@@ -277,7 +283,7 @@ def _shortened(prompt: str) -> str:
 
 
 def share_of_memory(size: Size, config: Config, processes: int, room: Room) -> float:
-    """Return the share of the usable memory that a run would take on its fullest device. The run fits up to 1."""
+    """Return the share of the usable memory that a run would take on its fullest device. Above 1, it does not fit."""
     needed = estimate.needs(size, config, processes)
     return max(needed[device] / max(1, room(device, processes)) for device in needed)
 
@@ -489,7 +495,7 @@ def _suggestions(
 ) -> list[str]:
     """Return up to three sections of options: to fit the `typical` GPU, to keep a GPU busier, and to save money.
 
-    `needed` is the result of `requirements`.
+    `typical` is the GPU of median memory in gpus.toml. `needed` is the result of `requirements`.
     """
     lines = []
     if needed["memory_bytes"] > typical.room:
@@ -535,6 +541,7 @@ def _options_that_fit(size: Size, config: Config, processes: int, gpu: GPU, resu
     def room_on_gpu(device: str, count: int) -> float:
         return gpu.room if device == "cuda" else math.inf
 
+    # Each attempt has the settings to change, and the smallest number of GPUs to try.
     attempts: list[tuple[dict[str, Any], int]] = [({}, 2 * processes)]
     if settings := settings_that_save(size, config, processes, room_on_gpu, resumed):
         attempts.append((settings, processes))

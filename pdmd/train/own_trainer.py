@@ -1,7 +1,8 @@
 """Loads the user's subclass of Trainer, which changes the method: `pdmd train --trainer FILE.py:CLASS`.
 
 In Python, the class itself can be passed. A run records the class's name, its file and a checksum of its code, so that
-a resumed run can be checked against them. That record never causes code to run: the user must name the class again.
+a resumed run can be checked against them. pdmd never loads the class from that record, because a run's folder must not
+be able to run code. To resume, the user names the class again.
 
 This module also turns errors in the user's file into short messages that point to the line.
 """
@@ -79,14 +80,15 @@ class OwnTrainer:
     def errors_explained(self) -> Iterator[None]:
         """Turn an error from the file that the user named into a UserError with its line, since it is no bug in pdmd.
 
-        An error from a class that was passed in Python keeps its traceback.
+        All other errors pass through unchanged, with their tracebacks. That includes the errors of a class that was
+        passed in Python, for which no file was named.
         """
         try:
             yield
         except (UserError, Interrupted):
             raise
         except Exception as error:
-            if processes.lost_peer(error):
+            if processes.lost_peer(error):  # another rank has ended, so the cause is not in this traceback
                 raise
             mistake = self._mistake_in_users_file(error)
             if not mistake:

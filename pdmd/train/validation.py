@@ -1,9 +1,11 @@
 """Validates the student during a run: decides when that is due, warns of problems, and keeps the best student so far.
 
-loop.py makes a StageMonitor for each stage, the part of a run that trains one phase of the student, or all together. It
-calls `validate` every `probe_every` steps and at the end of a stage. validation_set.py generates and measures the
-samples. The teacher's metrics on the same prompts are the "reference", and a student's "gap" says how far its metrics
-are from the reference. In the log and the settings, "probe" means validation, and "fake" means the critic.
+A run is divided into stages. A stage trains one phase (a range of the student's noise levels), or all phases together.
+loop.py makes a StageMonitor for each stage, and calls `validate` every `probe_every` steps and at the end of a stage.
+validation_set.py generates and measures the samples.
+
+The teacher's metrics on the same prompts are the "reference", and a student's "gap" says how far its metrics are from
+the reference. In the log and the settings, "probe" means validation, and "fake" means the critic.
 """
 
 from __future__ import annotations
@@ -32,7 +34,8 @@ STUCK_SECONDS = 30 * 60
 class StageMonitor:
     """Watches one stage for a critic that diverges and for a student that hardly learns, and warns of them.
 
-    A warm start is not validated, because the student's networks get their weights only at its end.
+    The warm start, an optional stage before all others, is not validated, because the student's networks get their
+    weights only at its end.
     """
 
     def __init__(self, run: Run, trainer: RunTrainer, validation_set: ValidationSet | None, warn: Log) -> None:
@@ -42,7 +45,8 @@ class StageMonitor:
         #: The number of finished updates at the stage's start and at its end.
         self.start, self.end = trainer.schedule[self.stage].start, trainer.schedule[self.stage].stop
         self.critic_monitor = CriticMonitor()
-        #: Measures how far the student has moved; None without validation, or if the teacher has no guidance.
+        #: Measures how far the student's velocity has moved from the unguided teacher's, as a share of the change that
+        #: guidance makes. It is None without validation, or if the teacher has no guidance.
         self.guidance_progress = None
         if self.validation_set and self.task.teacher.experts:
             progress = GuidanceProgress(self.validation_set, trainer, self.task.keeps_small_updates)
@@ -67,7 +71,7 @@ class StageMonitor:
         metrics = {}
         step = self.trainer.done
         is_due = self.validation_is_due
-        is_first_check = step - self.start == FIRST_CHECK
+        is_first_check = step - self.start == FIRST_CHECK  # one early look at whether the student learns at all
         if self.guidance_progress and (is_due or is_first_check):
             metrics["moved"] = self.guidance_progress.measure()
             if is_first_check:
@@ -149,12 +153,13 @@ def has_declined(metrics: ValidationMetrics, reference: ValidationMetrics, best_
 def _keep_best(
     run: Run, trainer: RunTrainer, metrics: ValidationMetrics, reference: ValidationMetrics, warn: Log
 ) -> None:
-    """Keep the student with the smallest gap so far in a folder best-STEP, because a long run can get worse.
+    """Keep the student with the smallest gap so far in a folder best-STEP.
 
-    Its samples may lose their diversity, or over-saturate. `best` is the folder and the gap of the best earlier
-    student.
+    A long run can get worse: its samples may lose their diversity, or over-saturate.
     """
-    best, gap = processes.broadcast((run.best(), metrics.gap(reference)))  # ranks that disagreed would deadlock
+    # `best` is the folder and the gap of the best earlier student, or None. The values are broadcast, because ranks
+    # that disagreed on whether to save the student would deadlock.
+    best, gap = processes.broadcast((run.best(), metrics.gap(reference)))
     if trainer.finished:
         _remove_best_unless_better(run, best, metrics, reference, warn)
     else:

@@ -31,7 +31,7 @@ SPEC = MetricSpec(
 def precision(reference: np.ndarray, samples: np.ndarray) -> float:
     """Return the share of samples that lie in a neighbourhood of the reference (Kynkäänniemi et al., arXiv
     1904.06991)."""
-    edges = neighbourhoods(reference, NEIGHBOURS) - TIE
+    edges = neighbourhoods(reference, NEIGHBOURS) - TIE  # so that a sample on an edge is inside despite rounding
     return float(np.concatenate([(block >= edges).any(1) for block in cosine_blocks(samples, reference)]).mean())
 
 
@@ -42,7 +42,9 @@ def precision_replicates(reference: np.ndarray, samples: np.ndarray, kept_groups
     `kept_groups`, bool (replicates, GROUPS), says.
     """
     edges = neighbourhood_replicates(reference, kept_groups) - TIE  # (replicates, rows of the reference)
-    widest, blocks = edges.min(0), []  # each neighbourhood's widest edge in any replicate
+    # `widest` is each neighbourhood's widest edge in any replicate. `blocks` collects `is_inside` for each block of
+    # samples, because the cosines are computed a block at a time.
+    widest, blocks = edges.min(0), []
     for cosines in cosine_blocks(samples, reference):
         # Few pairs are close enough in any replicate, so only those are checked. Rows are samples, and columns are
         # neighbourhoods. `is_inside` (replicates, samples) says whether a sample lies in any neighbourhood.

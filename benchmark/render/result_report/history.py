@@ -4,8 +4,9 @@
 points into a `Curve` of `Dot`s for each metric, and `write` draws these. The page also shows one prompt's samples
 through time.
 
-A baseline is a result that the user has accepted as the reference for comparisons. Baselines are marked in the plots. A
-baseline also records the metrics of the baselines that it replaced, so these appear as points too.
+A suite is a benchmark's set of prompts and metrics, and a result is what one model scored in it. A baseline is a result
+that the user has accepted as the reference for comparisons. Baselines are marked in the plots. A baseline also records
+the metrics of the baselines that it replaced, so these appear as points too.
 """
 
 from __future__ import annotations
@@ -38,7 +39,8 @@ if TYPE_CHECKING:
 MAX_DATES, MAX_NAMES = 6, 16  # labels under a plot; names are slanted, so more of them fit
 MAX_LABEL_LENGTH = 22
 CURVE_DETAILS = "size", "frames", "fps"  # details on which two values of a metric have to agree
-#: A line joins two results if the smaller has this share of the larger's prompts. Other tools' files may lack a few.
+#: A line joins two results only if the smaller has at least this share of the larger's number of prompts. The share is
+#: below 1, because a folder of samples from another tool may lack a few prompts.
 MIN_PROMPT_SHARE = 0.9
 MAX_SHOWN_RESULTS = 8  # results whose samples a page shows
 HEIGHT, PADDING = 150, 8  # of a curve, in pixels, and the space above and below it
@@ -52,8 +54,9 @@ class Point:
     created     the date and time, in ISO format
     commit      the start of the commit of pdmd that made it
     path        its result.json; None for a baseline that was replaced
-    accepted    whether it is or was a baseline, and `reason` is what the user said about accepting it
-    by_date     whether its history is ordered by date. A history with checkpoints is not
+    accepted    whether it is or was a baseline
+    reason      what the user said about accepting it
+    by_date     whether its history is ordered by date; False for all points of a history that has checkpoints
     checkpoint  its place in a training run; None for other models, such as the teacher
     """
 
@@ -152,8 +155,8 @@ def _points(loaded: Result, file: Path) -> Iterator[Point]:
         commit = str((origin.get("git") or {}).get("commit", ""))[:8]
         return Point(str(model), str(origin.get("created", "")), commit, {metric.name: metric for metric in metrics})
 
-    # Each entry records one acceptance: the baseline that was replaced, and the reason for accepting its successor. So
-    # the reason of a replaced baseline is in the entry before.
+    # Each entry records one acceptance, such as "B replaced A, for this reason". It holds A's metrics but B's reason.
+    # So the loop carries each reason over to the next entry, and the last reason belongs to `loaded` itself.
     acceptances = [entry for entry in loaded.provenance.get("accepted", []) if isinstance(entry, Mapping)]
     reason = ""
     for entry in acceptances:
@@ -190,8 +193,11 @@ def in_order(points: Sequence[Point]) -> list[Point]:
 
 
 def places(points: Sequence[Point]) -> list[float]:
-    """Return the axis position of each ordered point, from 0 to len(points) - 1. The checkpoints of a run are spaced by
-    their steps, and other points evenly."""
+    """Return the position of each ordered point on the time axis, from 0 to len(points) - 1.
+
+    Points are usually 1 apart. The checkpoints of a run get as much room in all, but are spaced by their steps. For
+    example, the steps 100, 200 and 500 get the positions 0, 0.5 and 2.
+    """
     positions: list[float] = []
     for run, group in groupby(points, key=lambda point: point.run):
         start, members = len(positions), list(group)
@@ -326,7 +332,10 @@ def _has_media(saved: SavedResult) -> bool:
 
 
 def _change_over_time(means: Means, names: Sequence[str], prompt_id: str) -> float:
-    """Return a prompt's highest value minus its lowest, in the first of the metrics `names` that has values for it."""
+    """Return a prompt's highest value minus its lowest, in the first of the metrics `names` that has values for it.
+
+    `means` has each value by the result's label, then by the metric's name, and then by the prompt's id.
+    """
     for name in names:
         numbers = [by_metric[name][prompt_id] for by_metric in means.values() if prompt_id in by_metric.get(name, {})]
         if numbers:

@@ -3,8 +3,9 @@
 report.py calls `markdown` for one result, and `joint` for several. Most helpers return a list of lines, which is empty
 if there is nothing to say. The HTML page reuses `facts`, `note` and `next_command`.
 
-A label is the name under which a report shows a model. Of several results, the first is the base, which the others are
-compared with.
+A result is what one model scored in a suite, which is a set of prompts and metrics. A label is the name under which a
+report shows a model. Of several results, the first is the base, which the others are compared with. A "ruined" sample
+is blank, pure noise or frozen.
 """
 
 from __future__ import annotations
@@ -134,7 +135,7 @@ def _legend_of_intervals(result: Result) -> str:
 
 
 def _how_to_read(result: Result) -> list[str]:
-    """Return the note on the suite's numbers, and a note on the paper's metrics that the result lacks."""
+    """Return the note on the suite's numbers, and a note on which metrics of the Phased DMD paper the result lacks."""
     return _paragraphs([note(result.suite), not_run(result)])
 
 
@@ -220,7 +221,8 @@ def next_command(saved: Sequence[SavedResult], folder: Path) -> str:
 
     Return "" if there are no two results that can be compared.
     """
-    folders = list(dict.fromkeys(entry.path.parent for entry in saved if entry.items))  # a sets.json has no samples
+    # Only results with rows of samples (`items`) count. Those from a comparison of sets (sets.json) have no such rows.
+    folders = list(dict.fromkeys(entry.path.parent for entry in saved if entry.items))
     if len(folders) < 2:
         return ""
     paths = [relative_path(path, folder) for path in folders[:2]]
@@ -234,6 +236,7 @@ def facts(result: Result) -> dict[str, str]:
     suite, prompts = generation.get("suite", {}), generation.get("prompts", {})
     if first_frames := generation.get("first_frames", {}).get("sha256"):
         prompts = prompts | {"first frames' sha256": first_frames}
+    # By the text of the suite's `own_noise`. A result that does not record it gets no note.
     noise_notes = {"True": "; each prompt has its own noise", "False": "; all prompts share their noise"}
     by_topic = {"model": _plain(identity_without_path(generation.get("model", {})))}
     if "schedule" in generation:

@@ -17,7 +17,7 @@ from ...judging.comparison import ShareOfBase
 from ..formats.charts import axis, without_overlap
 from .overview import NFE, Overview
 
-WHOLE_SHARE = ShareOfBase(1.0, 1.0, 1.0)  # what the base keeps
+WHOLE_SHARE = ShareOfBase(1.0, 1.0, 1.0)  # the base's own share: 100 %, as are both ends of its interval
 MARGIN = 1.3  # the factor by which the axis of costs extends beyond the cheapest and the dearest model
 MAX_TICKS = 7  # on the axis of costs
 
@@ -71,7 +71,7 @@ def _costs(overview: Overview) -> tuple[str, dict[int, float]]:
     speeds = {number: row.speed for number, row in enumerate(overview.rows, 1) if row.speed}
     if len({speed.conditions for speed in speeds.values()}) != 1:
         return NFE, {number: speed.network_calls for number, speed in speeds.items() if speed.network_calls}
-    if overview.doubts:
+    if overview.doubts:  # reasons why some of the times are unreliable
         return "", {}
     return "seconds a sample", {number: speed.seconds for number, speed in speeds.items()}
 
@@ -82,7 +82,11 @@ def _models_differ(overview: Overview, topic: str) -> bool:
 
 
 def _plot(overview: Overview, topic: str, title: str, cost_name: str, costs: dict[int, float]) -> Plot:
-    """Return the plot of one topic. It leaves out a model whose gain in the topic may only come from its artefacts."""
+    """Return the plot of one topic. `costs` has each model's cost by the number of its row.
+
+    A model with a "false gain" is left out. It exceeds the base in a topic that artefacts inflate, such as motion, but
+    it fails on quality, so its gain may only come from its artefacts.
+    """
     shares = {}
     for number, row in enumerate(overview.rows, 1):
         kept = WHOLE_SHARE if row is overview.base else row.kept.get(topic)

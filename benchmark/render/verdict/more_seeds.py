@@ -1,7 +1,8 @@
 """Works out how many seeds would decide an undecided verdict, how long they take, and which command samples them.
 
-A comparison of a student with its base is undecided if a confidence interval is too wide to pass or fail. More seeds
-for each prompt can narrow the interval. next_step.py builds its advice from the functions here.
+A comparison holds a student against a base model, with a "gate" for each metric that limits the student's loss. It is
+undecided if a confidence interval is too wide for its gate to pass or fail. More seeds for each prompt can narrow the
+interval. next_step.py builds its advice from the functions here.
 """
 
 from __future__ import annotations
@@ -61,6 +62,7 @@ def is_out_of_reach(comparison: Comparison) -> bool:
     """Return whether a verdict would take more samples than anybody is advised to make."""
     if comparison.has_prompts:
         return comparison.prompts_needed * _seeds_now(comparison) > MAX_ADVISED_SAMPLES
+    # Without prompts, more samples are advised only in the unconditional suite, and only up to MAX_IMAGES.
     return comparison.suite != UNCONDITIONAL or words.number_needed(comparison) > MAX_IMAGES
 
 
@@ -95,7 +97,7 @@ def pace_of(results: Iterable[SavedResult], started: float) -> float:
     overhead = max(0.0, elapsed - np.dot(new_samples, sampling_seconds)) / sum(new_samples)
     cost_per_sample = np.add(sampling_seconds, overhead)
     total_cost = np.dot(new_samples, cost_per_sample)
-    # Several ranks take less time than their samples cost, so the costs are scaled to the time that has passed.
+    # Ranks work in parallel, so the total cost can exceed the time that has passed. Scale the costs down to that time.
     return float(elapsed * cost_per_sample.sum() / total_cost)
 
 
@@ -117,13 +119,14 @@ def time_for(comparison: Comparison, seeds: int, pace: float) -> str:
 def command_for_both(comparison: Comparison, running: str = "") -> str:
     """Return the command that samples both models again.
 
-    That is `running`, the command that has just made the student's result. Without `running`, the command that the
-    results record is used if it would work from the current folder. Returns "" if no single run made both results, as
-    with a stored base.
+    There is such a command only if a single run made both results. Otherwise, as with a stored base, this returns "".
+
+    If that run has just ended, the caller passes its command as `running`, which is returned. For an earlier run, the
+    command that the results record is returned, provided that it would work from the current folder.
     """
     base, student = comparison.results.base, comparison.results.student
     recorded = str(student.result.provenance.get("command", ""))
-    have_same_name = base.result.model == student.result.model  # the models of one run never do
+    have_same_name = base.result.model == student.result.model  # then they are from two runs: one run's names differ
     if have_same_name or base.result.provenance.get("command") != recorded:
         return ""
     if running:

@@ -22,8 +22,8 @@ def run_with_progress(job: Job, run: Run, updates: int, train: Callable[[Reporte
     """Call `train` with a Reporter that moves a progress bar of this many `updates`, and that calls the job's
     `on_step`.
 
-    Raises Interrupted after a signal. If the job's `on_step` raises an error, the run first saves its state and stops,
-    and then that error is raised again.
+    Raises Interrupted after a signal such as Ctrl-C. The job's `on_step` is the user's callback. If it raises an error,
+    the run first saves its state and stops, and only then does the caller get that error.
     """
     from pdmd.distributed import processes
     from pdmd.io.progress import add_joint_bar, log_line, progress_bars
@@ -44,7 +44,8 @@ def run_with_progress(job: Job, run: Run, updates: int, train: Callable[[Reporte
                 if job.on_step:
                     job.on_step({"stage": stage, **row}, step)
             except BaseException as error:
-                if threading.current_thread() is not threading.main_thread():  # only that thread gets signals
+                # Only the main thread gets signals, so a run in another thread cannot be stopped by the SIGINT below.
+                if threading.current_thread() is not threading.main_thread():
                     raise
                 callback_errors.append(error)
                 signal.raise_signal(signal.SIGINT)  # the run saves this step and stops, as after Ctrl-C
@@ -69,10 +70,12 @@ def _metric_lines(row: Mapping[str, float]) -> list[str]:
     second line has the validation metrics ("probe/..."), if the row has any."""
     if "fake_loss" in row:
         name, loss = "critic", row["fake_loss"]
-    else:
+    else:  # a method without a critic logs its regression error under "gradient"
         name, loss = "error", row["gradient"]
     losses = f"{name} {loss:.3f}  |g| {row['gradient_norm']:.3f}"
-    if "moved" in row and row["moved"] < 1:  # it only shows whether the student has begun to learn
+    # "moved" is the student's change as a share of the change that guidance makes. It only shows whether the student
+    # has begun to learn, so it is hidden from 100 % on.
+    if "moved" in row and row["moved"] < 1:
         losses += f"  moved {row['moved']:.0%}"
     if "probe/fidelity" not in row:
         return [losses]

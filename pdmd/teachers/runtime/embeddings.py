@@ -112,7 +112,7 @@ class Embeddings:
     def path(self, prompt: str, dtype: torch.dtype = torch.float32) -> Path:
         """Return the cache file for a prompt that is encoded in this precision.
 
-        If an earlier version has cached the prompt under another name, that file is used.
+        If an earlier version of pdmd has cached the prompt under another name, that file is used.
         """
         path = self._path(self.encoder_sha256, prompt, dtype)
         earlier_path = self._path(self.earlier_encoder_sha256, prompt, dtype)
@@ -135,8 +135,8 @@ class Embeddings:
         """Return the embedding of each prompt, in float32 on the CPU.
 
         Prompts that are not cached are encoded by `embed`, and then cached. `device` is where `embed` runs, which
-        decides the precision. `changes` is put before each prompt in its cache key, and identifies what LoRAs have
-        changed in the encoders. Raises UserError if the cache cannot be written.
+        decides the precision. If LoRAs have changed the encoders, `changes` is a text that identifies those changes. It
+        becomes a part of the cache key. Raises UserError if the cache cannot be written.
         """
         paths = {prompt: self.path(changes + prompt, encoder_dtype(device)) for prompt in prompts}
         cached = {prompt: self._read_cached(path) for prompt, path in paths.items()}
@@ -161,7 +161,7 @@ class Embeddings:
         paths = {prompt: self.path(changes + prompt, encoder_dtype(device)) for prompt in prompts}
         missing = [prompt for prompt, path in paths.items() if not path.exists()]
         share = {prompt: paths[prompt] for prompt in processes.own_share(missing, self.folder, OTHER_FOLDER)}
-        for i, _ in enumerate(self._encode(share, embed), start=1):
+        for i, _ in enumerate(self._encode(share, embed), start=1):  # each iteration encodes and caches one prompt
             if progress:
                 progress(i, len(share))
         processes.barrier()
@@ -191,7 +191,7 @@ class Embeddings:
         return rows
 
     def load(self, part: str, device: torch.device) -> nn.Module:
-        """Load a text encoder onto the device. The GPU report overrides this to use random weights."""
+        """Load a text encoder onto the device. pdmd/gpu_test overrides this to use random weights."""
         return load_encoder(self.files, part, encoder_dtype(device)).to(device)
 
     @contextmanager
@@ -243,6 +243,7 @@ def _write(path: Path, rows: Rows) -> None:
         half = x.bfloat16() if x.is_floating_point() else x
         is_lossless = torch.equal(half.to(x.dtype), x)
         stored[name] = half.contiguous() if is_lossless else x.contiguous()
+    # Serialise twice: first to get the checksum of the tensor data, and then with that checksum in the header.
     _, checksum = _header_and_checksum(save(stored))
     content = save(stored, {CHECKSUM_KEY: checksum})
     write_bytes(path, content, OTHER_FOLDER)
@@ -267,7 +268,7 @@ def load_encoder(files: PipelineFolder, part: str, dtype: torch.dtype) -> nn.Mod
 
     Raises UserError if it cannot be loaded, or if it lacks weights, which transformers would initialise randomly.
     """
-    from pdmd.teachers.runtime.stored_weights import complete_encoder  # a module's run needs neither diffusers nor peft
+    from pdmd.teachers.runtime.stored_weights import complete_encoder  # lazy: a FlowModel needs no diffusers or peft
 
     model_type, folder = encoder_class(files, part), files.path / part
     with explained(f"cannot load {folder}"):
@@ -278,7 +279,8 @@ def load_encoder(files: PipelineFolder, part: str, dtype: torch.dtype) -> nn.Mod
         widen_float8(encoder, dtype)
         complete_encoder(encoder, [files.path / file for file in weights], loading_info)
     if lacks_text_model(encoder):
-        vars(encoder)["text_model"] = encoder  # through vars, so that it does not become its own submodule
+        # The encoder stands in for that module. A plain assignment would register it as its own submodule.
+        vars(encoder)["text_model"] = encoder
     net: nn.Module = encoder.requires_grad_(False).eval()
     return net
 

@@ -75,8 +75,8 @@ class StudentFile:
 
     grid     the N + 1 noise levels of the student's N steps, from 1 down to 0
     experts  for each step, the index of the expert that makes it, such as [0, 0, 1, 1]
-    teacher  the teacher's identity, with its guidance in training and its network calls per sample, and under PIN its
-             commit on the hub
+    teacher  a record of the teacher: what identifies its weights (such as their sha256), its guidance in training, its
+             network calls per sample, and under PIN its commit on the hub
     lora     the adapters of a LoRA student; None if the folder holds whole networks
     format   the version of this file's format
     pdmd     the version of pdmd that wrote the file
@@ -136,7 +136,7 @@ def read_student(folder: Path) -> StudentFile:
         student = read(StudentFile, MISSING_KEYS | parse_json(path.read_bytes()), str(path))
         _check(student)
     except (OSError, ValueError, TypeError, UserError) as error:
-        refuse_newer(folder)
+        refuse_newer(folder)  # a newer pdmd's file only looks damaged, and gets its own error
         raise UserError(f"{path} is damaged; export or train the student again") from error
     return student
 
@@ -205,7 +205,7 @@ class Settings:
 
 @dataclass(frozen=True)
 class SettingsFile(Settings):
-    """All keys of a pdmd.json: those of `Settings`, and the following, which only sampling follows (SAMPLING_KEYS).
+    """All keys of a pdmd.json: those of `Settings`, and the following, which affect sampling but not training.
 
     lora           LoRA files that are merged into the model, on the disk or on the hub
     lora_strength  the factor of their changes: one number, or one for each file
@@ -213,8 +213,8 @@ class SettingsFile(Settings):
                    pdmd's own Euler steps
     timesteps      the timestep of each sampling step
     prompt_suffix  text that is appended to each prompt
-    noise          "pipeline" lets the pipeline fill its latents with a seed's noise in its own order, even if the
-                   model's students get that noise in another order
+    noise          "pipeline" lets the pipeline arrange a seed's random numbers in its latents in its own order, even if
+                   the model's students get these numbers in another order
     """
 
     lora: Sequence[str] | str | None = None
@@ -226,9 +226,9 @@ class SettingsFile(Settings):
 
 
 def recorded_overrides(student: StudentFile) -> dict[str, Any]:
-    """Return the settings of a student's teacher in training, apart from those that the teacher's own folder states.
+    """Return the settings that student.json records for the teacher, as they were while the student was trained.
 
-    Raises UserError if their record in student.json is damaged.
+    They override the teacher's defaults. Raises UserError if the record is damaged.
     """
     recorded = student.teacher.get("settings") or {}
     if not isinstance(recorded, dict):
@@ -259,7 +259,7 @@ def read_overrides(folder: Path) -> dict[str, Any]:
             if not asks_for_default:
                 overrides |= check(SettingsFile, {key: value}, f"{path}, line {_line_of(key, text)}")
     except UserError:
-        refuse_newer(folder)
+        refuse_newer(folder)  # if a newer pdmd wrote this folder, advise an upgrade instead
         raise
     if "lora" in overrides:
         overrides["lora"] = located_loras(overrides["lora"], folder)

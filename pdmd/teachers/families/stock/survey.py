@@ -5,8 +5,9 @@ that turns guidance off. `survey` finds these with a few passes of the denoiser 
 as a `Survey`.
 
 A loop (loop.py) is one way to call the pipeline, with fixed arguments. Its `passes` is the number of samples that go
-through the denoiser in one step: two with classifier-free guidance, and one without. A condition is a prompt together
-with a recording of what the encoders returned for it.
+through the denoiser in one step: two with classifier-free guidance, and one without. `loop.measured` runs one step, and
+returns a copy of the loop that knows its passes and the shape of its latents. A condition is a prompt together with a
+recording of what the encoders returned for it.
 """
 
 from __future__ import annotations
@@ -32,7 +33,8 @@ from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
 EXAMPLE_PROMPT = "a photo"
 #: The side of the example image if neither the settings nor the pipeline have a size.
 DEFAULT_SIDE = 1024
-#: How many sizes `with_aspect_ratio` tries. Kontext answers a size with another, and may change that three more times.
+#: How many sizes `with_aspect_ratio` tries. FLUX Kontext makes another size than it is asked for. If it is then asked
+#: for that size, it may change the size again, up to three more times.
 SIZE_ATTEMPTS = 8
 
 
@@ -79,7 +81,7 @@ def survey(loop: Loop, settings: Settings, network: Network) -> Survey:
     example = _record([guided], EXAMPLE_PROMPT, image)
     guided = guided.measured(network, example)
     settings = _with_actual_size(settings, guided, example)
-    # From now on the call states the size, so that the size no longer follows the prompt's image.
+    # Rebuild the loop with the actual size among its arguments. Otherwise the size could follow each prompt's image.
     guided = _loop_with_settings(guided, "guided", settings)
 
     assert isinstance(settings.guidance, float)
@@ -127,7 +129,9 @@ def with_aspect_ratio(surveyed: Survey, ratio: float, network: Network) -> Setti
     """
     pipeline, settings = surveyed.guided.pipeline, surveyed.settings
     takes_size = "height" in call_parameters(type(pipeline))
-    multiple = getattr(pipeline, "vae_scale_factor", 8) * (2 if takes_size else 1)  # transformers have patches of 2 x 2
+    # Both sides must be multiples of the autoencoder's scale factor. A pipeline that takes a size gets multiples of
+    # twice that factor, because a transformer cuts its latents into patches of 2 x 2.
+    multiple = getattr(pipeline, "vae_scale_factor", 8) * (2 if takes_size else 1)
     side = math.sqrt(settings.height * settings.width)
     height = multiple * max(1, round(side * ratio**-0.5 / multiple))
     width = multiple * max(1, round(side * ratio**0.5 / multiple))
