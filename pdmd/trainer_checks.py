@@ -114,7 +114,7 @@ def check_teacher(teacher: Any, plan: Plan) -> None:
     levels."""
     require(hasattr(teacher, "guided"), "the teacher is not loaded; give pdmd.teachers.load_teacher(teacher)")
     if is_built_in(teacher):
-        teacher.check_student(plan.grid, False)
+        teacher.check_student(plan.grid, False)  # False stands for a student without LoRA
 
 
 def is_built_in(teacher: object) -> bool:

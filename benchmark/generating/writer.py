@@ -153,7 +153,8 @@ def _can_run_meanwhile(model: Any, cpu_share: float) -> bool:
     A model that computes on the CPU may not, because the encoder would slow it down, and its recorded speed would be
     wrong. A function whose device is the CPU may really compute elsewhere, which shows in its low `cpu_share`.
     """
-    if not hasattr(model, "stopwatch"):  # of a class that pdmd does not know, so it may reuse its array
+    is_of_unknown_class = not hasattr(model, "stopwatch")
+    if is_of_unknown_class:  # it might overwrite the array of its last batch while that batch is written
         return False
     if model.device.type != "cpu":
         return True

@@ -203,7 +203,8 @@ def scale_of(metric: str, first: np.ndarray, second: np.ndarray, name: str = "")
     values = np.concatenate([first, second])
     if scale is Share and not np.isin(values, (0.0, 1.0)).all():
         return MeanShare
-    if scale is Ratio and metric.removesuffix(DIS) != FLOW and _floor_below(values) < FLOW_FLOOR:
+    is_flow = metric.removesuffix(DIS) == FLOW  # a flow below FLOW_FLOOR is no motion, so flow keeps that floor
+    if scale is Ratio and not is_flow and _floor_below(values) < FLOW_FLOOR:
         return SmallRatio
     return scale
 
@@ -300,8 +301,8 @@ class PairedValues:
         is only FLOW_FLOOR.
         """
         mean = self.base.mean() if len(self.base) else 0.0
-        beside_others = np.clip(VISIBLE_SHARE * mean, FLOW_FLOOR, MAX_SLOW_DRIFT)
-        return np.where(self._is_among(self.moving_visibly), FLOW_FLOOR, beside_others)
+        usual_limit = np.clip(VISIBLE_SHARE * mean, FLOW_FLOOR, MAX_SLOW_DRIFT)
+        return np.where(self._is_among(self.moving_visibly), FLOW_FLOOR, usual_limit)
 
     def _is_among(self, ids: frozenset[str]) -> np.ndarray:
         """Return which prompts have one of these ids, bool (n,)."""

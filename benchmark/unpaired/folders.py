@@ -87,7 +87,8 @@ def compare_folders(
     chance_scores = _by_chance(base, student, rng)
 
     # Check whether the sets are too close to be independent draws. A kernel distance below 0 is one sign of that.
-    too_close = scores.metrics[KERNEL].high < 0 or share_subjects(base.embeddings, student.embeddings, rng)
+    is_clearly_negative = scores.metrics[KERNEL].high < 0
+    too_close = is_clearly_negative or share_subjects(base.embeddings, student.embeddings, rng)
     overlap = _lines_on_copies(base_read, student_read)
     if too_close and not overlap:
         overlap = [SHARED_SUBJECTS]

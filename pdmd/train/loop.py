@@ -147,10 +147,14 @@ class _Loop:
         if step % self.config.checkpoint_every == 0 or ends_stage or overdue or monitor.stuck:
             self._save()
             self.saved_at = time.monotonic()
-        elif not trainer.critic and processes.broadcast(row["seconds"] > max(GRACE, self.saver.seconds / SAVING_SHARE)):
+        elif not trainer.critic and self._is_worth_a_spare(row["seconds"]):
             self._save(spare=True)
         if monitor.stuck:
             raise UserError(f"stopped and saved at step {step}: {monitor.stuck}")
+
+    def _is_worth_a_spare(self, step_seconds: float) -> bool:
+        """Return whether a step took longer than GRACE, and so long that saving it would add little to its time."""
+        return bool(processes.broadcast(step_seconds > max(GRACE, self.saver.seconds / SAVING_SHARE)))
 
     def _save(self, spare: bool = False) -> None:
         self.saver.save(self.trainer, spare)
@@ -168,7 +172,8 @@ class _Loop:
 
     def _log(self, stage: int, row: dict[str, float]) -> None:
         self.run.log(self.trainer.done, stage=stage, **row)
-        if self.validation_set and "probe/distance" in row:  # a live plot needs the values to compare these with
+        was_validated = "probe/distance" in row
+        if self.validation_set and was_validated:  # a live plot compares the student's metrics with the teacher's
             row = row | self.validation_set.reference.flat("teacher")
         self.report.on_step(self.trainer.done, self.config.generator_steps, stage, row)
 
@@ -198,15 +203,16 @@ def _let_signals_stop(task: Task, signals: Signals, saver: Saver) -> None:
 
 def _rewind(run: Run, task: Task, step: int, bars: Bars) -> ValidationSet | None:
     """Drop what the run logged after a step. Returns its validation set, unless validation is off."""
-    reference = processes.broadcast(ValidationMetrics.read(run.teacher_row(), "teacher"))
-    run.rewind(step if step or reference else -1)  # the row of step 0 has the teacher's metrics
+    teacher_metrics = processes.broadcast(ValidationMetrics.read(run.teacher_row(), "teacher"))
+    clears_log = step == 0 and not teacher_metrics  # the row of step 0 is worth keeping only for these metrics
+    run.rewind(-1 if clears_log else step)
     run.forget_best(later_than=step)
     if not task.config.probe_every:
         return None
     with during("validation"):
         prompts = task.batches.main_prompts.prompts
-        validation_set = ValidationSet(task.teacher, prompts, task.batches.split, reference, bars)
-    if not reference:  # log the teacher's metrics now: for a large teacher they took hours
+        validation_set = ValidationSet(task.teacher, prompts, task.batches.split, teacher_metrics, bars)
+    if not teacher_metrics:  # log the teacher's metrics now: for a large teacher they took hours
         run.add_to_log(step, **validation_set.reference.flat("teacher"), **MOTION_IN)
     return validation_set
 

@@ -220,7 +220,8 @@ def _comes_with_new_length(key: str, stated: Stated) -> bool:
     """
     if key not in RECORDED_CHANGES:
         return False
-    return key in stated.options or "generator_steps" not in stated.options
+    length_is_from_recipe = "generator_steps" not in stated.options
+    return key in stated.options or length_is_from_recipe
 
 
 def _command_to_set(key: str, value: object, folder: Path, config: Config, content: Mapping[str, Any]) -> str:
@@ -252,14 +253,16 @@ def _is_from_first_command(key: str, stated: Stated, config: Config, content: Ma
     The user's own module must be named in every command, so its name does not count. If that module was passed in
     Python as a FlowModel, the call's settings are taken as deliberate.
     """
-    if key not in stated.options:  # it comes from the recipe
+    is_from_recipe = key not in stated.options
+    if is_from_recipe:
         return True
     undoes_extension = key == "generator_steps" and stated.options[key] < config.generator_steps
     if key not in RECORDED_CHANGES and not undoes_extension:
         return False
     names_method = stated.recipe is not None or "method" in stated.options
     if trains_module(content):
-        return names_method and bool(FUNCTION_NAME.fullmatch(config.teacher))
+        is_module_from_file = bool(FUNCTION_NAME.fullmatch(config.teacher))  # FILE.py:FUNCTION
+        return names_method and is_module_from_file
     return names_method or "teacher" in stated.options
 
 

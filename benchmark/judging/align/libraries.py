@@ -25,9 +25,11 @@ def estimator_versions(result: Result) -> dict[str, str]:
     """Return the version of each library that a result's estimators record, by the library's name."""
     versions = {}
     for name, record in result.provenance.items():
-        if isinstance(record, Mapping) and "name" in record:
+        is_estimator = isinstance(record, Mapping) and "name" in record
+        if is_estimator:
             for key in record.keys() & VERSION_KEYS:
-                versions[name if key == "package" else key] = str(record[key])
+                library = name if key == "package" else key
+                versions[library] = str(record[key])
     return versions
 
 
@@ -36,7 +38,8 @@ def _library_versions(result: Result) -> dict[str, str]:
     packages = list(READING)
     if any(spec(metric.name).network for metric in result.metrics):
         packages += MEASURING
-    if result.generation.get("model", {}).get("kind") != "media":  # pdmd generated the samples
+    was_sampled_by_pdmd = result.generation.get("model", {}).get("kind") != "media"
+    if was_sampled_by_pdmd:
         packages += SAMPLING
     recorded = result.provenance.get("packages") or {}
     versions = {}

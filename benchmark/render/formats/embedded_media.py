@@ -112,7 +112,8 @@ class PageMedia:
             pictures = cached_pictures(path, estimator)
             if pictures is None:
                 preview = preview_of(path)
-                if preview.length == 1:
+                is_image = preview.length == 1
+                if is_image:
                     return self._image(path, preview, row, link)
                 pictures = render_media(preview, estimator)
                 with contextlib.suppress(UserError, OSError):  # the page does not need the cache
@@ -123,7 +124,8 @@ class PageMedia:
 
     def _image(self, path: Path, preview: ClipPreview, row: Mapping[str, str], link: str) -> Shown:
         """Return what a page shows of an image: the whole file, or a thumbnail if the media are too large for that."""
-        picture = picture_uri(preview.first) if self.folder or self.small else image_uri(path)
+        exceeds_embed_limit = self.folder is not None or self.small
+        picture = picture_uri(preview.first) if exceeds_embed_limit else image_uri(path)
         return Shown(row["seed"], preview.width, preview.height, picture, link=link, read=row.get("read", ""))
 
     def _clip_url(self, path: Path) -> str:

@@ -96,7 +96,8 @@ def failure_words(change: Change, outcome: Outcome, comparison: Comparison) -> s
         if contrast is None or not words.is_clear(contrast):
             return loss
         tone = words.tone_words(contrast)
-        return f"it has {tone}, so {loss}" if contrast.change < 0 else f"with {tone}, {loss}"
+        has_less_contrast = contrast.change < 0
+        return f"it has {tone}, so {loss}" if has_less_contrast else f"with {tone}, {loss}"
     verb = "fell" if change.direction == "higher" else "rose"
     figure = f"{plain_title(change.metric)} {verb} by {_size(change)} {_qualifier(change)}({words.loss_range(change)})"
     return f"it lost diversity: {figure}" if _is_similarity(change) else f"its {figure}"
@@ -199,10 +200,14 @@ def is_from_contrast(change: Change, outcome: Outcome) -> bool:
     plain, at_equal_contrast = change.by_row("").judged, change.by_row(AT_EQUAL_CONTRAST).judged
     if at_equal_contrast.name != AT_EQUAL_CONTRAST:  # the metric has no such row
         return False
-    if plain.status == PASSED or -plain.change <= outcome.margin / 2:  # there is no loss to explain
+    plain_loss = -plain.change
+    if plain.status == PASSED or plain_loss <= outcome.margin / 2:  # there is no loss to explain
         return False
     remaining_loss = max(0.0, -at_equal_contrast.change)
-    is_mostly_gone = 1 + plain.change < (1 - remaining_loss) ** 2  # over half of the loss, on a logarithmic scale
+    kept_plain, kept_at_equal_contrast = 1 + plain.change, 1 - remaining_loss
+    # Over half of the loss must be gone, on a logarithmic scale. If 0.9 is kept at equal contrast, that holds if the
+    # plain row keeps less than 0.81.
+    is_mostly_gone = kept_plain < kept_at_equal_contrast**2
     return remaining_loss <= outcome.margin and is_mostly_gone
 
 

@@ -56,6 +56,7 @@ def _after_failure(comparison: Comparison, max_remedies: int | None) -> str:
     """Return the advice for the most important failure, unless wrong pairs or a root cause may explain it."""
     if comparison.failed == [SPEED]:
         return "time both in one benchmark on an idle device (--with-teacher); or lower min_speedup"
+    # The metric "content" and the fault "stranger" both fail if samples resemble the base's for another prompt.
     shows_other_prompts = "content" in comparison.failed or "stranger" in comparison.failed
     if shows_other_prompts and comparison.results.pairing_advice:  # the files may be paired wrongly
         return comparison.results.pairing_advice
@@ -65,7 +66,8 @@ def _after_failure(comparison: Comparison, max_remedies: int | None) -> str:
             return check.fault.advice
     cause = next(check for check in failures if check.name != SPEED)
     if isinstance(cause.evidence, Outcome) and cause.evidence.bound is None:  # the gate failed without an interval
-        if cause.evidence.rows:  # it has values, but too few
+        has_too_few_values = bool(cause.evidence.rows)  # a gate without any comparable values has no rows
+        if has_too_few_values:
             return more_prompts(comparison)
         return f"measure {check_title(cause)} in the same way for both models, or take out its gate"
     return _diagnosis(cause, comparison, max_remedies) or _where_to_look(cause, comparison)
@@ -82,8 +84,8 @@ def _diagnosis(cause: Check, comparison: Comparison, max_remedies: int | None) -
 
 def _where_to_look(gate: Check, comparison: Comparison) -> str:
     """Point to the prompts with the greatest losses, for a failed gate that has no diagnosis."""
-    source = comparison.first if gate.since_first and comparison.first else comparison
-    change = next(change for change in source.changes if change.metric == gate.name)
+    failed_in = comparison.first if gate.since_first and comparison.first else comparison
+    change = next(change for change in failed_in.changes if change.metric == gate.name)
     worst = [prompt.id for prompt in change.prompts if prompt.loss > 0]
     return f"look at the samples whose {check_title(gate)} changed most for the worse: {listed(worst)}"
 
@@ -185,7 +187,8 @@ def _where_prompts_are(comparison: Comparison) -> str:
     suite_is_too_small = number_needed(comparison) > available
     # A user's file of prompts has version 0, even if it is named like the suite's file.
     used_suite_prompts = used_prompts.get("file") == suite.prompt_files[domain] and used_prompts.get("version")
-    if used_suite_prompts and used_prompts.get("n", available) < available:
+    was_limited = used_suite_prompts and used_prompts.get("n", available) < available
+    if was_limited:
         addition = ", and add your own with --prompts if these do not decide it" if suite_is_too_small else ""
         return f": leave out --limit to measure all {available} of the suite{addition}"
     if used_suite_prompts and len(student.by_prompt) >= available:

@@ -154,7 +154,8 @@ class FolderNames:
         in_columns = self.word_indices(row, self.columns)
         texts = []
         for i, word in enumerate(self.names[row].words):
-            if i not in skipped and (depth is None or word.depth <= depth or i in in_columns):
+            is_within_depth = depth is None or word.depth <= depth
+            if i not in skipped and (is_within_depth or i in in_columns):
                 texts.append(word.text)
         return texts
 
@@ -247,7 +248,8 @@ def _columns_by_position(names: Sequence[Name], free: Sequence[Sequence[int]], p
     because counting from the wrong end then fits most names too.
     """
     numbers = _numbers_by_position(names, free)
-    fullest_first = sorted(numbers, key=lambda position: numbers[position].count(()))
+    names_without_number = {position: numbers[position].count(()) for position in numbers}
+    fullest_first = sorted(numbers, key=lambda position: names_without_number[position])
     columns: list[NameColumn] = []
     taken: list[set[int]] = [set() for _ in names]  # for each name, the words that are in a column already
     for position in fullest_first:
@@ -312,7 +314,8 @@ def _kind_of_word(name: Name, index: int, in_last_column: bool) -> Kind:
     if PROCESS.fullmatch(word.text) or PROCESS.fullmatch(f"{before} {word.text}"):
         return "process"
     if is_number(word.text):
-        return "counter" if in_last_column and name.counted and index == len(name.words) - 1 else "plain"
+        is_comfyui_counter = name.counted and index == len(name.words) - 1
+        return "counter" if in_last_column and is_comfyui_counter else "plain"
     return "id" if RANDOM_ID.fullmatch(word.text) and not TAG.fullmatch(word.text) else "tag"
 
 

@@ -35,8 +35,10 @@ def noise_order(source: ModelSource, pipeline_type: Any, record: SamplingRecord)
 
     The pipeline keeps its own order if the record says so, or if it mixes an image into its first latents.
     """
+    # A pipeline with an argument for the length is image-to-video, and a pipeline with "strength" is img2img.
     mixes_image = record.image and (length_argument(pipeline_type) or "strength" in call_parameters(pipeline_type))
-    if record.noise or mixes_image or not hasattr(pipeline_type, "prepare_latents"):
+    asks_for_own_noise = bool(record.noise)
+    if asks_for_own_noise or mixes_image or not hasattr(pipeline_type, "prepare_latents"):
         return AS_PIPELINE
     family = own_family(source.pipeline, record.overrides)
     return family.noise_order if family else noise_order_of(pipeline_type)

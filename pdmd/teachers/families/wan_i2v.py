@@ -90,9 +90,11 @@ class WanI2V(Wan):
         They also cover Wan2.1, because the generic teacher takes its defaults from here.
         """
         net = pipeline.transformer.config
-        if net.image_dim is None:
+        is_wan22 = net.image_dim is None  # only Wan2.1 takes the output of an image encoder
+        if is_wan22:
             return settings_of(pipeline, ("wan2.2-i2v-a14b", "wan2.2-ti2v-5b-i2v"))
-        return WAN21_I2V if net.num_attention_heads == WAN_HEADS else replace(WAN21_I2V, negative_prompt="")
+        has_published_size = net.num_attention_heads == WAN_HEADS
+        return WAN21_I2V if has_published_size else replace(WAN21_I2V, negative_prompt="")
 
     @property
     def conditioning_channels(self) -> int:

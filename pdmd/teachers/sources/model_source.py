@@ -187,10 +187,13 @@ class ModelSource:
         is returned if it has the right weights and the recorded place does not.
         """
         assert self.student
-        in_run = teacher_in_run(self.folder.parent)
-        if not in_run or recorded in (hub.split(in_run)[0], os.path.realpath(in_run)):
+        place_in_run = teacher_in_run(self.folder.parent)
+        if not place_in_run:
             return recorded
-        for name in recorded, in_run:
+        is_same_place = recorded in (hub.split(place_in_run)[0], os.path.realpath(place_in_run))  # as hub id or path
+        if is_same_place:
+            return recorded
+        for name in recorded, place_in_run:
             if model := _local_model_with_weights(self.student.teacher, name):
                 return model.name
         return recorded
@@ -401,7 +404,8 @@ def find_teacher(name: str, recorded: Mapping[str, Any], student: object, moved:
     except LibraryError:
         raise
     except UserError as error:
-        if name in BUILT_IN or os.path.exists(name) or recorded.get(PIN):
+        is_known_place = name in BUILT_IN or os.path.exists(name) or recorded.get(PIN)
+        if is_known_place:
             problem = str(error)
         elif isinstance(error, hub.HubError):  # a relative path may look like a hub id
             problem = f"there is no folder {name}, and pdmd {error}"
@@ -508,14 +512,16 @@ def find_planned(name: str, pin: str = "") -> ModelSource:
     files = PipelineFolder(Path(base), (), {"_class_name": blueprint.pipeline})
     model = ModelSource(base, base, PIPELINE, files, planned=blueprint)
     _require_libraries(model)
-    return model if base == name else _alias(model, name, overrides)
+    is_alias = base != name
+    return _alias(model, name, overrides) if is_alias else model
 
 
 def _alias(base: ModelSource, name: str, keys: Mapping[str, Any]) -> ModelSource:
     """Return the alias `name`, which is the model `base` with these keys of a pdmd.json."""
     overrides, sampling = split_keys(keys)
     alias = replace(base, name=name, student=None, alias_of=base, overrides=overrides)
-    origin = Origin.YOUR_FILE if Path(name).exists() else Origin.OFFICIAL  # else it is the hub id of a public LoRA
+    is_public_lora = not Path(name).exists()  # every other alias is a folder
+    origin = Origin.OFFICIAL if is_public_lora else Origin.YOUR_FILE
     return alias.with_options(origin, **sampling)
 
 
