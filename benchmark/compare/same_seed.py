@@ -1,8 +1,11 @@
 """Runs `pdmd compare` for two single files, or for two folders or results with --same-seed.
 
-This check is for changes that should leave the samples nearly the same, such as a cache or fewer bits. Each of the
-student's samples is compared with its reference, which the base made from the same seed. pairs_or_sets.py calls this
-module with the two paths, called sides. It finds the pairs, and ../same_seed/ judges them.
+This check is for changes that should leave the samples nearly the same, such as caching or quantisation. The
+"student" is the changed model and the "base" is the original. Each of the student's samples is compared with the sample
+that the base made from the same seed.
+
+pairs_or_sets.py calls this module with the two `sides`: the base's path and the student's. This module finds the pairs,
+and ../same_seed/ judges them.
 """
 
 from __future__ import annotations
@@ -44,8 +47,9 @@ def compare_samples(
 ) -> SameSeedComparison:
     """Check two files, or every pair of two folders or results. Raises UserError for bad input.
 
-    `rule` has the tolerance and the differences that may pass. `gates` may add limits on PSNR, SSIM and LPIPS, and
-    `weights`, `device` and `fetch` are for the network of LPIPS. `settings` say how the files of folders are paired.
+    `rule` has the tolerance and the differences that may pass. `gates`, the user's file of limits, may add limits on
+    PSNR, SSIM and LPIPS. `weights`, `device` and `fetch` are for the network of LPIPS. `settings` say how the files of
+    folders are paired.
     """
     if gates and gates.has_suite_gates:
         keys = "min_psnr, min_ssim and max_lpips_to_base"
@@ -54,7 +58,7 @@ def compare_samples(
         )
     if unused := sorted(set(weights or ()) - {LPIPS_TRUNK}):
         warn(f"pairs from the same seed need no weights of {', '.join(unused)}")
-    if rule.has_metrics or gates or weights or fetch:
+    if rule.has_metrics or gates or weights or fetch:  # any of these asks for PSNR, SSIM and LPIPS to be measured
         rule = replace(rule, limits=gates.pair_limits if gates else {})
         rule = with_metrics(rule, weights or {}, device, fetch)
     base_name, student_name = names_of(sides)

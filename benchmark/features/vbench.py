@@ -6,7 +6,7 @@ VBench 0.1.5 does everything itself: it decodes the file with OpenCV, chooses th
 decides. Two things to know:
 
 - It never upscales frames. With a short side of 121 to 127 pixels its scores differ from ours. At 120 or less all of
-  them are NaN, which VBench reads as static (with two frames as dynamic); here NaN is an error.
+  them are NaN. VBench then calls the clip static, or dynamic if it has only two frames. Here NaN is an error.
 - Its threshold is 6 min(H, W) / 256 at any frame rate. Some revisions of its public repository multiply it by
   max(1, 8 / fps); the released package does not, and neither do we.
 
@@ -66,7 +66,7 @@ class VBench(Network):
         file, self.training = load_weights(weights)
         self.path, self.digest, self.device = file.path, file.sha256, device
         options = {"small": False, "mixed_precision": False, "alternate_corr": False}
-        with torch.device("meta"):
+        with torch.device("meta"):  # a network without weights, only to learn the names of its tensors
             raft_names = list(RAFT(EasyDict(options)).state_dict())
         # VBench loads a file with RAFT's own names, but the tensors have torchvision's names here.
         buffer = io.BytesIO()
@@ -76,6 +76,7 @@ class VBench(Network):
             self.reference = Recording(EasyDict(options, model=buffer), torch.device(device))
 
     def label(self, height: int = 0, width: int = 0) -> str:
+        """Name the estimator and its weights. "C_T_V1" is torchvision's name for the weights that VBench uses."""
         name = "C_T_V1" if self.training == "C_T_V1" else f"weights {self.digest[:8]}"
         return f"VBench {version('vbench')} DynamicDegree, RAFT-large {name}"
 
@@ -90,7 +91,8 @@ class VBench(Network):
         """
         with NETWORK_LOCK, warnings.catch_warnings(), tempfile.TemporaryDirectory() as folder:
             warnings.simplefilter("ignore")  # deprecated calls of PyTorch
-            if path.is_file() and path.suffix != ".mp4":  # VBench looks at the suffix, OpenCV does not
+            if path.is_file() and path.suffix != ".mp4":
+                # VBench goes by the suffix, but OpenCV decodes any format, so a link with the right suffix is enough.
                 link = Path(folder, "video.mp4")
                 link.symlink_to(path.resolve())
                 path = link

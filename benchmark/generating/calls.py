@@ -48,8 +48,8 @@ def _read_images(files: FirstFrame) -> References:
 def check_length(generation: Generation, frames: int) -> None:
     """Raise UserError if the suite needs clips, but the model has made a sample whose number of `frames` is 1.
 
-    This concerns only a model that does not state its length (`model.frames` is 0). Other models are checked before
-    they are sampled.
+    The suite is the benchmark's set of prompts. This check concerns only a model that does not state its length
+    (`model.frames` is 0). Other models are checked before they are sampled.
     """
     model, suite = generation.model, generation.suite
     suite_needs_clips = suite.frames is None

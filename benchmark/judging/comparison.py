@@ -4,9 +4,12 @@ judge.py builds a `Comparison` of the student, which is the model being judged, 
 are made from it, and `pdmd.compare` returns it. Its checks hold the verdict (checks.py), and it has one `Change` for
 each metric.
 
-A gate allows a metric to get worse by at most a margin. Two signs are in use: a loss is positive if the student is
-worse, whereas a change is always student minus base. The properties `old` and `new` are other names for `base` and
-`student`.
+A check is the finding of one rule, with a status such as "passed". Most checks come from a gate, which allows a metric
+to get worse by at most a margin, or from a count of the samples that have an artefact. A caveat says what the verdict
+does not cover. A baseline is a result that the user has accepted as the base for later comparisons.
+
+Two signs are in use: a loss is positive if the student is worse, whereas a change is always student minus base. The
+properties `old`, `new` and `odd` are earlier names for `base`, `student` and `faults`.
 """
 
 from __future__ import annotations
@@ -42,7 +45,7 @@ def as_change(loss: float, direction: str) -> float:
 
     For example, a loss of 0.2 is a change of -0.2 if "higher" values are better.
     """
-    return 0.0 - loss if direction == "higher" else loss
+    return 0.0 - loss if direction == "higher" else loss  # `-loss` would turn 0.0 into -0.0
 
 
 @dataclass(frozen=True)
@@ -88,16 +91,18 @@ class PromptChange:
 class ChangeRow:
     """One way of measuring a metric's change, which is called a row because the reports' tables give it one.
 
-    Most metrics have one row. Optical flow has "mean" and "typical prompt", and sharpness has a second row "at equal
-    contrast".
+    Most metrics have one row, without a name. Sharpness has a second row, "at equal contrast". Optical flow has two:
+    "mean" compares arithmetic means, which show a loss in the fast clips, and "typical prompt" compares geometric
+    means, which also show a loss in the slow clips. A geometric mean cannot take zeros, so a flow below a small minimum
+    (FLOW_FLOOR in paired_tests.py) counts as that minimum.
 
     n              the number of prompts that count
     change         student minus base; for a metric that is compared by ratio, as a share of the base
     interval       the confidence interval of the change; None if there are too few prompts
     stopped        how many more prompts stand still in the student than in the base
-    name           the name of the row, or of an aspect of tone such as "contrast"; empty for a metric's plain row
+    name           the name of the row, if it has one. In `Comparison.tone`, what was measured, such as "contrast"
     status         what the gate decided for this row; empty without a gate
-    base, student  the two averages that `change` compares
+    base, student  the two averages that `change` compares; geometric means for sharpness and for "typical prompt"
     """
 
     n: int
@@ -106,7 +111,7 @@ class ChangeRow:
     stopped: int
     name: str = ""
     status: str = ""
-    base: float = 0.0  # a geometric mean for sharpness, and for the typical prompt's flow, which also has a floor
+    base: float = 0.0
     student: float = 0.0
 
 
@@ -162,8 +167,10 @@ class Change:
 
     @property
     def has_still_base(self) -> bool:
-        """Whether this is the optical flow of a base without visible motion. Its ratio then means little, since it only
-        reflects the floor that stands in for a flow of zero."""
+        """Whether this is the optical flow of a base without visible motion.
+
+        The ratio then means little, because its denominator is only the small minimum that replaces a flow of zero.
+        """
         is_flow = self.metric.removesuffix(DIS) == FLOW
         lacks_mean_row = all(row.name != MEAN for row in self.rows)  # flow gets that row only if the base moves
         return is_flow and lacks_mean_row
@@ -208,8 +215,8 @@ class Comparison(CheckedResult):
     changes: tuple[Change, ...]
     results: AlignedResults
     summary: tuple[str, ...] = ()  # the outcome in words, then each metric's
-    #: The comparison with the first baseline that was ever accepted, if that is not the base. Its checks are among this
-    #: comparison's `checks` too.
+    #: The comparison with the first baseline that was ever accepted, if that is not the base. It reveals a series of
+    #: small losses. Its checks are among this comparison's `checks` too, marked as `since_first`.
     first: Comparison | None = None
     same_files: bool = False  # both results were measured on the same files
     people: tuple[Preference, ...] = ()  # human preference, by question
@@ -235,7 +242,7 @@ class Comparison(CheckedResult):
         return self.to_html(self) if self.to_html else None
 
     def with_caveats(self, *caveats: Caveat) -> Comparison:
-        """Return a copy with these caveats added, as plain strings that programs can store."""
+        """Return a copy with these caveats added, as plain strings that callers can store."""
         texts = *self.caveats, *map(str, caveats)
         claims = *self.short_caveats, *(caveat.claim for caveat in caveats)
         return replace(self, caveats=texts, short_caveats=claims)
@@ -254,12 +261,18 @@ class Comparison(CheckedResult):
 
     @cached_property
     def faults(self) -> tuple[ArtefactCount, ...]:
-        """The counts of artefacts and of other faults against the base. A count that the gates allow has passed."""
+        """How many samples of the base and the student have each artefact or other fault, such as being missing.
+
+        Each count takes the status of its check, which is "passed" if the user's gates allow the fault.
+        """
         return tuple(replace(count, status=check.status) for check, count in self.with_evidence(ArtefactCount))
 
     @property
     def round(self) -> Round | None:
-        """The round of prompts after which the student is judged; None unless it was sampled with --until-decided."""
+        """The round after which the student is judged; None unless it was sampled with --until-decided.
+
+        That option samples the prompts in rounds, and stops once the verdict is decided.
+        """
         return self.results.student.result.round
 
     @property
@@ -304,8 +317,10 @@ class Comparison(CheckedResult):
 
     @property
     def undecided(self) -> list[Outcome]:
-        """The undecided gates that keep the verdict from being "passed". Against the first baseline, a gate only does
-        so if its loss is significant."""
+        """The undecided gates that keep the verdict from being "passed".
+
+        These include gates against the first baseline, but only those whose loss is significant.
+        """
         checks = [check for check in self.checks if check.decides and check.status == UNDECIDED]
         return [check.evidence for check in checks if isinstance(check.evidence, Outcome)]
 

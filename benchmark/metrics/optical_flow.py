@@ -43,7 +43,7 @@ def clip_magnitude(pairs: Sequence[float]) -> float:
 
 
 class OpticalFlow:
-    """Measures the mean flow of one clip."""
+    """Measures the mean flow of one clip. Call `add` for each pair of frames, and then `value`."""
 
     def __init__(self, clip: ClipView) -> None:
         self.clip = clip
@@ -51,14 +51,15 @@ class OpticalFlow:
         self.lengths_without_blank: list[float] = []
 
     def add(self, pair: PairFlow) -> None:
-        if pair.stride != 1:
+        if pair.stride != 1:  # the frames are not consecutive
             return
         length = mean_magnitude(pair.flow)
         self.lengths.append(length)
-        if pair.blank is not None:
+        if pair.blank is not None:  # the estimator marks blank frames, because it finds false motion in them
             self.lengths_without_blank.append(0.0 if pair.blank else length)
 
     def value(self) -> float:
+        """Return the clip's mean flow. If blank frames were marked, also note the column WITHOUT_BLANK."""
         flow = clip_magnitude(self.lengths)
         if self.lengths_without_blank:
             self.clip.facts[WITHOUT_BLANK] = clip_magnitude(self.lengths_without_blank)
@@ -84,5 +85,7 @@ SPEC = MetricSpec(
     of_flow=OpticalFlow,
     details=details,
     diagnosis=STILL,
-    max_sound_rise=2.0,  # the clear rises of sound models in reports/real reach 1.65
+    # If the flow clearly more than doubles, artefacts may be the cause, and the verdict is undecided. The largest clear
+    # rise of a model without such artefacts in reports/real is by a factor of 1.65.
+    max_sound_rise=2.0,
 )

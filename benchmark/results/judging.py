@@ -1,8 +1,8 @@
 """Records in a result how each of its metrics is to be judged, and reads that record back.
 
 A comparison judges a student's result against the result of a base, the model that the student is compared with. For
-that it needs a few fields of each metric's definition, its MetricSpec. The program that defined a metric may not be the
-one that compares it, so a result stores these fields in the provenance of its result.json.
+that it needs a few fields of each metric's definition, its MetricSpec. A user's script may define its own metric,
+which a later `pdmd compare` knows nothing about. So a result stores these fields in the provenance of its result.json.
 """
 
 from __future__ import annotations
@@ -57,7 +57,8 @@ def judging_record(metrics: Iterable[Metric], added: Mapping[str, MetricSpec] | 
 def recorded_judging(result: Result, metric: str) -> Judging | None:
     """Return a result's record for this metric, or None if it has none. Raises UserError if the record is damaged."""
     records = result.provenance.get(JUDGING, {})
-    record = records.get(metric) if isinstance(records, Mapping) else records  # `read` refuses a damaged entry
+    # If `records` is damaged and is not a mapping, it is passed on as it is, so that `read` reports the damage.
+    record = records.get(metric) if isinstance(records, Mapping) else records
     if record is None:
         return None
     return read(Judging, record, f"the result of {result.model}, {JUDGING}.{metric}")
@@ -65,7 +66,7 @@ def recorded_judging(result: Result, metric: str) -> Judging | None:
 
 def judging_of(metric: str, base: Result, student: Result) -> Judging:
     """Return how a comparison judges this metric: by the student's record, or else by the base's. If neither result has
-    a record, this program's definition of the metric applies."""
+    a record, the definition in metrics/table.py applies."""
     return recorded_judging(student, metric) or recorded_judging(base, metric) or _judging_from_spec(spec(metric))
 
 
@@ -76,4 +77,4 @@ def is_custom(result: Result, metric: str) -> bool:
         return False
     if metric == SHARPNESS:  # users' programs had a metric of this name before pdmd did, so the unit tells them apart
         return stated.unit != BUILT_IN[SHARPNESS].unit
-    return metric.removesuffix(DIS) not in BUILT_IN
+    return metric.removesuffix(DIS) not in BUILT_IN  # the suffix marks a built-in metric measured with OpenCV's DIS

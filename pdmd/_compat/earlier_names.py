@@ -25,9 +25,12 @@ Function = TypeVar("Function", bound=Callable[..., Any])
 def also_accepts(earlier_form: str, **types: type) -> Callable[[Function], Function]:
     """Return a decorator that hands calls with an earlier version's arguments to another function, `earlier_form`.
 
-    `earlier_form` is named as "module:function", and is imported only when it is needed. It gets a call whose arguments
-    fit its parameters and do not fit the decorated function's. If a call could fit both, `types` tells them apart: with
-    `x0=Tensor`, a call fits the decorated function only if its x0 is a Tensor.
+    A call normally goes to the decorated function. If its arguments do not fit that function's parameters, but do fit
+    those of `earlier_form`, it goes there instead. `earlier_form` is named as "module:function", and is imported only
+    when it is needed.
+
+    `types` is for calls that could fit both: with `x0=Tensor`, a call fits the decorated function only if its x0 is a
+    Tensor.
     """
 
     def decorate(today: Function) -> Function:
@@ -39,7 +42,7 @@ def also_accepts(earlier_form: str, **types: type) -> Callable[[Function], Funct
                     return earlier(*arguments, **keywords)
             return today(*arguments, **keywords)
 
-        vars(dispatch)["earlier_form"] = earlier_form
+        vars(dispatch)["earlier_form"] = earlier_form  # read by tests/released/offered.py
         return cast(Function, dispatch)
 
     return decorate
@@ -64,7 +67,7 @@ def earlier_keywords(**todays_names: str) -> Callable[[Function], Function]:
             renamed = {todays_names.get(name, name): value for name, value in keywords.items()}
             return today(*arguments, **renamed)
 
-        vars(renaming)["earlier_keywords"] = todays_names
+        vars(renaming)["earlier_keywords"] = todays_names  # read by tests/released/offered.py
         return cast(Function, renaming)
 
     return decorate
@@ -76,7 +79,7 @@ class EarlierNames:
     replaces what a module defines.
 
     moved_modules  an earlier module's name -> today's module
-    moved_names    today's module -> each name that it used to have -> "module:name" of today's object
+    moved_names    a module that still exists -> {a name that has moved out of it: "module:name" of today's object}
     """
 
     moved_modules: Mapping[str, str]
@@ -100,6 +103,7 @@ class _Alias(Loader):
         self.today = today
 
     def exec_module(self, module: ModuleType) -> None:
+        # The import statement returns whatever is in sys.modules afterwards, so the empty `module` is discarded.
         sys.modules[module.__name__] = import_module(self.today)
 
     def get_code(self, name: str) -> CodeType:

@@ -111,8 +111,8 @@ LAYOUTS = {
 class GroupedCommand(TyperCommand):
     """A command whose help follows LAYOUTS.
 
-    typer's own groups need rich, which is slow to import. Its usage line and rows differ between its versions, and
-    show Python's types, so they are written here too.
+    typer can group options only with the library rich, which is slow to import. This class also writes the usage line
+    and each option's row, because typer's differ between its versions and show Python's types.
     """
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
@@ -178,7 +178,8 @@ def _option_name(option: Any) -> str:
 def _description(parameter: Any) -> str:
     """Return a parameter's help with its default.
 
-    The help may describe the default itself, in brackets after two spaces. Then "[0]" becomes "[default: 0]".
+    A help text may state the default itself, in brackets after two spaces: "The seed.  [0]" then becomes
+    "The seed.  [default: 0]". Otherwise the parameter's own default is appended, if it is a number, a text or a path.
     """
     text: str = parameter.help
     if "  [" in text:

@@ -42,7 +42,7 @@ def _sample_options(run: Path, task: Task) -> list[str]:
         _, files = prompts.images.files[row]
         for file in files:
             options += ["--image", str(file)]
-    elif prompts.images:  # the built-in world renders its first frames, so they have no file yet
+    elif prompts.images:  # a built-in test world renders its images, so they have no file yet
         file = run / "previews" / "first-frame.png"
         write_png(file, only_image(prompts.images[row], teacher.name))
         options += ["--image", str(file)]
@@ -52,8 +52,9 @@ def _sample_options(run: Path, task: Task) -> list[str]:
 def _suite_options(task: Task) -> list[str]:
     """Return the options for `pdmd bench` that choose a suite for the teacher.
 
-    The suites only describe their input images, and have no files for them. So a teacher that takes images is measured
-    on its training prompts and images, unless it belongs to a built-in world that can render the images.
+    A suite is a benchmark's set of prompts. It describes the input image of a prompt in words, but has no file for it.
+    pdmd's built-in test worlds can render such images. Any other teacher that takes an image (`first_frames`) is
+    measured on its training prompts and images instead.
     """
     teacher = task.teacher
     if teacher.domain == UNCONDITIONAL:

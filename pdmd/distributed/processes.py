@@ -31,7 +31,7 @@ from pdmd.errors import UserError, first_line
 from pdmd.io.files import check_place, nearest_existing, write_bytes
 
 #: How long a rank waits for the others; rank 0 may have to download a model first. This applies only to collectives
-#: on the CPU, such as flags. A stuck collective on GPUs times out after torch's default of half an hour.
+#: on the CPU, such as `any_rank`. A stuck collective on GPUs times out after torch's default of half an hour.
 TIMEOUT = timedelta(hours=12)
 #: The timeout of the rendezvous, and the seconds after which a waiting rank warns.
 RENDEZVOUS_TIMEOUT, WARN_AFTER = timedelta(minutes=30), 10
@@ -63,8 +63,9 @@ def meet(timeout: timedelta = TIMEOUT) -> dist.Store:
     try:
         store, own_rank, processes = next(dist.rendezvous("env://", timeout=RENDEZVOUS_TIMEOUT))
         store = attempt_store(store, own_rank, processes)
-        backend = "cpu:gloo,cuda:nccl" if torch.cuda.is_available() else "gloo"  # flags are on the CPU, also with GPUs
+        backend = "cpu:gloo,cuda:nccl" if torch.cuda.is_available() else "gloo"  # `any_rank` always uses the CPU
         dist.init_process_group(backend, store=store, rank=own_rank, world_size=processes)
+        # Set the timeout for the store and the CPU's backend only, so that the GPUs' backend keeps its default.
         store.set_timeout(timeout)
         group: Any = dist.group.WORLD
         group._get_backend(torch.device("cpu"))._set_default_timeout(timeout)
@@ -83,8 +84,10 @@ def attempt_store(store: dist.Store, own_rank: int, count: int) -> dist.Store:
 
     torchrun keeps its store when it restarts a job, so the store still has the addresses of dead processes. Each
     attempt therefore puts its keys under a new prefix. torchrun's count of restarts cannot serve as that prefix,
-    because it can differ between machines. Instead rank 0 chooses the prefix, and each other rank asks for it with a
-    new ticket number, which only the living rank 0 can answer.
+    because it can differ between machines.
+
+    Instead rank 0 chooses the prefix. Each other rank draws a new ticket number from a counter in the store, and waits
+    for rank 0 to write the prefix under that number. Since the number is new, no earlier attempt has answered it.
 
     Raises TimeoutError or RuntimeError unless all ranks call this in time.
     """
@@ -149,8 +152,9 @@ def _warn_still_waiting() -> None:
 def joined() -> Iterator[None]:
     """Join torchrun's process group for this block. Only rank 0 writes to standard output.
 
-    A UserError in the block is reported only once: one rank raises it, and the others exit with code 2. A lost rank is
-    reported in the same way. Also raises UserError if the rendezvous fails.
+    A UserError in the block is reported only once: one rank raises it, and the others exit with code 2. If another
+    process dies, torch's error becomes a UserError, which is also reported once. Raises UserError too if the rendezvous
+    fails.
     """
     if os.environ.get("WORLD_SIZE", "1") == "1":
         yield
@@ -276,9 +280,9 @@ def own_share(missing: Sequence[T], folder: Path, advice: str = "") -> Sequence[
     markers = [folder / f".rank{other}.part{token}" for other in range(world_size())]
     write_bytes(markers[rank()], b"", advice)
     try:
-        barrier()
+        barrier()  # all markers are written
         sharing = [other for other, marker in enumerate(markers) if other == rank() or marker.exists()]
-        barrier()
+        barrier()  # all ranks have looked, so the markers can be deleted
     finally:
         markers[rank()].unlink(missing_ok=True)
     return missing[sharing.index(rank()) :: len(sharing)]
@@ -287,9 +291,9 @@ def own_share(missing: Sequence[T], folder: Path, advice: str = "") -> Sequence[
 def check_batch_split(batch: int, context: int, processes: int) -> str:
     """Check that a batch can be split among the processes. Return a note for the user, which is usually empty.
 
-    The processes form groups of `context`, which share the tokens of a sample. Usually the batch is a multiple of the
-    number of groups. The number of groups may also be a multiple of the batch; the note then says that several groups
-    compute the same sample. Raises UserError in any other case, and if the processes do not form whole groups.
+    The processes form context-parallel groups of `context` processes each. With 4 groups, a batch of 4, 8, 12 and so on
+    is split evenly. A batch of 1 or 2 works too, and the note then says that several groups compute the same sample.
+    Raises UserError for any other batch, and if the processes do not form whole groups.
     """
     if processes % context:
         raise UserError(

@@ -25,18 +25,20 @@ COPIES = 4
 def as_lora(source: ModelSource) -> Export:
     """Prepare the export of a student's LoRA files, and warn about programs that will not be able to use them.
 
-    Usually only the base model's small files are needed. If the user has named the base's new place, its weights are
-    verified too. Raises UserError if the base is gone.
+    Usually only the base model's configuration files are needed. If the base has moved and the user has said where to,
+    its weights are checked too, to verify that it is the same model. Raises UserError if the base is gone.
     """
     student = source.student
     assert student
     assert student.lora
+    # `teacher` is the base model, loaded without weights. Its `experts` are the base's transformers.
     teacher = base_of(source, download_weights=source.moved_teacher is not None)
     base_indices = student.lora.on  # for each file, the transformer of the base that it changes
     files = [source.folder / file for file in student.lora.files]
     changes = [read_change(file, teacher.experts[0].state_dict()) for file in files]
 
-    # What other programs can load depends on the changes that are not the transformer's low-rank factors.
+    # Whether other programs can load the files depends on their dense differences and their changes to text encoders.
+    # `obstacle_in_diffusers` looks for these in `teacher.merged`, so put them there, without the low-rank factors.
     teacher.merged = [FineTune({}, {}) for _ in teacher.experts]
     for index, change in zip(base_indices, changes, strict=True):
         teacher.merged[index] = replace(change, factors={})

@@ -2,7 +2,10 @@
 
 A student has one or more transformers, its experts, which take its sampling steps in turn. They are never loaded whole:
 each weight is read, merged and put into a shard of the new files. So even of a large model, only a few gigabytes are in
-memory at a time. formats.py calls `as_pipeline`, or `as_copy` for an unconditional U-Net.
+memory at a time.
+
+formats.py calls `as_pipeline`, or `as_copy` for an unconditional U-Net. Neither writes anything yet. They return an
+`Export`: a function that writes the folder, and the bytes of memory and disk that it will need.
 """
 
 from __future__ import annotations
@@ -49,7 +52,8 @@ def as_pipeline(source: ModelSource, compute: Compute) -> Export:
     student = source.student
     assert student
 
-    # This teacher has no weights. It describes the pipeline into which the student's experts go.
+    # `teacher` is the pipeline into which the student's experts go, loaded without weights. For a LoRA student that is
+    # its base model, and otherwise it is the student's own pipeline.
     teacher = base_of(source) if student.lora else without_weights(source)
     teacher.restore_from_student(student, source.folder)
     pipeline_folder = teacher.pipeline_files.path
@@ -100,8 +104,10 @@ class Expert:
 
     folder     its full weights, or those of its base model
     loras      the LoRA files to merge into these weights, in order
-    is_merged  whether an earlier export has merged a LoRA into the folder's weights. As after any merge, they are then
-               rounded to bfloat16 stochastically, because rounding to the nearest value would undo small changes
+    is_merged  whether an earlier export has merged a LoRA into the folder's weights
+
+    Weights that include a LoRA, whether it was merged earlier or is merged now, are rounded to bfloat16 stochastically.
+    Rounding to the nearest value would undo the LoRA's small changes.
     """
 
     folder: Path

@@ -85,7 +85,7 @@ def as_int(name: str, value: object) -> int:
 def as_float(name: str, value: object) -> float:
     """Return a float, given any real number of Python, numpy or torch."""
     number: Any = _scalar(value)
-    if hasattr(number, "as_integer_ratio"):  # also a Fraction and a Decimal
+    if hasattr(number, "as_integer_ratio"):  # an int, a float, a Fraction or a Decimal
         return float(number)
     raise refusal(name, value, "a number")
 
@@ -156,7 +156,7 @@ def as_setting(name: str, value: Any) -> Any:
         return as_dtype(name, value)
     if isinstance(value, Mapping):
         return {key: as_setting(name, item) for key, item in value.items()}
-    if hasattr(value, "tolist") and not isinstance(value, type):
+    if hasattr(value, "tolist") and not isinstance(value, type):  # an array, but not a class such as numpy.float32
         value = value.tolist()
     if isinstance(value, list | tuple | range):
         return [as_setting(name, item) for item in value]

@@ -30,7 +30,8 @@ from typing import IO, Any
 
 from pdmd.errors import UserError
 
-PART = ".*.part[0-9]*"  # a glob pattern for the names that `temporary_path` returns
+#: A "part" is a file or folder that is still being written, under a name from `temporary_path`. This glob matches it.
+PART = ".*.part[0-9]*"
 LOCK = ".lock"
 #: Which byte of the lock file is locked on Windows. A locked byte cannot be read either, so it lies far behind the
 #: first bytes, which a program that copies the folder reads.
@@ -90,14 +91,14 @@ def _try_lock(file: IO[bytes]) -> bool:
             msvcrt.locking(file.fileno(), msvcrt.LK_NBLCK, 1)  # type: ignore[attr-defined]
         except PermissionError:
             return False
-        except OSError:
+        except OSError:  # the file system has no locks
             pass
         return True
     try:
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         return False
-    except OSError:
+    except OSError:  # the file system has no locks
         pass
     return True
 
@@ -163,9 +164,10 @@ def write_cached(path: Path, content: str | bytes) -> None:
     """Write a file into a cache folder, and delete the folder's expired files. Raises UserError or OSError if the
     folder cannot be written."""
     encoded = content if isinstance(content, bytes) else content.encode("utf-8")
-    write_atomically(path, lambda part: part.write_bytes(encoded), durable=False)  # its readers notice damage
+    # The file is not flushed to the disk. If a power cut damages it, the code that reads it notices.
+    write_atomically(path, lambda part: part.write_bytes(encoded), durable=False)
     for other in path.parent.iterdir():
-        with contextlib.suppress(OSError):  # another process was quicker
+        with contextlib.suppress(OSError):  # another process may have deleted the file already
             if other.stat().st_mtime < time.time() - CACHE_EXPIRY_SECONDS:
                 other.unlink()
 
@@ -329,6 +331,7 @@ def read_content(path: Path) -> bytes:
 
 @cache
 def _read_pipe_once(path: Path, _inode: int) -> bytes:
+    """Read a pipe. `_inode` is only part of the cache's key, so that a new pipe at the same path is read afresh."""
     return path.read_bytes()
 
 
@@ -348,14 +351,14 @@ def is_clutter(name: str) -> bool:
 def readable_name(name: str) -> str:
     """Return a file name as text that can be written as UTF-8. A name whose bytes are not UTF-8 is read as Latin-1."""
     try:
-        name.encode()
+        name.encode()  # raises if the name on the disk is not UTF-8
     except UnicodeEncodeError:
         return os.fsencode(name).decode("latin-1")
     return name
 
 
 def name_on_disk(name: str) -> str:
-    """Return the real name of a file whose name `readable_name` has read as Latin-1."""
+    """Undo `readable_name` for a name that it has read as Latin-1, so that the file can be opened."""
     return os.fsdecode(name.encode("latin-1", "replace"))
 
 
@@ -380,7 +383,8 @@ def parse_json(text: str | bytes, allow_infinity: bool = False) -> Any:
     """
     try:
         content = json.loads(text if isinstance(text, str) else decode(text))
-        json.dumps(content, ensure_ascii=False, allow_nan=allow_infinity).encode()  # fails for NaN and surrogates
+        # Written out again only for the errors: this raises ValueError for NaN, infinity and lone surrogates.
+        json.dumps(content, ensure_ascii=False, allow_nan=allow_infinity).encode()
     except RecursionError:
         raise ValueError("its brackets are nested too deep") from None
     return content

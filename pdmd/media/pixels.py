@@ -1,8 +1,8 @@
 """Turns tensors, arrays, PIL images and the outputs of diffusers pipelines into pixels, uint8 (frames, H, W, 3).
 
-`as_pixels` converts whatever a pipeline or a user's function returns, and the samples that a program passes to the
-benchmark. The messages of its errors are clauses such as "its pixels are int64", to which the caller adds the name of
-the model or the sample. This module does not import torch.
+`as_pixels` converts whatever a pipeline or a user's function returns, and the samples that users pass to the
+benchmark from Python. The messages of its errors are clauses such as "its pixels are int64", to which the caller adds
+the name of the model or the sample. This module does not import torch.
 """
 
 from __future__ import annotations
@@ -18,7 +18,8 @@ from pdmd.media.image_file import has_animation, rgb_pixels
 
 #: Floats may leave the range from 0 to 1 by this much, as those of a decoder that is not clamped do.
 OVERSHOOT = 0.25
-#: With `strict`, floats below this are refused, since they may as well be a pale picture from -1 to 1.
+#: With `strict`, floats below this are refused. Values from -0.2 to 1 could be overshoot, but they could also be a pale
+#: picture on the scale from -1 to 1.
 STRICT_MINIMUM = -0.05
 #: Where the outputs of diffusers' pipelines have their samples.
 OUTPUT_FIELDS = "frames", "videos", "video", "images"

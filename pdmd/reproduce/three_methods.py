@@ -37,7 +37,7 @@ from .students import ReproduceOptions
 from .tables import PAPER_BASELINES, THREE_METHODS
 from .verdict import ALPHA, holm, t_test, why_fidelities_differ
 
-#: The saved line of each row, for each replicate. For example, `replicates[0]["sgts"]["values"]["lpips"]` is a number.
+#: For each replicate, the saved measurements of each row: `replicates[0]["sgts"]["values"]["lpips"]` is a number.
 Replicates = Sequence[Mapping[str, Mapping[str, Any]]]
 LABELS = {
     TEACHER: "teacher",
@@ -82,7 +82,7 @@ PROTOCOLS = {
 class Measure:
     """A quantity that has a column in the tables.
 
-    key       the name of its value in a saved line
+    key       its key among the saved "values" of a row
     relative  whether it is shown as a share of the teacher's value in the same replicate
     scale     the factor by which values are multiplied; 100 gives percentages
     digits    the number of decimals that are shown
@@ -210,8 +210,10 @@ def verdicts(replicates: Replicates, comparisons: Sequence[tuple[str, str]]) -> 
     if len(replicates) < REPLICATES:
         return f"**No verdict:** the protocol tests {REPLICATES} replicates, and this page has {len(replicates)}."
     tests = list(product(comparisons, TESTED))
+    # For each test: by how much the first row exceeds the second, in each replicate.
     leads = [measure.of(first, replicates) - measure.of(second, replicates) for (first, second), measure in tests]
-    p_values = holm([t_test(lead) or 0.0 for lead in leads])  # with this many replicates, `t_test` never returns None
+    # `or 0.0` only serves the type checker: with this many replicates, `t_test` never returns None.
+    p_values = holm([t_test(lead) or 0.0 for lead in leads])
     body = []
     for ((first, second), measure), lead, p in zip(tests, leads, p_values, strict=True):
         verdict = "no difference shown"
@@ -255,7 +257,7 @@ def _sources(replicates: Replicates, rows: Sequence[str]) -> str:
 
 
 def plot(replicates: Replicates, rows: Sequence[str], path: Path) -> None:
-    """Plot a panel for each of COLUMNS. A row has a dot for each replicate, and its mean with the interval.
+    """Plot a panel for each of COLUMNS. Each model gets a dot per replicate, and a bar for its mean and interval.
 
     A dashed line marks the teacher's mean.
     """

@@ -29,8 +29,8 @@ from pdmd.io.files import parse_json
 from pdmd.teachers.sources.headers import first_and_count
 from pdmd.teachers.sources.quantised import dequantised
 
-#: The prefixes that programs put before a transformer's layer names. After a prefix that ends in "_", all dots in the
-#: name are underscores.
+#: The prefixes that training tools put before a transformer's layer names. A tool whose prefix ends in "_" also writes
+#: the dots in the name as underscores, as in "lora_unet_blocks_0_ffn".
 PREFIX = re.compile(
     r"(base_model\.model\.)?(model\.)?(transformer(_2)?\.|unet\.|diffusion_model\.|lora_(unet|transformer)_|lycoris_)?"
 )
@@ -42,7 +42,7 @@ KEY = re.compile(
     r"(.+?)\.(lora[._][a-zA-Z_]+|(?:hada|lokr)_\w+|alpha|dora_scale|diff(?:_[bm])?|[wb]_norm|weight|bias)"
     r"(?:\.default)?(?:\.weight|(\.bias))?"
 )
-#: Other programs' names for roles -> the names that this file uses.
+#: Other tools' names for roles -> the names that this file uses.
 ALIASES = {
     "lora_down": "lora_A", "lora.down": "lora_A", "lora_up": "lora_B", "lora.up": "lora_B", "w_norm": "diff",
     "b_norm": "diff_b", "lora_magnitude_vector": "dora_scale",
@@ -86,7 +86,7 @@ class ParameterChange:
         if not self.is_new and self.norms is None:
             return x
         after = x if self.is_new else before + x
-        if self.norms is not None:
+        if self.norms is not None:  # DoRA: rescale each row, or each column, to its stored norm
             has_norm_per_row = self.norms.ndim == 1 or len(self.norms) == len(after)
             dim_of_norms = 0 if has_norm_per_row else 1
             dims = [dim for dim in range(after.ndim) if dim != dim_of_norms]
@@ -99,7 +99,7 @@ def read_changes(file: Path, wanted: Callable[[str], bool]) -> Iterator[tuple[st
     """Yield the changes in a file as (layer, "weight" or "bias", change). Only the keys that are `wanted` are read.
 
     The changes are computed one layer at a time, because together they are as large as the model. Layers keep the
-    file's names, without the prefix of the program that wrote it. Raises ValueError if the file contains anything
+    file's names, without the prefix of the tool that wrote it. Raises ValueError if the file contains anything
     unsupported, and warns of tensors that have no effect.
     """
     with safe_open(file, "pt") as opened:
@@ -123,7 +123,8 @@ def read_changes(file: Path, wanted: Callable[[str], bool]) -> Iterator[tuple[st
 def peft_config_of(file: Path) -> Path | None:
     """Return the path of the adapter_config.json beside an adapter that PEFT wrote.
 
-    Returns None if PEFT did not write the adapter, if there is no such file, or if the header has a configuration.
+    Returns None if PEFT did not write the adapter, or if there is no such file. It also returns None if the adapter's
+    own header has a configuration, which takes precedence.
     """
     with safe_open(file, "pt") as opened:
         in_header = json.loads((opened.metadata() or {}).get(DIFFUSERS_CONFIG, "{}"))
@@ -188,7 +189,7 @@ def _layer_changes(layer: str, by_role: dict[str, Tensor], config: Mapping[str, 
     scale = _configured_scale(config, layer)
     try:
         weight_change = _multiply_factors(by_role, scale)
-    except KeyError as error:
+    except KeyError as error:  # the key is the role of a missing factor
         raise ValueError(f"it has no {layer}.{error.args[0]}") from None
     if weight_change is not None:
         changes["weight"] = weight_change
@@ -208,8 +209,9 @@ def _layer_changes(layer: str, by_role: dict[str, Tensor], config: Mapping[str, 
 def _multiply_factors(by_role: dict[str, Tensor], scale: float) -> ParameterChange | None:
     """Return the weight change that a layer's LoRA, LoHa or LoKr factors define; None if it has no such factors.
 
-    The product is scaled by alpha / rank, or by `scale` if the layer has no alpha or no rank. The tensors that are used
-    are removed from `by_role`. Raises KeyError if a factor is missing.
+    The product is scaled by alpha / rank. `scale` is used instead if the layer has no alpha, or if its matrices are not
+    factored and so have no rank. The tensors that are used are removed from `by_role`. Raises KeyError if a factor is
+    missing.
     """
 
     def scaled(x: Tensor, rank: int | None) -> Tensor:
@@ -253,6 +255,7 @@ def _configured_scale(config: Mapping[str, Any], layer: str) -> float:
         return 1.0
 
     def for_this_layer(name: str, default: Any) -> float:
+        """Return the layer's "rank" or "alpha". PEFT's `rank_pattern` and `alpha_pattern` may override the default."""
         per_layer = {WRAPPER.sub("", key): value for key, value in (config.get(f"{name}_pattern") or {}).items()}
         return float(per_layer.get(get_pattern_key(list(per_layer), layer), default))
 

@@ -92,17 +92,19 @@ def check_not_pickled(checkpoint: Path) -> None:
 def keep_shift(teacher: Any) -> None:
     """Give the teacher the time shift that Wan had at every size in earlier versions, for a run that began with it."""
     if teacher.kind == PIPELINE:
+        # That is the shift of Wan's default size, 480 x 832, which CLIP (the settings for a video clip) holds.
         teacher.set_shift_for(CLIP.height, CLIP.width)
 
 
 def first_expert_warning(run: Run, bounds: Sequence[float]) -> str:
     """Return a warning if an earlier version started this run's student from the wrong expert; otherwise "".
 
-    Up to version 0.6, a first step that began just beside t = 1 could get the teacher's low-noise expert. `bounds` are
-    the noise levels at which the teacher changes its expert.
+    A teacher may have a high-noise and a low-noise network, its experts, and `bounds` are the noise levels between
+    them. The student's first network should start as a copy of the high-noise expert. Up to version 0.6, that was only
+    certain if its first step began at exactly t = 1. Otherwise the noise level in the middle of its steps decided.
     """
     first = by_expert(run.config.plan().phases)[0]
-    middle_level = max((first.start + first.end) / 2, first.floor)  # by which those versions chose the expert
+    middle_level = max((first.start + first.end) / 2, first.floor)
     took_low_noise = first.start != 1 and expert_at(middle_level, bounds) > 0
     is_up_to_0_6 = re.match(r"0\.[1-6]\.", str(run.content.get("pdmd")))
     if not (took_low_noise and is_up_to_0_6):
@@ -118,7 +120,7 @@ def correction_warnings(run: Run, teacher: ModelSource | None = None) -> list[st
 
     Such a version is recognised by the keys that the run's config.json lacks.
     """
-    if not run.begun_with:
+    if not run.begun_with:  # the run has not begun yet
         return []
     config = run.config
     warnings = []
@@ -141,7 +143,7 @@ def correction_warnings(run: Run, teacher: ModelSource | None = None) -> list[st
                     "another --out"
                 )
 
-    if run.has_earlier_rules and teacher:
+    if run.has_earlier_rules and teacher:  # begun by version 0.5.0 or earlier
         files_in_right_order, _ = by_transformer(teacher, config.lora_files, strength=1.0)
         if files_in_right_order != config.lora_files:
             warnings.append(

@@ -6,7 +6,8 @@ same files. It works on the rows of items.csv, which has one row for each sample
 
 A sample's `Key` is the id of its prompt and its seed. Its partner is the other result's sample for the same prompt,
 with the same seed if there is one. Wherever a tuple has two sides, the base comes first. An unreadable sample has "0"
-in the column `frames`, and the column `look` holds a tiny thumbnail.
+in the column `frames`, and the column `look` holds a tiny thumbnail. Black images, such as a safety checker leaves, are
+usually skipped by the metrics; `SavedResult.black_images` lists those that are skipped.
 """
 
 from __future__ import annotations
@@ -48,8 +49,10 @@ class AlignedResults:
 
     @cached_property
     def other_noise(self) -> frozenset[str]:
-        """The prompts that the two models sampled with different seeds on purpose, so that all their samples count. For
-        any other prompt, only the seeds that both results have count."""
+        """The ids of the prompts that the two models sampled with different seeds on purpose.
+
+        All samples of these prompts are compared. Of any other prompt, only the seeds that both results have are.
+        """
         return frozenset(without_common_seed(self.base.samples, self.student.samples))
 
     @cached_property
@@ -132,16 +135,14 @@ class AlignedResults:
 
     @cached_property
     def averaged_with_black(self) -> frozenset[str]:
-        """The prompts whose stored values include black images.
-
-        That happens if the base has too few other images for the prompt, and in results up to version 0.6.0, which did
-        not skip black images. If only the student has too few other images, that is a real loss, so the prompt is not
-        listed.
-        """
+        """The prompts whose stored metric values are distorted, because they include black images."""
+        # The base's black images are not skipped if a prompt has too few other images. The same can happen to the
+        # student, but there it is a real loss, so such a prompt is not listed.
         prompts = {row["id"] for row in self.base.items if is_black_image(row)}
         prompts -= {row["id"] for row in self.base.black_images}
+        # Results up to version 0.6.0, which lack the key JUDGING, did not skip any black images.
         for saved in self.base, self.student:
-            if JUDGING not in saved.result.provenance:  # a result up to version 0.6.0
+            if JUDGING not in saved.result.provenance:
                 prompts.update(row["id"] for row in saved.black_images)
         return frozenset(prompts)
 
@@ -274,8 +275,9 @@ class AlignedResults:
     def is_unchanged(self) -> bool:
         """Whether the base is an accepted baseline of this very model, and has the same files.
 
-        The same files are not enough: a teacher is often accepted as the baseline too, and a student should never equal
-        its teacher.
+        A baseline is a result that the user has accepted as the reference for later comparisons. Equal files are
+        expected if the same model is measured again. But the baseline is often the teacher, and a student with its
+        teacher's files is a mistake, so the models must agree too.
         """
         return self.same_files and self.base.result.is_baseline and _is_same_model(self.base, self.student)
 

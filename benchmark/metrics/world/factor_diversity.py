@@ -33,7 +33,8 @@ def entropy(readings: Sequence[str | None], values: int) -> float:
     if min(n, values) < 2:
         raise ValueError(f"{n} readings of a factor with {values} values have no spread")
     counts = sorted(Counter(r for r in readings if r is not None).values())
-    counts[-1:] = [n - sum(counts[:-1])]  # adds the illegible readings to the largest count, or makes them the only one
+    # Add the illegible readings to the largest count. If all readings are illegible, `counts` goes from [] to [n].
+    counts[-1:] = [n - sum(counts[:-1])]
     return max(0.0, -math.fsum(c / n * math.log(c / n) for c in counts) / math.log(min(n, values)))
 
 
@@ -77,13 +78,14 @@ def open_entropies(reader: Reader, prompt: str, readings: Sequence[Mapping[str, 
 
 
 def factor_diversity(samples: SeedsView) -> float:
+    """Return the metric for the samples of one prompt: the mean `entropy` of the factors that it leaves open."""
     assert samples.reader
     return mean(open_entropies(samples.reader, samples.prompt, samples.readings).values())
 
 
 def details(prompts: ClipsByPrompt) -> dict[str, Any]:
     """Return the notes for result.json: what a model without any preference would score, each factor's mean entropy,
-    and the share of illegible readings."""
+    and the share of illegible readings. `prompts` has each prompt's samples, whose `facts` hold their readings."""
     reader, seeds = prompts[0][0].reader, max(map(len, prompts))
     assert reader
     # The expected entropy of each factor if all its values were equally likely

@@ -37,14 +37,14 @@ def jackknife(groups: Sequence[np.ndarray], statistic: Callable[[np.ndarray], fl
     """Return a statistic of a set without its bias, and the 95 % interval of that value.
 
     `groups` splits the indices of the set's rows into groups, and `statistic` takes the indices of the rows to use.
-    Leaving out each group in turn shows the bias of order 1 / n (Quenouille). The same replicates give the standard
-    error, and from it Student's interval.
+    The statistic is computed again with each group left out in turn. These replicates show its bias of order 1 / n
+    (Quenouille), and also give the standard error for a t interval.
     """
     g, everything = len(groups), np.concatenate(groups)
     on_all = statistic(everything)
     replicates = np.array([statistic(np.concatenate([*groups[:k], *groups[k + 1 :]])) for k in range(g)])
     value = g * on_all - (g - 1) * replicates.mean()
-    # Half of the interval's width is Student's quantile times the standard error.
+    # Half of the interval's width is the t distribution's quantile times the standard error.
     half = special.stdtrit(g - 1, (1 + stats.LEVEL) / 2) * np.sqrt(
         (g - 1) / g * ((replicates - replicates.mean()) ** 2).sum()
     )

@@ -5,6 +5,9 @@ student that was compared with its base prompt by prompt. The sentences and tabl
 
 A comparison consists of checks. A check is usually a gate, which limits the loss in one metric, or a count of the
 samples that have an artefact. An "answer" is a check whose text is a sentence for people.
+
+The base may be a baseline, a result that the user has accepted as the reference. If it has replaced earlier baselines,
+the student is also compared with the first of them (`comparison.first`), so that a series of small losses is noticed.
 """
 
 from __future__ import annotations
@@ -40,8 +43,8 @@ RECORDED = (
 )
 #: The attributes of a comparison's parts that only serve the wording, and stay out of the JSON.
 NOT_RECORDED = "wording", "joint"
-#: What the JSON calls these attributes. Up to version 0.2.0 they had these names in Python too, and still answer to
-#: them.
+#: An attribute -> its key in the JSON. The keys are the attributes' names up to version 0.2.0, which still work in
+#: Python too.
 JSON_KEYS = {"base": "old", "student": "new", "base_file": "old_file", "student_file": "new_file", "faults": "odd"}
 
 
@@ -118,7 +121,7 @@ class ComparisonReporter(Reporter[Comparison]):
         return cases
 
     def record(self) -> dict[str, Any]:
-        """Return the content of the JSON. Programs split `failures` at the first colon to get each gate's name."""
+        """Return the content of the JSON. Scripts split `failures` at the first colon to get each gate's name."""
         comparison = self.comparison
         record: dict[str, Any] = {
             "failures": [answer.under(answer.name) for answer in words.answers(comparison) if answer.status == FAILED],
@@ -139,7 +142,8 @@ class ComparisonReporter(Reporter[Comparison]):
 def _answers_beside_the_table(comparison: Comparison, headline: Headline, is_brief: bool) -> dict[str, bool]:
     """Return the lines between the headline and the table, each mapped to whether it reports a failure.
 
-    Facts that the headline or the table already shows get no line.
+    Facts that the headline or the table already shows get no line. Neither does an answer that `is_repeat`: another
+    answer reports the same fault under a better name.
     """
     lines = {remark.text: False for remark in headline.remarks if not remark.is_shown_below}
     in_table = {change.metric for change in comparison.changes if tables.has_row(change)}
@@ -147,7 +151,8 @@ def _answers_beside_the_table(comparison: Comparison, headline: Headline, is_bri
     for answer in words.each_count_once(answers):
         if isinstance(answer.evidence, ArtefactCount):
             line = _line_of_count(answer, answer.evidence, headline, is_brief)
-        elif answer.name == SPEED and not answer.status:  # the table has the speed, unless there is a problem
+        elif answer.name == SPEED and not answer.status:
+            # No gate judges the speed. The table shows it, so only a problem with the timing gets a line.
             line = comparison.speedup.problem if comparison.speedup else ""
         else:
             line = "" if answer.name in in_table else str(answer)
@@ -160,12 +165,14 @@ def _answers_beside_the_table(comparison: Comparison, headline: Headline, is_bri
 
 
 def _line_of_count(check: Check, count: ArtefactCount, headline: Headline, is_brief: bool) -> str:
-    """Return the line for an artefact count, with its first prompts, or "" if the count is not worth a line.
+    """Return the line for an artefact count, with examples of its prompts, or "" if the count is not worth a line.
 
-    The line omits the numbers if the headline or the table has them. A small rise in an artefact that the base has too
-    gets no line. With `is_brief`, neither do new but rare artefacts, other than blank samples.
+    If the headline or the table already has the numbers, the line only names the artefact and the examples. Otherwise a
+    `notable` count gets a line with its numbers. So does a rare artefact that the base lacks; `is_brief` leaves such
+    lines out, other than for blank samples. A small rise in an artefact that the base has too gets no line.
     """
     examples = listed(count.as_judged.prompts)
+    # A suspicion is a count that can hold up the verdict but cannot fail. A joint count adds up several artefacts.
     is_suspicion = check.fault is not None and check.fault.is_suspicion
     table_has_numbers = check.blocks_pass and not count.joint and not is_suspicion
     headline_has_numbers = count.brief in headline.reason
@@ -189,7 +196,7 @@ def _folded_sections(comparison: Comparison) -> list[tuple[str, str]]:
     for change in comparison.changes:
         rows = _changed_most(change)
         if rows and comparison.has_prompts:
-            heading = f"Prompts that changed most: {words.with_gate(change.metric)}"  # CI jobs look for the gate here
+            heading = f"Prompts that changed most: {words.with_gate(change.metric)}"  # CI jobs search for the gate
             sections.append((heading, markdown_table(["id", "prompt", "base", "student"], rows)))
     origins = [f"{what}: {origin}" for what, origin in tables.origins(comparison)]
     sections.append(("What was compared, and how", markdown_list([*words.background(comparison), *origins])))
@@ -210,6 +217,7 @@ def _prompt_row(prompt: PromptChange) -> list[str]:
 
 def _junit_cases(comparison: Comparison) -> list[Check]:
     """Return each check against the base, with the `text` and the `details` of its test case in JUnit XML."""
+    # The sentences of the gates, by name. Answers with a `fault` are counts of artefacts, and are not needed here.
     sentences = {answer.name: answer.text for answer in words.current_answers(comparison) if answer.fault is None}
     headline = headline_of(comparison)
     cases = []

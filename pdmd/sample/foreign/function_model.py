@@ -58,7 +58,7 @@ class FunctionModel:
         self.file = file
         self.device = torch.device(compute.device)
         self.parameters = _parameter_names(make, name)
-        self.first_frames = "image" in self.parameters
+        self.first_frames = "image" in self.parameters  # whether each prompt needs an input image
         self.domain = str(getattr(make, "domain", "open"))
         self.states_fps = hasattr(make, "fps")
         self.fps = getattr(make, "fps", DEFAULT_FPS)
@@ -74,8 +74,8 @@ class FunctionModel:
     def identity(self) -> dict[str, Any]:
         """Return what identifies the function in results, and decides whether its samples can be reused.
 
-        The code does not show which weights it loads, so the pixels of the first sample are part of the identity. The
-        user's modules that the file imports count as its configuration.
+        The code does not show which weights it loads, so the checksum of the first sample is part of the identity. If
+        the file imports other modules of the user's, a checksum that covers them is added under the key CONFIGURATION.
         """
         identity = {"kind": FUNCTION, "sha256": self.code_sha256, "first_sample": self.first_sample}
         imports_user_modules = self.sha256_with_imports != self.code_sha256
@@ -137,7 +137,7 @@ class FunctionModel:
 
 
 def of_function(make: Callable[..., Any], compute: Compute) -> FunctionModel:
-    """Return the model of a function that a program passes in."""
+    """Return the model of a function that the caller passes in as an object."""
     name = getattr(make, "__name__", type(make).__name__).strip("<>")
     code = getattr(make, "__code__", None)
     file = Path(code.co_filename) if code and Path(code.co_filename).is_file() else None
@@ -162,7 +162,7 @@ def _parameter_names(make: Callable[..., Any], name: str) -> set[str]:
     signature = inspect.signature(make)
     optional = {key: None for key in ("frames", "image") if key in signature.parameters}
     try:
-        signature.bind("a prompt", 0, **optional)
+        signature.bind("a prompt", 0, **optional)  # calls nothing, but raises TypeError if such a call would not fit
     except TypeError as error:
         raise UserError(f"{name} must take a prompt and a seed, but takes {signature}") from error
     return set(signature.parameters)

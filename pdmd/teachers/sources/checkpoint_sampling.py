@@ -77,9 +77,10 @@ def read_sampling(file: Path, opened: Any, is_xl: bool) -> CheckpointSampling:
             clip_skip = clip_skip or _clip_skip(params)
             scheduler |= _schedule(params)
 
-    # The noise schedule that the file stores as a tensor serves only to detect zero terminal SNR.
+    # The file may store its noise schedule as a tensor. pdmd does not sample with that tensor, but reads its last value
+    # to detect zero terminal SNR, and to warn of an unusual schedule that no .yaml describes.
     last_alpha = _last_alpha(opened) if "alphas_cumprod" in names else LAST_ALPHA
-    yaml_has_schedule = scheduler != marked
+    yaml_has_schedule = scheduler != marked  # so far, only a .yaml's schedule can have been added to the marks
     if last_alpha < ZERO_SNR:
         zero_snr = True
     elif not math.isclose(last_alpha, LAST_ALPHA, rel_tol=0.1) and not yaml_has_schedule:

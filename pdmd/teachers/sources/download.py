@@ -18,8 +18,8 @@ from pdmd.teachers.sources.headers import NEEDS_SPARSE_ATTENTION, SPARSE_GATE
 from pdmd.teachers.sources.model_files import CARD, SETTINGS_FILE, STUDENT_FILE, STUDENT_MARK
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 
-#: Published models with sparse attention, which pdmd cannot run. They are known by name, because among the small files
-#: only a list of shards would show the sparse layers.
+#: Published models with sparse attention, which pdmd cannot run. `_download` recognises sparse layers in the index of
+#: a network's weight shards, but a model need not have such an index. So these models are refused by name.
 SPARSE_MODELS = (
     "FastVideo/FastWan2.1-T2V-1.3B-Diffusers",
     "FastVideo/FastWan2.1-T2V-14B-Diffusers",
@@ -96,7 +96,9 @@ def _download(snapshot: hub.Snapshot) -> PipelineFolder:
     snapshot.download(shard_lists)
     if any(SPARSE_GATE.encode() in (folder.path / file).read_bytes() for file in shard_lists):
         raise UserError(f"cannot load {snapshot.repository}: {NEEDS_SPARSE_ATTENTION}")
-    if not hub.in_cache(f"{snapshot.repository}@{snapshot.revision}"):  # an older commit there may have its weights
+    # Offline, a revision such as "main" stands for the commit that the cache has recorded for it. An existing record is
+    # left alone for now: its older commit may have all its weights, whereas this commit has only its small files.
+    if not hub.in_cache(f"{snapshot.repository}@{snapshot.revision}"):
         snapshot.keep_for_offline_use()
     return folder
 
@@ -104,15 +106,16 @@ def _download(snapshot: hub.Snapshot) -> PipelineFolder:
 def _in_cache(name: str, on_hub: hub.Snapshot | None, error: UserError) -> tuple[hub.Snapshot, PipelineFolder] | None:
     """Return the cached snapshot and folder of a model, after the hub has failed with `error`.
 
-    Returns None unless the cached copy is usable: it must be a student, or have files for each part of its pipeline.
-    `on_hub` is the snapshot that the hub listed before it failed, if it got that far. A student.json or pdmd.json in
-    that list must be in the cache too.
+    Returns None unless the cached copy is usable. It must be a student, or have files for each part of its pipeline,
+    such as the VAE. `on_hub` is the snapshot that the hub listed before it failed, if it got that far. If that list has
+    a student.json or a pdmd.json, the cache must have that file too.
     """
     snapshot = hub.in_cache(name, str(error))
     if snapshot is None:
         return None
     folder = PipelineFolder.read(snapshot.folder, snapshot.files)
     pdmd_files = {SETTINGS_FILE, STUDENT_FILE} & set(on_hub.files if on_hub else ())
+    # A modular pipeline, or a folder with a config.json at its top, need not have a subfolder for each part.
     parts_are_elsewhere = folder.is_modular or "config.json" in folder.names
     has_parts = bool(folder.index) and (parts_are_elsewhere or not folder.lacking(weights=False))
     if not pdmd_files <= set(folder.names):

@@ -65,9 +65,11 @@ class Conditions:
 def pack(recordings: Mapping[str, Recording], example: Rows) -> Rows:
     """Flatten recordings into named tensors for the cache. The tensor STRUCTURE says how to nest them again.
 
-    Each tensor is stored once, without its zero padding. `example` is the packed recordings of an example prompt, or
-    empty when that example itself is packed. A tensor that the example has too is left out, so the negative prompt's
-    embedding is not stored with every prompt.
+    Each tensor is stored once, without its zero padding.
+
+    Some tensors are the same for every prompt, such as the negative prompt's embedding. To save space, one example
+    prompt is packed first, with an empty `example`. That result is then passed as `example` for every other prompt,
+    and a tensor that it already has is only referred to by name.
 
     Raises ValueError if the recordings hold anything but tensors and values that JSON can store.
     """
@@ -79,7 +81,7 @@ def pack(recordings: Mapping[str, Recording], example: Rows) -> Rows:
             unpadded = _unpadded(value)
             name = _name_of(unpadded, example | tensors)
             if name is None:
-                prefix = "own" if example else "example"
+                prefix = "own" if example else "example"  # keeps a prompt's names apart from the example's
                 name = f"{prefix}{path}"
                 tensors[name] = unpadded
             return {"tensor": name, "shape": list(value.shape)}

@@ -10,7 +10,10 @@ The teacher has a guided loop for its own velocity, and an unguided loop for the
 
 load.py calls `check_parity` after loading, which makes the survey and checks the teacher against the pipeline. Latents
 have the shape in which the pipeline's scheduler gets them. ../pipeline.py and interface.py explain the methods that
-have no docstring here.
+have no docstring here. Of the inherited attributes, `experts` are the teacher's networks, `weights` are its guidance
+scales, and `first_frames` says whether each prompt needs an input image.
+
+`with refusing(...)` turns an unexpected error in the pipeline into a UserError, which says that pdmd cannot use it.
 """
 
 from __future__ import annotations
@@ -105,7 +108,7 @@ class StockTeacher(PipelineTeacher):
     def guided_by(self, net: nn.Module, w: float, x: Tensor, t: Tensor, cond: Conditions) -> Tensor:
         """Return the velocity with the pipeline's own guidance.
 
-        w is not read, since the loop's arguments include it.
+        The guidance scale w is ignored, because the guided loop already passes the teacher's scale to the pipeline.
         """
         return self._velocity(self._survey_of(x).guided, net, x, t, cond)
 
@@ -180,8 +183,8 @@ class StockTeacher(PipelineTeacher):
         """Survey the pipeline, and check that the teacher takes the same steps as the pipeline.
 
         This also collects warnings about settings without effect, and decides whether samples are batched. Raises
-        UserError with the reason if the teacher and the pipeline differ. It also raises if a LoRA has been merged into
-        the weights, and the settings try to weaken it through an argument of the call.
+        UserError with the reason if the teacher and the pipeline differ. It also raises if the settings use diffusers'
+        `scale` argument to weaken a LoRA that is merged into the weights, where that argument has no effect.
         """
         has_merged_lora = bool(self.merged)
         if has_merged_lora:
@@ -199,7 +202,7 @@ class StockTeacher(PipelineTeacher):
 
         class_name = self.pipeline_class.__name__
         self.proof = f"the teacher reproduces all {self.steps} steps of {class_name}, {self.survey.guidance_in_words}"
-        # The user asked for no guidance, but this pipeline needs another number for that.
+        # A guidance of 0 or 1 means "no guidance". If this pipeline needs another number for that, switch to it.
         if settings.guidance in GUIDANCE_OFF and self.guidance_off != settings.guidance:
             self.turn_guidance_off()
 
@@ -223,8 +226,9 @@ class StockTeacher(PipelineTeacher):
     def _follow_untouched_pipeline(self, condition: Condition) -> None:
         """Check both loops against the pipeline as its users run it, with its own scheduler and precision.
 
-        The loops then round numbers such as the guidance scale as that pipeline does. If the pipeline cannot be run
-        that way, there is only a warning.
+        Then replace the loops with versions that round numbers as that pipeline does. In bfloat16, for example,
+        HunyuanVideo's network gets 6016 for a guidance of 6000. If the pipeline cannot be run that way, the loops stay
+        as they are, and a warning is recorded.
         """
         dtype = getattr(torch, self.compute.dtype)
         loops = {}
@@ -265,6 +269,7 @@ class StockTeacher(PipelineTeacher):
         return [guided] if guided is unguided else [guided, unguided]
 
     def differences(self) -> list[str]:
+        """Return the warnings of `check_parity`, and one more if the settings use diffusers' `scale` for a LoRA."""
         problem = arguments.lora_scale_problem(self.settings)
         warnings = list(self.warnings)
         if problem:
@@ -300,7 +305,7 @@ class StockTeacher(PipelineTeacher):
         super().resize(size)
         if self.settings.shift != previous_shift:
             self.levels = noise_levels(self.pipeline.scheduler, self.settings.shift)
-        if self.resized:
+        if self.resized:  # the size has been changed, so the pipeline is surveyed again
             self.check_parity()
 
     @torch.no_grad()
@@ -312,7 +317,7 @@ class StockTeacher(PipelineTeacher):
             self.check_parity()
 
     def turn_guidance_off(self) -> None:
-        """Turn classifier-free guidance off. Pipelines need different numbers for that, and the survey has found it."""
+        """Turn classifier-free guidance off. The survey has found the scale that does so in this pipeline."""
         uses_guidance = self.survey.guided.passes > 1  # more than one pass through the network in each step
         if uses_guidance:
             self.guidance, self.weights = self.guidance_off, [self.guidance_off] * len(self.weights)
@@ -358,8 +363,8 @@ class StockTeacher(PipelineTeacher):
     def student_grid(self, wanted: Sequence[float]) -> tuple[float, ...]:
         """Return the noise levels of a student's steps, and remember the scheduler that gives them.
 
-        These are the `wanted` levels if some scheduler makes the stock pipeline sample at them. Otherwise they are the
-        levels of the last scheduler that was tried, which is the fallback.
+        Schedulers are tried in turn, until one makes the stock pipeline sample at the `wanted` levels. If none does,
+        the last scheduler is used, and its levels are returned instead.
         """
         for scheduler in self.levels.student_schedulers(wanted):
             grid = self._grid_with(scheduler, len(wanted) - 1)
@@ -468,9 +473,11 @@ class StockTeacher(PipelineTeacher):
         return super().identity() | {"settings": self.settings.stated, "guidance_off": self.guidance_off}
 
     def earlier_identities(self) -> Iterator[dict[str, Any]]:
-        """Yield the base class's earlier identities, each also with the guidance as an earlier version recorded it.
+        """Yield the keys of `identity` with the values that earlier versions of pdmd gave them.
 
-        The first version 0.4.0 recorded the pipeline's own guidance_scale, and 0 if that turned guidance off.
+        Runs record the teacher's identity to recognise the teacher later, and older runs must still match. The first
+        version 0.4.0 recorded the pipeline's own guidance_scale, and 0 if that turned guidance off. Where that can
+        differ from today's record, each identity of the base class is yielded a second time, with the older guidance.
         """
         variants: list[dict[str, Any]] = [{}]
         is_off = self.weights[0] in GUIDANCE_OFF
@@ -508,8 +515,8 @@ class StockTeacher(PipelineTeacher):
     def for_saving(self, on_cpu: Teacher) -> Teacher:
         """Return a copy of this teacher that has the networks of `on_cpu`.
 
-        `on_cpu` itself cannot save a student, as it has no survey. `check_parity` on a CPU would take hours for a large
-        model.
+        To save the student of a sharded run, the teacher is loaded a second time, on the CPU. That teacher, `on_cpu`,
+        lacks the survey that saving needs, because `check_parity` on a CPU would take hours for a large model.
         """
         teacher = copy.copy(self)
         teacher.experts = list(on_cpu.experts)
