@@ -7,7 +7,10 @@ Comparison          folders or stored results, prompt by prompt; gates limit how
 SameSeedComparison  each sample against the base's sample from the same seed
 SetComparison       two sets of images that have no pairs
 
-With --accept, the base is a stored baseline, and the student's result replaces it. A "page" is an HTML report.
+With --accept, the base is a stored baseline, and the student's result replaces it.
+
+A "result" is the stored measurements of one model, and a "suite" is a set of prompts and metrics, such as `motion`. The
+"answer" is the verdict with its explanation, and a "page" is an HTML report.
 """
 
 from __future__ import annotations
@@ -166,6 +169,7 @@ def compare(
     # Remove an earlier comparison's files, so that CI cannot publish them after an error.
     default_same_seed_page = same_seed_page(sides, out) if by_sample and not html else None
     remove_answers([markdown, html, junit, json, default_same_seed_page])
+    # Without --html, a comparison of folders chooses where its page goes. Old pages there are removed after an error.
     uses_default_pages = not (html or accept or by_sample)
     with removing_pages_on_error(sides if uses_default_pages else (), out, suite), json_output(json) as write_json:
         # Check the options.
@@ -176,7 +180,7 @@ def compare(
             )
         if flow and (accept or by_sample or as_ == "sets"):
             raise UserError("--accept, --as sets and samples from the same seed measure no flow; leave out --flow")
-        if without_fidelity:
+        if without_fidelity:  # an obsolete option, which is still accepted
             print(f"--without-fidelity {UNNEEDED}", file=sys.stderr)
         _check_options(as_, names, accept, reason)
         _check_paths({"--markdown": markdown, "--html": html, "--blind": blind, "--junit": junit}, accept)
@@ -184,7 +188,7 @@ def compare(
         ballots = read_ballots(votes) if votes else None
         outputs = Outputs(markdown, html, blind, junit, write_json, fail_if_undecided and not accept)
 
-        if reason is not None:  # --reason always comes with --accept
+        if reason is not None:  # this means --accept, as `_check_options` has made sure
             _accept(baseline, new, reason, outputs, gates=gates, same_noise=not other_noise, metrics=metric or ())
             return
 
@@ -268,7 +272,9 @@ def _accept(baseline: Path, new: Path, reason: str, outputs: Outputs, **options:
     print(visible(f"baseline: {accepted.path} ({accepted.entry['comparison']})"))
     for what, place in accepted.set_aside.items():
         print(f"{what}: {visible(place)}")
-    if accepted.anew:  # the first baseline was reset, and this says to which result and why
+    # Students are also judged against the first baseline, so that a series of small losses is noticed. If that
+    # baseline was reset, `anew` says to which result and why.
+    if accepted.anew:
         print(f"from now on, small losses add up from {accepted.anew}")
 
 
@@ -284,7 +290,7 @@ def _report_by_prompt(comparison: Comparison, outputs: Outputs, sides: Sequence[
     from ..report import write_page
 
     if outputs.blind:
-        blind_pairs(comparison.results)  # if there is nothing to vote on, this raises before any answer is written
+        blind_pairs(comparison.results)  # only to raise, before any answer is written, if there is nothing to vote on
     folder = None if outputs.html else _folder_of_new_results(comparison, sides)
     has_page = bool(outputs.html or folder)
     reporter = ComparisonReporter(comparison, outputs.fail_if_undecided, has_page, folder)
@@ -325,6 +331,7 @@ def _report_same_seed(pairs: SameSeedComparison, outputs: Outputs, default_page:
             write_page(reporter, default_page)
         except UserError as error:
             warn(f"there is no page: {error}")  # a read-only checkout must not change the verdict
+    # A caveat names something that could not be checked. It never fails the comparison, which this user may expect.
     if outputs.fail_if_undecided and pairs.caveats and pairs.passed:
         unchecked = "; ".join(pairs.caveats)
         warn(f"--fail-if-undecided does not apply to --same-seed, so the exit code is 0 although {unchecked}")

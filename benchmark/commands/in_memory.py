@@ -23,7 +23,7 @@ from ..running.settings import checked
 if TYPE_CHECKING:  # `import pdmd` needs no torch
     from pdmd.teachers.sources.model_source import ModelSource
 
-#: Fields of a Request that no option of the command has.
+#: A Request describes a benchmark to the code that runs it. No option of the command sets these fields of it.
 REQUEST_SETTINGS = ("codec", "command", "gated", "media_first", "name_patterns", "needed", "reports", "shard")
 
 
@@ -58,11 +58,12 @@ def bench(
     # Sort the settings into the command's options, the fields of the Request, and a teacher that is a FlowModel.
     option_names = [field.name for field in fields(Options) if field.name not in ("model", "metric")]
     values = checked("pdmd.bench", settings, [*option_names, "metrics", *REQUEST_SETTINGS])
-    values["metric"] = values.pop("metrics", None) or None
-    request = {"shard": ALONE, "media_first": False}
+    values["metric"] = values.pop("metrics", None) or None  # the option is called --metric
+    request = {"shard": ALONE, "media_first": False}  # by default, this process does all the work
     for name in REQUEST_SETTINGS:
         if name in values:
             request[name] = values.pop(name)
+    # --weights takes NAME=FILE, where this function takes a dictionary.
     values["weights"] = [f"{name}={file}" for name, file in values.get("weights", {}).items()] or None
     teacher_in_memory = values.pop("teacher") if isinstance(values.get("teacher"), FlowModel) else None
     values["teacher"] = optional(as_name, "teacher", values.get("teacher"))
@@ -129,6 +130,6 @@ def _prompt_texts(prompts: Any) -> list[str]:
     texts = as_items("prompts", prompts, unchanged)
     if not texts or not all(isinstance(text, str) and text.strip() for text in texts):
         raise UserError("pdmd.bench: prompts must be a file, or a list of strings that are not empty")
-    if isinstance(prompts, set | frozenset):  # its order changes between runs, and a prompt's place gives its seeds
+    if isinstance(prompts, set | frozenset):  # a set's order varies, but a prompt's seeds depend on its position
         texts.sort()
     return texts

@@ -1,7 +1,9 @@
 """Accepts a new result as the baseline, for `pdmd compare --accept`.
 
-A baseline is a stored result that later students are compared with, for example in CI. Its result.json records which
-baseline it replaced, when and why. Its folder has two subfolders:
+A baseline is a stored result that later students are compared with, for example in CI. A result is a result.json with
+companion files, such as items.csv. A comparison fails if a gate fails, which is a limit on the loss in one metric.
+
+The baseline's result.json records which baseline it replaced, when and why. Its folder has two subfolders:
 
 first/    the first baseline. Students are judged against it too, so that a series of small losses is noticed
 earlier/  whatever else an acceptance has replaced, so that no baseline is ever lost
@@ -84,11 +86,12 @@ def accept(
     """
     if not reason.strip():
         raise UserError("a new baseline needs a reason: --reason TEXT")
-    parsed_gates = read_gates(gates) if gates else None  # here, because `_compare` would forgive an invalid file
+    # Read the gates now, so that an invalid file is refused. `_compare` catches errors, and would let it pass.
+    parsed_gates = read_gates(gates) if gates else None
     _check_not_samples(new)
     target = locate(baseline)
     saved = read_saved(new)
-    check_has_samples(saved)
+    check_has_samples(saved)  # refuses an old kind of result that has no values for single samples
     metrics = checked_metrics(metrics, new) if metrics else ()
     if saved.result.stopped_early:
         raise UserError(f"{new} stopped after {saved.result.round}, but a baseline needs all; {schema.HOW_TO_COMPLETE}")
@@ -103,6 +106,8 @@ def accept(
         old = schema.load(target)
         _check_same_suite(old, target, saved)
         try:
+            # If the old baseline used another version of the optical flow, the new result may be measured again with
+            # it.
             saved = with_flow_of_base(read_saved(target), saved, metrics)
         except UserError as error:  # a damaged baseline can be replaced too
             warn(f"{new} is accepted as it is: {error}")
@@ -142,9 +147,11 @@ def _check_destination(baseline: Path, target: Path, new: SavedResult) -> None:
 def _check_first_folder(baseline: Path, new: SavedResult) -> None:
     """Raise UserError if `baseline` is an existing folder without a result, and a baseline would hide its content.
 
-    Once a folder has a result.json, every later comparison reads that result in place of the folder. Pictures, clips
-    and other baselines may be in the folder. But it must not be the benchmark's folder above the `new` result, or hold
-    another model's counterpart of every new sample.
+    Once a folder has a result.json, every later comparison reads that result in place of the folder. Unrelated
+    pictures, clips and other baselines do no harm. Two kinds of folder are refused:
+
+    - a benchmark's output folder, such as bench/motion, that holds the `new` result;
+    - a folder with a file of the same name for each new sample, since these must be another model's samples.
     """
     if not baseline.is_dir() or is_result(baseline) or baseline.samefile(new.home):
         return
@@ -177,8 +184,8 @@ def _describe_replaced(old: schema.Result, old_file: Path) -> dict[str, Any]:
 def _compare(old: Path, new: Path, same_noise: bool, gates: Gates | None) -> tuple[Comparison | None, str]:
     """Return the comparison of two results and its outcome in words, such as "gates failed: sharpness".
 
-    If the results cannot be compared, returns None and the reason. If the user's `gates` do not fit the results, the
-    default gates decide whether the first baseline stays.
+    If the results cannot be compared, returns None and the reason. If the user's `gates` do not fit the results, this
+    warns and uses the default gates, because some verdict has to decide whether the first baseline stays.
     """
     try:
         aligned = align(old, new, same_noise)
@@ -255,6 +262,7 @@ def _write_baseline(saved: SavedResult, target: Path, history: list[Any]) -> Non
     _copy_companion_files(saved.path, target)
     provenance = dict(saved.result.provenance) | {"accepted": history}
     generation = dict(saved.result.generation)
+    # The path to another tool's samples is relative to the result, which is moving, so it has to be written anew.
     if folder := schema.media_folder(saved.result, saved.path):
         generation["model"] = {**generation["model"], "path": without_folders(str(folder.resolve()))}
     schema.save(replace(saved.result, generation=generation, provenance=provenance), target)

@@ -4,8 +4,9 @@ judge.py calls `caveats_of` after it has judged the student against the base. Ev
 caveats from here. A caveat never changes the verdict or the exit code. Each private generator below looks for one kind
 of gap, and yields nothing if there is none.
 
-A gate limits the loss in one metric, and `judged` names the metrics whose gates got a status other than "not measured".
-An optional gate that was measured on neither side gets no caveat, unless its network has failed.
+The two "sides" are the base's result and the student's. A gate limits how much worse the student may be in one metric.
+`judged` names the metrics whose gates got a status other than "not measured". A result also records each metric's
+version, and the scale on which its loss is judged, such as the plain difference. That record is a `Judging`.
 """
 
 from __future__ import annotations
@@ -91,8 +92,7 @@ def missing_parts(results: AlignedResults) -> list[Caveat]:
 def why_one_sided(results: AlignedResults, metric: str, pronoun: str = "it") -> str:
     """Return why only one side can supply a metric, such as "the base was measured without it".
 
-    A lost file of embeddings is named first. Otherwise the text is empty if both sides have the metric, or if neither
-    has it.
+    If a side has lost its file of embeddings, that is the reason. Returns "" if both sides have the metric, or neither.
     """
     sides = {"base": results.base, "student": results.student}
     for side, saved in sides.items():
@@ -103,7 +103,7 @@ def why_one_sided(results: AlignedResults, metric: str, pronoun: str = "it") -> 
 
 
 def _stale_results(results: AlignedResults) -> Iterator[Caveat]:
-    """Yield a caveat for each result that a later benchmark should have replaced, had it not failed."""
+    """Yield a caveat for each result that is out of date, because a later benchmark of its model has failed."""
     for side, saved in ("base", results.base), ("student", results.student):
         if error := why_stale(saved.path):
             yield Caveat(f"the {side}'s result is from an earlier run", f"its last benchmark ended with: {error}")
@@ -122,7 +122,10 @@ def _missing_frames(results: AlignedResults) -> Iterator[Caveat]:
 
 
 def _unmeasured_decay(results: AlignedResults) -> Iterator[Caveat]:
-    """Yield a caveat if only one result has measured how its clips decay over time."""
+    """Yield a caveat if only one result has measured how its clips decay over time.
+
+    A result has measured decay if it has the column for the decay of colour.
+    """
     in_base, in_student = results.base_samples.has(COLOUR.column), results.student_samples.has(COLOUR.column)
     are_clips = all((side.column("frames") > 2).any() for side in results.samples)
     if in_base != in_student and are_clips:
@@ -131,7 +134,11 @@ def _unmeasured_decay(results: AlignedResults) -> Iterator[Caveat]:
 
 
 def _roughly_judged_noise(results: AlignedResults) -> Iterator[Caveat]:
-    """Yield a caveat if samples may be coarse noise, and an older base has only thumbnails to compare them with."""
+    """Yield a caveat if some of the student's samples may be either coarse noise or texture.
+
+    An older base lacks the statistic that tells the two apart, so only thumbnails could be compared. A sample above
+    PURE_NOISE is noise beyond doubt, and needs no caveat.
+    """
     student = results.student_samples
     is_uncertain = judged_by_thumbnail(student) & (student.column("noise") <= PURE_NOISE)
     if is_uncertain.any():
@@ -142,7 +149,8 @@ def _roughly_judged_noise(results: AlignedResults) -> Iterator[Caveat]:
 def _open_question(results: AlignedResults, gates: Gates, judged: Sequence[str]) -> Iterator[Caveat]:
     """Yield a caveat if what the suite is meant to measure, such as diversity or motion, was not judged.
 
-    A user's gates may ask another question on purpose, so only the default gates are expected to cover the topic.
+    Diversity needs several seeds for each prompt. Any other topic needs a gate on one of its main metrics. That is
+    expected only of the default gates, because a user's gates may leave the topic out on purpose.
     """
     suite = SUITES.get(results.base.result.suite)
     if suite is None:
@@ -188,7 +196,8 @@ def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator
 def _why_skipped(gate: Gate, results: AlignedResults, failures: Mapping[str, str]) -> str:
     """Return why a gate was not measured, or an empty string if that is to be expected and needs no caveat.
 
-    `failures` has the reason for each metric whose measurement failed.
+    `failures` has the reason for each metric whose measurement failed. An optional gate needs no caveat if it compares
+    seeds and each prompt has only one, or if neither side has tried to measure its metric.
     """
     metric = gate.metric
     stored_name = MISSING_REASON_FROM.get(metric, metric)  # under which a result records why the metric is missing
@@ -198,6 +207,7 @@ def _why_skipped(gate: Gate, results: AlignedResults, failures: Mapping[str, str
     cause = why_one_sided(results, metric) or failures.get(stored_name)
     if cause:
         return cause
+    # The CONTENT metrics are computed from both sides' embeddings. If these exist, only too few samples can prevent it.
     has_embeddings = metric in CONTENT and can_compare(results.base, metric)
     if has_embeddings:
         return "too few samples"
@@ -207,8 +217,11 @@ def _why_skipped(gate: Gate, results: AlignedResults, failures: Mapping[str, str
 
 
 def _rough_gates(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
-    """Yield caveats for gates that were judged on less evidence than usual: diversity without a network, and sharpness
-    without the contrast."""
+    """Yield caveats for gates that were judged on less evidence than usual.
+
+    - Diversity was judged only by PICTURES_ALIKE, which compares thumbnails, and not by a network such as LPIPS.
+    - pdmd's own sharpness was judged, but an older result lacks the samples' contrast.
+    """
     results = aligned.results
     compares_by_network = any(metric == "seeds_alike" or compares_seeds(metric) for metric in judged)
     if results.has_seeds and PICTURES_ALIKE in judged and not compares_by_network:
@@ -220,8 +233,10 @@ def _rough_gates(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
 
 
 def _skipped_prompts(results: AlignedResults) -> Iterator[Caveat]:
-    """Yield caveats for the student's prompts that no gate saw. missing_samples.py counts the prompts that the student
-    lacks."""
+    """Yield caveats for the prompts that the student has, but that no gate saw.
+
+    The opposite case, prompts that the student lacks, is handled in missing_samples.py.
+    """
     base, student = results.base.by_prompt.keys(), results.student.by_prompt.keys()
     _, readable = results.readable
     prompts_by_cause = {
@@ -264,6 +279,9 @@ def _changed_metrics(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat
     base, student = results.base.result, results.student.result
     if is_custom(base, SHARPNESS) != is_custom(student, SHARPNESS) and SHARPNESS not in judged:
         yield Caveat("sharpness was not judged", "only one result has your own metric of that name")
+    # In a test world, a reader recognises factors such as colour. If one side's reader was older and knew fewer
+    # factors, the other side's `factor_diversity` was computed again from only those, and now differs from the one on
+    # disk.
     for saved in results.base, results.student:
         on_disk = saved.stored
         if on_disk and on_disk.result.metric("factor_diversity") != saved.result.metric("factor_diversity"):
@@ -280,11 +298,14 @@ def _changed_metrics(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat
 def _different_definition(
     results: AlignedResults, values: PairedValues, in_base: Judging, in_student: Judging, is_judged: bool
 ) -> Iterator[Caveat]:
-    """Yield a caveat if the two results record different code, versions or scales for a metric."""
+    """Yield a caveat if the two results record different code, versions or scales for a metric.
+
+    For a user's metric, `unreached=True` also counts changes in code and weights that the metric does not seem to use.
+    """
     metric, name = values.metric, title(values.metric)
     is_user_metric = values.user_spec is not None
     if is_user_metric and why_other_code(results, metric):
-        if not is_judged:  # otherwise its gate has failed for this reason
+        if not is_judged:  # a judged gate needs no caveat, because the other code has already failed it
             yield Caveat(f"the base has other code for {name}", "measure both with the same --metric")
     elif is_user_metric and why_other_code(results, metric, unreached=True):
         yield Caveat(f"the base may have other code for {name}", STATE_A_VERSION)

@@ -1,8 +1,8 @@
 """Counts the samples that the base has and the student lacks.
 
 The student is the model being judged, and the base is the model that it is compared with. The missing samples may be
-the hard ones, so skipping them could flatter the student. judge.py therefore treats them like an artefact: the count
-fails unless the user's gates allow it.
+the hard ones, so skipping them could flatter the student. judge.py therefore treats them like an artefact, such as
+flicker: their count fails the comparison, unless the user's file of gates (the limits of a comparison) allows it.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ def check_missing(results: AlignedResults) -> tuple[Check, ...]:
     """Return one failed check that counts the student's absent prompts and unreadable samples, or no check at all.
 
     There is no check if nothing is missing. If another tool made the samples, up to MAX_DAMAGED_SHARE of them may be
-    unreadable. A prompt may always have fewer seeds than in the base.
+    unreadable. A prompt that merely has fewer seeds than in the base does not count as missing.
     """
     base, student = results.base.by_prompt, results.student.by_prompt
     absent, unreadable = [], []  # prompt ids; `unreadable` has one for each sample
@@ -33,7 +33,9 @@ def check_missing(results: AlignedResults) -> tuple[Check, ...]:
             present_samples += len(student[prompt])
             unreadable += [prompt for row in student[prompt] if _is_unreadable(row)]
         elif any(row["file"] not in results.student.not_samples for row in base_rows):
-            absent.append(prompt)  # an older base may also list grids of samples, which the student rightly left out
+            # The student lacks a real sample. The condition excuses files that are no samples, such as a grid of
+            # samples: an older base may list them, whereas the student rightly left them out.
+            absent.append(prompt)
     total = len(absent) + present_samples
     is_from_other_tool = results.student.may_lack_prompts
     tolerated = MAX_DAMAGED_SHARE * total if is_from_other_tool else 0

@@ -6,7 +6,7 @@ remain.
 
 The functions work on signatures, not on pixels. A sample's signature holds its key frames (the first, the middle and
 the last) as coarse grids of cells. Each cell has a luma, two chroma values and two logarithmic amounts of detail. A
-cell's "look" is the first four of these numbers.
+cell's "look" is the first four of these numbers. A pair is one of the student's samples with its partner in the base.
 """
 
 from __future__ import annotations
@@ -24,7 +24,8 @@ MAX_GAIN = 1.5  # the largest factor of contrast or colour that is undone
 NEUTRAL = 128  # the chroma of grey
 #: Two cells look the same up to this distance of their tone and detail.
 SAME_LOOK = 20.0
-MAX_MOVED = 1 / 3  # of a frame's cells; if more of them differ, the two samples share no background
+#: If more than this share of a frame's cells differ, the two samples share no background, and no move is undone.
+MAX_MOVED = 1 / 3
 MAX_GROWTH = 2  # a thing that has moved may cover this many times as many cells as in the base
 #: If a thing has moved, at least this share of the changed cells show it. The others show its edges and what it
 #: uncovers.
@@ -62,8 +63,10 @@ def stuck_cells(changed: Sequence[np.ndarray]) -> np.ndarray:
     """Return the place where most pairs differ in every key frame, bool (rows, columns).
 
     Such a place is a defect, such as a decoder's broken tile, and not a thing that has moved. `changed` has the
-    `changed_cells` of each pair. No cell is marked if the pairs also differ elsewhere, since good students redraw the
-    middle of most pictures.
+    `changed_cells` of each pair.
+
+    The place is marked only if nearly all changes lie in it. A good student redraws the middle of most pictures, so
+    most of its pairs differ in the middle too. But they also differ elsewhere, and then no cell is marked.
     """
     share_of_pairs = np.mean([cells.all(axis=0) for cells in changed], axis=0)
     place = cv2.dilate((share_of_pairs > 0.5).astype(np.uint8), np.ones((3, 3), np.uint8)).astype(bool)
@@ -76,8 +79,9 @@ def stuck_cells(changed: Sequence[np.ndarray]) -> np.ndarray:
 def with_things_in_place(base: Signature, student: Signature, is_stuck: np.ndarray) -> Signature:
     """Return the student's signature with the base's cells put back wherever something has merely moved.
 
-    A changed cell counts as moved if the base has its look somewhere, and the student does not have many more cells of
-    that look. The cells that `is_stuck` marks, bool (rows, columns), stay as they are.
+    A changed cell counts as moved if some key frame of the base has its look, and the student's frame has at most
+    MAX_GROWTH times as many cells of that look. `is_stuck`, bool (rows, columns), is the result of `stuck_cells`. The
+    cells that it marks stay as they are.
     """
     base_looks, student_looks = _looks(base), _looks(student)
     changes = changed_cells(base, student)

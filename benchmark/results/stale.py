@@ -51,9 +51,9 @@ def working_on(model: str | Path, has_options: bool = False) -> Iterator[None]:
 def marking_stale(folders: Sequence[tuple[Path, str]], json: Path | None, is_joint: bool) -> Iterator[None]:
     """Mark the old result of a model that fails in this block, and let the error pass on.
 
-    `folders` are the output folders that the benchmark may write, each with the name of its suite. Two more outputs
-    would still show the old verdicts, so they are deleted: the file `json` of an earlier --json, and the report of all
-    models if the benchmark `is_joint`, that is, has several models.
+    `folders` are the output folders that the benchmark may write, each with the name of its suite, such as "motion".
+    `json` is the file of --json, and `is_joint` says that the benchmark has several models, which share one report.
+    When a result is marked, that file and that report are deleted, because they would still show the old verdicts.
     """
     states_before: dict[tuple[Path, str], object] = {}  # the size and times of each result.json, by file and suite
     for folder, suite in folders:
@@ -63,7 +63,7 @@ def marking_stale(folders: Sequence[tuple[Path, str]], json: Path | None, is_joi
         yield
     except Exception as error:
         model = getattr(error, FAILED_MODEL, None)
-        if not model:
+        if not model:  # the error is no model's fault
             raise
         for (file, suite), state_before in states_before.items():
             is_untouched = file.is_file() and file_state(file) == state_before
@@ -94,7 +94,8 @@ def _results_in(folder: Path) -> list[Path]:
 def _is_outdated(file: Path, suite: str, model: str) -> bool:
     """Return whether the result in `file` is the one that the failed `model` should have replaced.
 
-    An accepted baseline is never outdated. The result of a folder of samples stays valid as long as its samples do.
+    A baseline, which the user has accepted as the reference for later comparisons, is never outdated. If the result was
+    measured on a folder of another tool's samples, it is outdated only once some of these samples are gone or changed.
     """
     try:
         result = load(file)
@@ -123,15 +124,17 @@ def _is_of_model(result: Result, model: str) -> bool:
     if file.endswith(".py"):
         return _same_place(recorded_path, file) and result.model == f"{Path(file).stem}-{function}"
 
-    # The same name is usually enough. But a folder that does not exist may be mistyped, so its name counts only if the
-    # result does not say where its model was.
+    # The same name is usually enough. The exception is a path that does not exist, such as "rnus/wan". It may be a
+    # typing error, and must not mark the result of "runs/wan". If the result records a location, that location has to
+    # match.
     result_has_location = len(recorded_path.parts) > 1
     is_path = Path(model).name != model
     may_be_mistyped = result_has_location and is_path and not os.path.exists(model)
     if result.model == Path(model).name and not may_be_mistyped:
         return True
 
-    # Otherwise `model` has to be the folder that was measured, or a folder of its training run.
+    # Otherwise `model` has to be the folder that was measured, or a folder above it in its training run: RUN for
+    # RUN/student, and RUN/checkpoints or RUN for RUN/checkpoints/step-000100.
     places = [recorded_path]
     if recorded_path.name == STUDENT:
         places.append(recorded_path.parent)

@@ -4,8 +4,10 @@
 (render/formats/reporter.py) writes all five. It asks the subclass here for the text and the table (`findings`), the
 test cases (`cases`), the JSON (`record`) and the page's pictures (`exhibits`).
 
-The comparison has one Check, a verdict with its text, for each pair, the worst pair first. The evidence of each Check
-is a CheckedPair, which has the pair's numbers.
+A pair is a new sample and its reference. The comparison has a Check, which is a verdict with its text, for each pair,
+the worst pair first. Each Check's `evidence` is a CheckedPair with the pair's numbers: its `distances` are each frame's
+difference, its `excess` is the largest difference as a multiple of its limit, and its `damage` lists what fails it. The
+comparison's `rule` holds the settings by which the pairs were checked.
 """
 
 from __future__ import annotations
@@ -30,7 +32,8 @@ SUITE = "same-seed"
 #: The terminal and Markdown list the worst LISTED_PAIRS pairs. The page lists all pairs, and has pictures of the worst
 #: SHOWN_PAIRS.
 LISTED_PAIRS, SHOWN_PAIRS = 10, 12
-MIN_PLOTTED = 10  # grey levels that the plot of a clip's difference spans at least, so that drift looks small
+#: The plot of a clip's difference spans at least this many grey levels, so that a small difference also looks small.
+MIN_PLOTTED = 10
 
 
 class SameSeedReporter(Reporter[SameSeedComparison]):

@@ -38,12 +38,15 @@ NO_SEED = ", without a seed"  # is appended if nothing states the seed
 
 #: A comparison fails if more than this share of another tool's samples are damaged.
 MAX_DAMAGED_SHARE = 0.05
-#: This many rows are tried in the search for the folder that a manifest's paths are relative to.
+#: `_stale_prefix` tries the paths of this many rows.
 ROWS_TRIED = 20
 
 
 class NotASample(str):
-    """The reason why a grid or a copy is left out. Its type tells it from the reasons for leaving out other files."""
+    """The reason why a file is left out as not being a sample at all, such as a grid of samples or a copy.
+
+    It is ordinary text. Its class only lets `isinstance` tell it from the reasons for leaving out other files.
+    """
 
 
 @dataclass(frozen=True)
@@ -163,7 +166,10 @@ def _in_our_types(values: dict[str, Any]) -> dict[str, Any]:
 
 
 def is_foreign(path: Path) -> bool:
-    """Return whether a manifest.jsonl is just another tool's log: its first object has no id, file or check."""
+    """Return whether a file named manifest.jsonl is no manifest of samples at all, but some other tool's log.
+
+    That is assumed if its first line has none of the keys "id", "file" and "check".
+    """
     try:
         row = parse_json(decode(path.read_bytes()).lstrip().partition("\n")[0])
     except (OSError, ValueError):
@@ -213,9 +219,9 @@ def _without_prefix(file: str, prefix: Path | PurePosixPath) -> str:
 
 
 def _stale_prefix(folder: Path, files: Sequence[str]) -> PurePosixPath | None:
-    """Return the leading folders without which one of the first paths leads to a file in `folder`, or None.
+    """Return the leading folders to strip from the paths, so that they lead to files in `folder`; None if none fit.
 
-    For example, "runs/7/clips/fox.mp4" gives "runs/7" if the folder has clips/fox.mp4.
+    For example, "runs/7/clips/fox.mp4" gives "runs/7" if the folder has clips/fox.mp4. The first such match decides.
     """
     for file in files[:ROWS_TRIED]:
         if PurePosixPath(file).is_absolute() and os.path.exists(file):

@@ -1,7 +1,10 @@
 """Turns the scored groups of a folder into the prompts over which score.py takes each metric's mean.
 
-A group is what was scored together: one clip, or all images of one prompt. Optical flow and diversity depend on the
-size and the frame rate, so a group whose format differs from that of most prompts is left out of the means.
+A group is what was scored together: one clip, or all images of one prompt. A PromptScore holds either a group or a
+prompt, and each of its `items` is one sample. Its `problems` say why a value is missing.
+
+Optical flow and diversity depend on a sample's format, that is, its size and frame rate. So a group whose format
+differs from that of most prompts is left out of the means.
 """
 
 from __future__ import annotations
@@ -32,6 +35,7 @@ def averaged_prompts(
     prompts = [PromptScore(items) for items in clips_by_prompt.values()]
     for prompt in prompts:
         for metric in metrics:
+            # This stores the mean in the prompt's values, or the reason why there is none in its problems.
             record(prompt, metric.name, partial(_mean_of_clips, prompt.items, metric.name))
     return prompts
 
@@ -39,7 +43,8 @@ def averaged_prompts(
 def _mark_odd_formats(groups: Sequence[PromptScore], are_clips: bool) -> None:
     """Give each group of an unusual format the problem NOT_AVERAGED.
 
-    Its samples also lose their embeddings by a test world's encoder, which keeps them out of the Fréchet distance.
+    In a built-in test world, such as `sprites`, the Fréchet distance is computed from each sample's WORLD embedding.
+    The group's samples lose that embedding, so that they are left out of this distance too.
     """
     reasons = odd_formats([group.items[0] for group in groups])
     for index, reason in reasons.items():

@@ -2,14 +2,17 @@
 
 running/networks.py makes a Scorer, and score.py asks it for `metrics_for(folder)`. That list is built in steps:
 
-    asked_for       the metrics that the suite or the user names
-    named_metrics   those of them that fit the folder's domain
-    wanted_metrics  those that are means over prompts, together with the `sample_metrics`, such as sharpness
-    metrics_for     those that have a formula for such samples, and whose networks are loaded
+    asked_for       the metrics that the user names, or the suite (a set of prompts and metrics, such as `motion`)
+    named_metrics   the `asked_for` metrics that fit the folder's domain
+    wanted_metrics  the `named_metrics` that are means over prompts, and the `sample_metrics`, such as sharpness
+    metrics_for     the `wanted_metrics` that have a formula for such samples, and whose networks are loaded
 
 A domain is what the prompts are about: the open world, or a built-in test world such as `sprites`. A test world has a
-reader, which recognises exactly what a sample shows, and may have a small network of its own, its encoder. Each metric
-is described by a MetricSpec, whose formula is one of `of_sample`, `of_flow`, `of_seeds`, `of_reading` and `of_folder`.
+reader, which recognises exactly what a sample shows, and may have a small network of its own, its encoder.
+
+Each metric is described by a MetricSpec. The field that holds its formula says what the metric looks at: one sample
+(`of_sample`), a clip's optical flow (`of_flow`), all images of a prompt (`of_seeds`), what the reader sees
+(`of_reading`), or the whole folder (`of_folder`). Optical flow is estimated by the network RAFT, or by OpenCV's DIS.
 """
 
 from __future__ import annotations
@@ -77,11 +80,11 @@ class Scorer:
     """A suite together with the loaded networks of its metrics.
 
     networks      the networks, by the name that a MetricSpec gives as its `network`. Optical flow comes from "raft", or
-                  else from "dis". An entry under the name of a metric is that metric's `reference`
+                  else from "dis". An entry may also have a metric's name; see `ActiveMetric.reference`
     command       the command that repeats the run, for reports
     gathered      the scores that the ranks of a distributed run have measured, as entries of the cache
     failures      why optional networks cannot be used, by the network's name
-    flow_chooser  what has chosen DIS for the flow: "option", "base" or "gates"; empty if nothing has
+    flow_chooser  what asked for DIS as the estimator of flow: "option", "base" or "gates"; empty if nothing did
     device        the device of the networks
     user_metrics  the metrics of --metric, by name
     """
@@ -136,7 +139,7 @@ class Scorer:
         names = []
         for name in self.asked_for:
             spec = self.table[name]
-            # `spec.world` is True for a metric of test worlds only, False if they lack it, and otherwise None.
+            # `spec.world` is True for a metric of test worlds only, False for the open world only, and None for both.
             fits_domain = spec.world in (None, world.is_world)
             needs_other_encoder = spec.world and spec.network not in (None, world.encoder)
             if fits_domain and not needs_other_encoder:
@@ -144,11 +147,12 @@ class Scorer:
         return names
 
     def sample_metrics(self, domain: str) -> list[str]:
-        """Return the metrics of single samples (`of_sample`) that a domain gets. Those that are marked as `everywhere`
-        need not be asked for.
+        """Return the metrics of single samples (`of_sample`) that a domain gets.
 
-        In a test world the reader knows the truth, so no metric there uses a network that has to be downloaded. If the
-        prompts are not known, a metric that needs them is left out unless it is asked for.
+        These are the metrics that are asked for, and those marked as `everywhere`, with two exceptions:
+
+        - A test world gets no metric whose network has to be downloaded, because its reader knows the truth anyway.
+        - If the prompts are not known, a metric that needs them is left out unless it is asked for.
         """
         names = []
         for name, spec in self.table.items():
@@ -205,7 +209,10 @@ class Scorer:
         return bool(spec.of_seeds or spec.of_folder)
 
     def _estimator(self, name: str, folder: SampleFolder) -> Estimator | None:
-        """Return what computes a metric other than those of flow; None if it needs a network that is not loaded."""
+        """Return what computes a metric other than those of flow; None if it needs a network that is not loaded.
+
+        A Formula only supplies the name that the result records for the estimator, such as the reader's name.
+        """
         spec = self.table[name]
         if folder.reader and spec.needs_reader:
             return Formula(folder.reader.choices_name if spec.of_seeds else folder.reader.name)
@@ -214,8 +221,10 @@ class Scorer:
         return self.networks.get(spec.network)
 
     def provenance(self, folder: SampleFolder, metrics: Sequence[ActiveMetric] | None = None) -> dict[str, Any]:
-        """Return the provenance of the estimators behind these `metrics`, as JSON values. By default these are all the
-        folder's metrics. It goes into the result, and into the key of the cache."""
+        """Return a record of the estimators behind these `metrics`, by default all the folder's metrics.
+
+        The record consists of JSON values. It goes into the result, and into the key of the cache.
+        """
         record = {"flow": self.flow.provenance()} if self.scores_clips else {}
         if metrics is None:
             metrics = self.metrics_for(folder)

@@ -1,8 +1,9 @@
-"""Makes an ImageSet, which is a set of images with their DINOv2 embeddings. The metrics of sets need only the
-embeddings.
+"""Makes an ImageSet: the DINOv2 embeddings of a set of images, which the metrics need, and a few images for reports.
 
 For `pdmd bench`, `generated` samples an unconditional model. That is slow, so the images are cached, and pdmd ships the
 sets of one published teacher (shipped.py). For `pdmd compare`, `read_set` reads the images of a folder or an archive.
+
+A model's `identity` is a dictionary that describes its weights and how it is sampled. It is part of the cache's key.
 """
 
 from __future__ import annotations
@@ -89,6 +90,7 @@ def generated_and_timed(
         images = generated(model, name, seeds, encoder, batch_size, progress)
         if not stopwatch.samples:
             model.generate([""] * len(first_batch), first_batch)
+    # This hash of what determines the first image lets a later run tell whether the stored speed still holds.
     first_sample = json_sha256([identity_without_path(model.identity), seeds[0]], sort_keys=True)
     return images, speed_of(model, stopwatch, batch_size, first_sample)
 
@@ -116,7 +118,7 @@ def _cached_by_earlier_version(model: Model, seeds: range, encoder: Dinov2) -> t
     used only if the model still reproduces the first of them.
     """
     earlier_identity = {key: value for key, value in model.identity.items() if key != CONFIGURATION}
-    if earlier_identity == model.identity:
+    if earlier_identity == model.identity:  # the key has not changed, and the caller has already tried it
         return None
     cached = _read_cache(_cache_file(earlier_identity, seeds, encoder))
     if cached is None:

@@ -21,8 +21,8 @@ from .result import SetScores
 def rung(teacher: Guided, solver: str, steps: int, shrink: float | None = None) -> Guided:
     """Return a sampler for the teacher with this many steps of one of the SOLVERS. It shares the teacher's networks.
 
-    By default it has the teacher's noise levels too. With `shrink`, the predictor-corrector's steps shrink with that
-    power instead.
+    By default it has the teacher's noise levels too. If the predictor-corrector gets a `shrink`, its step k of n starts
+    at the noise level (1 - k / n) ** shrink instead.
     """
     check_known(f"no solver {solver!r}", solver, SOLVERS)
     if solver == EULER:
@@ -61,11 +61,11 @@ class Ladder:
         return EquivalentSteps(self.equal_steps(model.distance), max(beats, default=None), min(trails, default=None))
 
     def equal_steps(self, distance: float) -> float | None:
-        """Return the fewest steps with which the teacher reaches this kernel distance, but at most those of the highest
-        rung. Return None if even the lowest rung is better.
+        """Return the fewest steps with which the teacher reaches this kernel distance.
 
-        The result is interpolated between two rungs. The kernel distance is the square of the solver's error, so it is
-        linear in 1 / steps^(2 order).
+        A model that is better than all rungs gets the steps of the highest rung. A model that is worse than the lowest
+        rung gets None. Otherwise the result is interpolated between two rungs. The kernel distance is the square of the
+        solver's error, so it is linear in 1 / steps^(2 order).
         """
         if distance > self.rungs[min(self.rungs)].distance:
             return None

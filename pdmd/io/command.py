@@ -84,7 +84,8 @@ def run_command(command: Callable[[], object]) -> None:
     except (Stopped, KeyboardInterrupt):
         _exit("interrupted", INTERRUPTED)
     except Exception as error:
-        if was_stopped:  # a library that Stopped leaves half imported can raise anything
+        # A signal during an import leaves that library half imported. It may then raise any other error.
+        if was_stopped:
             _exit("interrupted", INTERRUPTED)
         _report_and_exit(error)
     finally:
@@ -108,7 +109,8 @@ def _prepare_standard_streams() -> None:
         stream = getattr(sys, name)
         if not isinstance(stream, io.TextIOWrapper):  # a notebook has another kind of stream
             continue
-        # Windows writes files in a code page that lacks most letters. A log should show each line at once.
+        # On Windows, redirected output uses a code page that lacks most letters, so these are written as escapes. Line
+        # buffering lets a log file show each line at once.
         stream.reconfigure(errors="backslashreplace", line_buffering=True)
         is_windows_console = os.name == "nt" and stream.isatty()
         is_original_stream = stream is getattr(sys, f"__{name}__")
@@ -120,7 +122,8 @@ def _set_library_variables() -> None:
     """Set the environment variables of torch and Hugging Face that the user has not set."""
     if sys.platform == "linux" and "PYTORCH_CUDA_ALLOC_CONF" not in os.environ:
         os.environ.setdefault("PYTORCH_ALLOC_CONF", "expandable_segments:True")  # offloading fragments the memory
-    if not is_before("transformers", "5.25"):  # from then on it brings `kernels`, and runs code from the hub unasked
+    # From 5.25 on, transformers installs the package `kernels`, which runs code from the hub without asking.
+    if not is_before("transformers", "5.25"):
         os.environ.setdefault("USE_HUB_KERNELS", "NO")
     if not sys.stderr.isatty():
         os.environ.setdefault("HF_HUB_DISABLE_PROGRESS_BARS", "1")  # they write control characters into a log
@@ -156,8 +159,10 @@ def _tolerant_stream(stream: io.TextIOWrapper) -> io.TextIOWrapper:
 
 
 def machine_is_busy() -> bool:
-    """Return whether other threads are running in each of LOAD_SAMPLES samples of the load. Returns False if the system
-    does not report its load."""
+    """Return whether other threads are running every time that the load is read, which is LOAD_SAMPLES times.
+
+    Returns False if the system does not report its load.
+    """
     try:
         for _ in range(LOAD_SAMPLES):
             threads = LOAD.read_text(encoding="ascii").split()[3]  # RUNNING/ALL, such as 3/812
@@ -176,7 +181,7 @@ def _report_and_exit(error: Exception) -> None:
     line = _line_for(error)
     if line is None or is_debugging():
         for cause in causes(error):
-            cause.__suppress_context__ = False
+            cause.__suppress_context__ = False  # also show the errors that `raise ... from None` has hidden
         traceback.print_exception(error)
     if line is None:
         report = "report it to pdmd's maintainers, with the lines above and the output of: pdmd doctor"

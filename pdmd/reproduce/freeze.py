@@ -1,9 +1,12 @@
 """The additional section of `pdmd reproduce freeze`: does a longer second phase change what a clip shows?
 
-The paper claims that it changes only the detail, and not the composition. Two students of Phased DMD share their first
-expert, the network of the first phase, and one of them gets four times the updates in its second phase. The reader of
-the test world `sprites` has read each student's clips: their factors, such as colour and motion, and the objects'
-track. This module compares these saved readings between clips of the same prompt and noise.
+The paper on Phased DMD claims that it changes only the detail, and not the composition. To test that, two students
+share their first expert, the network of the first phase. The "long" student gets four times as many updates in its
+second phase as the "short" student. Both are trained with several seeds.
+
+The clips are from `sprites`, a built-in test world so simple that a program, its reader, can tell what a clip shows:
+its factors, such as colour and motion, and the objects' track. This module compares the saved readings of clips that
+have the same prompt and noise.
 
 Composition is measured by the share of equal factors, and by the distance between the objects. Detail is measured by a
 clip's distance from a clean render of what was read in it. The base model, which is the teacher, serves as a reference.
@@ -49,7 +52,7 @@ def section(results: Sequence[PartResult], options: ReproduceOptions) -> list[Se
     to_long, to_base = f"{SHORT} and {LONG}", f"{SHORT} and base"
     partners = {to_long: clips[LONG], to_base: clips[BASE] * len(short)}  # the base model is repeated for each seed
     if len(short) > 1:
-        partners[f"{SHORT} and {SHORT} of another training seed"] = [*short[1:], short[0]]
+        partners[f"{SHORT} and {SHORT} of another training seed"] = [*short[1:], short[0]]  # each seed's next seed
 
     # Measure.
     same, apart = {}, {}
@@ -59,7 +62,7 @@ def section(results: Sequence[PartResult], options: ReproduceOptions) -> list[Se
     detail = {label: _details(by_seed) for label, by_seed in clips.items()}
 
     # Judge whether the short student is nearer to the long student than to the base model, and whether the long student
-    # is cleaner. Each metric has one ordering, so Holm's method has nothing to adjust.
+    # is cleaner. Each claim is an `Ordering`. There is one per metric, so no correction for multiple tests is needed.
     judged = [
         *_judge(SAME, (to_long, to_base), larger=same[to_long], smaller=same[to_base]),
         *_judge(APART, (to_long, to_base), larger=apart[to_base], smaller=apart[to_long]),
@@ -87,7 +90,7 @@ def section(results: Sequence[PartResult], options: ReproduceOptions) -> list[Se
 def _load_readings(
     result: PartResult, options: ReproduceOptions
 ) -> tuple[dict[str, list[Clips]], dict[str, list[str | None]]]:
-    """Return the readings of each row's clips, and the checksums of its first experts, both by training seed.
+    """Return the readings of the clips, and the checksums of the first experts, both by label and training seed.
 
     The base model has a single set of clips, and no first expert.
     """

@@ -3,9 +3,14 @@
 This is Figure 2 of Phased DMD (arXiv 2510.27684). In an early phase, the critic sees no clean samples x0, but only
 samples x_s at the noise level s. Here the data are the points {-1, 0, 1, 2}, and the subinterval is (0.5, 1].
 
-Three small networks are trained by regression: on x0 over the whole interval, on x_s with the paper's exact target, and
-on x_s with the naive target eps - x_s. Each network is sampled from the same noise down to t = s, and compared with the
-exact flow, which is known in closed form. `make` runs the experiment and writes its page.
+Three small networks are trained by regression:
+
+full   on x0, over the whole interval
+exact  on x_s, with the paper's exact target
+naive  on x_s, with the naive target eps - x_s
+
+Each network is sampled from the same noise down to t = s, and compared with the true flow of the data, which is known
+in closed form. The page calls that flow the "exact flow". `make` runs the experiment and writes the page.
 """
 
 from __future__ import annotations

@@ -9,7 +9,11 @@ PredictorCorrector  the teacher, with CFG and a second-order solver
 Student             a distilled student, without guidance
 
 A model's `identity` is a dictionary that describes its weights and how it is sampled. Results record it, and samples
-are reused only for the same identity. A grid is a list of noise levels, with one level more than there are steps.
+are reused only for the same identity. Its `record` has only the sampling settings, such as the steps and the guidance.
+
+A grid is a list of noise levels, with one level more than there are steps. A model's denoising networks are its
+experts, and each expert covers a range of noise levels. A teacher is a diffusers pipeline, a user's torch module, or a
+model that ignores prompts.
 """
 
 from __future__ import annotations
@@ -93,8 +97,8 @@ def warn_of_shape(model: Any, references: References, size: tuple[int, int]) -> 
 def speed_up_decoder(teacher: Teacher) -> None:
     """On a CPU, give Wan's decoder the channels-last layout, which is 1.5 times as fast.
 
-    This layout rounds a few values in 100,000 to the next level. So training keeps the usual layout, which leaves the
-    validation metrics exactly as they are.
+    This layout changes the rounding, so that a few pixel values in 100,000 differ by one. It is therefore used only for
+    sampling. Training keeps the usual layout, so that its validation metrics stay exactly as they are.
     """
     vae: Any = getattr(getattr(teacher, "pipeline", None), "vae", None)
     if type(vae).__name__ != "AutoencoderKLWan" or teacher.device.type != "cpu":  # diffusers may not be installed
@@ -112,7 +116,7 @@ class Sampler(ABC):
 
     progress   is called at each sampling step
     stopwatch  times the text encoder, the denoising and the decoder
-    resolved   the settings as `resolve` decided them, in which None stands for the teacher's default
+    resolved   the sampling settings that resolve.py has chosen, in which None stands for the teacher's default
     """
 
     progress: Update | None = None
@@ -147,8 +151,11 @@ class Sampler(ABC):
 
     @property
     def is_from_pdmd(self) -> bool:
-        """Return whether the model is a student or a built-in teacher. No library can ignore the settings of these
-        models, so a brief description is enough."""
+        """Return whether the model is a student or a built-in teacher.
+
+        The settings of these models are described only briefly, because no other library is involved that might ignore
+        a setting.
+        """
         return self.identity.get("kind") == "student" or self.teacher.name in BUILT_IN
 
     @property
@@ -168,8 +175,10 @@ class Sampler(ABC):
         return self.teacher.token_limits()
 
     def earlier_identities(self) -> Iterable[dict[str, Any]]:
-        """Return the entries of `identity` as earlier versions of pdmd computed them, so that their samples are still
-        recognised. There is one dictionary for each earlier way."""
+        """Return the entries of `identity` that earlier versions of pdmd computed differently, with their old values.
+
+        There is one dictionary for each old way of computing them. With these, old samples are still recognised.
+        """
         return self.teacher.earlier_identities()
 
     @abstractmethod
@@ -252,24 +261,28 @@ class Sampler(ABC):
             return self._offloading_if_needed(flow, x, cond.to(self.teacher.device)), cond
 
     def _offloading_if_needed(self, flow: Callable[[Tensor, Cond], Tensor], x: Tensor, cond: Cond) -> Tensor:
-        """Return flow(x, cond). If the GPU runs out of memory while it holds several of the teacher's networks, try
-        again, and offload the idle networks from now on."""
+        """Return flow(x, cond). If the GPU runs out of memory while it holds several of the teacher's experts, try
+        again, and offload the idle experts from now on."""
         try:
             return flow(x, cond)
         except torch.OutOfMemoryError:
             holds_several_experts = self.teacher.experts_fit_on_device and len(self.teacher.experts) >= 2
             if not holds_several_experts:
                 raise
-        self.teacher.experts_fit_on_device = False  # outside the except block, whose traceback keeps the tensors alive
+        # Retry outside the except block. Inside it, the error's traceback would keep the first try's tensors alive.
+        self.teacher.experts_fit_on_device = False
         warn(OFFLOADED.format(name=self.name, device=self.device))
         return flow(x, cond)
 
     @sampling_modes()
     @torch.no_grad()
     def encode_ahead(self, batches: Sequence[Sequence[str]]) -> None:
-        """Encode the prompts of several coming calls of `generate` together, and forget the prompts that were encoded
-        before. A text encoder can fill a GPU, so it should not be loaded for each call."""
-        with during("encoding the prompts"), self._timing(TEXT_ENCODER, 0):  # `generate` counts the samples
+        """Encode the prompts of several coming calls of `generate` together, and forget any earlier encodings.
+
+        A text encoder can fill a GPU, so it should not be loaded for each call. The time is recorded for 0 samples,
+        because `generate` will count them.
+        """
+        with during("encoding the prompts"), self._timing(TEXT_ENCODER, 0):
             self.teacher.encode_ahead([self._with_suffix(batch) for batch in batches])
 
     @property
@@ -327,7 +340,8 @@ class Guided(Sampler):
     def identity(self) -> dict[str, Any]:
         """Return what identifies the weights and the way of sampling.
 
-        The optional entries appear only if they are set.
+        The optional entries appear only if they are set. If the user's code makes the samples, `first_sample` is the
+        checksum of one sample, which reveals a change in that code. `compute` adds settings such as the dtype.
         """
         weights, record = self.teacher.identity(), self.record
         sampler = record.values("sampler", "steps", "shift", "guidance")
@@ -345,7 +359,7 @@ class Guided(Sampler):
 
     @property
     def noise_levels(self) -> Sequence[float]:
-        with sampling_modes():  # for the same reason as in `network_calls`
+        with sampling_modes():  # the levels must not depend on a default dtype or device that the caller has set
             return self._grid(self.steps)[:-1]
 
     def follows_shift(self, shift: float) -> bool:
@@ -356,8 +370,10 @@ class Guided(Sampler):
         return self._student_grid(steps) or self.teacher.grid(steps)
 
     def _student_grid(self, steps: int) -> Sequence[float] | None:
-        """Return the grid of the pdmd student whose LoRA is merged into the teacher. Returns None if there is no such
-        student, or if it has another number of steps."""
+        """Return the grid of a pdmd student, if the user has merged that student's LoRA into the teacher.
+
+        Returns None if there is no such student, or if it has another number of steps.
+        """
         has_these_steps = len(self.resolved.grid or ()) == steps + 1
         return self.resolved.grid if has_these_steps else None
 
@@ -375,15 +391,15 @@ class Guided(Sampler):
 
     @property
     def network_calls(self) -> int:
-        with sampling_modes():  # a scheduler computes the noise levels with torch's default dtype and device
+        with sampling_modes():  # this computes the noise levels too, with torch's default dtype and device
             return self.teacher.network_calls(self.steps)
 
 
 class PredictorCorrector(Guided):
     """The guided teacher with a second-order solver that evaluates one velocity per step.
 
-    The solver has an Adams-Bashforth predictor and a trapezoidal corrector. Step k of n starts at the noise level (1 -
-    k / n) ** shrink, so with the default `shrink` the steps get shorter towards the end. If `shrink` is None, the
+    The solver has an Adams-Bashforth predictor and a trapezoidal corrector. Step k of n starts at the noise level
+    (1 - k / n) ** shrink, so with the default `shrink` the steps get shorter towards the end. If `shrink` is None, the
     solver uses the teacher's own grid.
     """
 
@@ -408,7 +424,8 @@ class PredictorCorrector(Guided):
         if self.shrink is None:
             grid = self.teacher.grid(self.steps)
             return predict_and_correct(self.teacher, self.teacher.from_noise(x, grid[0]), cond, grid, euler_last=True)
-        # along_path ignores its third argument, a student's velocity.
+        # along_path runs the solver from 1 to 0 and returns the path's mean velocity, so one Euler step with that
+        # velocity reaches the path's end. The second x fills an argument that along_path ignores.
         mean_velocity = along_path(self.teacher, x, x, cond, 1.0, 0.0, self.steps, self.shrink)
         return euler(x, mean_velocity, 1.0, 0.0)
 
@@ -420,7 +437,7 @@ class Student(Sampler):
     `experts[expert_of_step[k]]`.
     """
 
-    #: What its student.json records of its teacher.
+    #: What the student's file student.json records about its teacher.
     distilled_from: Mapping[str, Any] | None = None
 
     def __init__(
@@ -437,7 +454,7 @@ class Student(Sampler):
         self.grid = grid
         self.expert_of_step = expert_of_step
         self._identity = identity
-        #: The checksum of the experts as they were loaded. It is taken only once somebody could change them.
+        #: The checksum of the experts as they were loaded. It is None until a caller reads or sets `experts`.
         self._loaded_sha256: str | None = None
 
     @property
@@ -466,7 +483,7 @@ class Student(Sampler):
         """
         states = [[repr(net), weights_sha256(net)] for net in self._experts]
         if isinstance(self.teacher, ModuleTeacher):
-            torch.default_generator.manual_seed(0)  # a random condition must not change the checksum
+            torch.default_generator.manual_seed(0)  # a module may draw a random condition, but the checksum is fixed
             states.append([coarse_sha256(map(self.teacher.projected_velocity, self._experts))])
         return json_sha256(states)
 
@@ -485,8 +502,11 @@ class Student(Sampler):
         return identity
 
     def earlier_identities(self) -> Iterable[dict[str, Any]]:
-        """Return the checksum of the configuration as earlier versions computed it, which is the first of the teacher's
-        earlier identities. Nothing else can differ, because all weights in a student's folder are loaded."""
+        """Return only the first of the teacher's earlier identities, which has the configuration's old checksum.
+
+        The others do not apply to a student. For example, old checksums of the weights also covered files that are not
+        loaded, and a student's folder has no such files.
+        """
         first = next(iter(self.teacher.earlier_identities()), {})
         return [first] if CONFIGURATION in first else []
 
@@ -506,8 +526,8 @@ class Student(Sampler):
 def unread_text(model: Model, prompts: Sequence[tuple[str, str]]) -> list[str]:
     """Return warnings about text that the model will not read as it is meant.
 
-    These are prompts that exceed its token limit, and prompts with a web UI's weights. The negative prompt is checked
-    too. Each item of `prompts` is a label and a prompt, such as ("prompt m003", "a red fox").
+    These are prompts that exceed its token limit, and prompts with a web UI's syntax for weights, such as "(fox:1.3)".
+    The negative prompt is checked too. Each item of `prompts` is a label and a prompt: ("prompt m003", "a red fox").
     """
     settings = getattr(model, "record", model)  # a model without a record may have the negative prompt itself
     limits = model.token_limits() if hasattr(model, "token_limits") else []

@@ -85,8 +85,8 @@ def shifted_timesteps(steps: int, shift: float) -> list[float]:
 def follows_shift(timesteps: Sequence[float], steps: int, shift: float) -> bool:
     """Return whether a flow's timesteps are those of this time shift.
 
-    The tolerance allows for diffusers' solvers. They are one timestep off before they shift, the shift magnifies that
-    error, and then they round down.
+    The tolerance allows for two errors of diffusers' solvers. Their timesteps are off by one before the shift, which
+    magnifies that error up to max(shift, 1 / shift) times. They then round down, which adds up to one more.
     """
     return are_close(timesteps, shifted_timesteps(steps, shift), tolerance=1 + max(shift, 1 / shift))
 

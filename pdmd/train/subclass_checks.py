@@ -1,8 +1,11 @@
 """Refuses a user's subclass of Trainer if a run would ignore parts of it, or could not save them.
 
-`pdmd train --trainer` takes such a subclass to change the method. A run puts its own class, RunTrainer, in front of the
-subclass, and takes the Trainer's arguments from its settings. So a subclass that works in the user's own loop may not
-work in a run. The checks come before training (own_trainer.py), when a stage begins (run_trainer.py), and after each
+`pdmd train --trainer` takes such a subclass to change the distillation method. A "run" is one training by that command,
+with its settings and checkpoints. It differs from the user's own loop in two ways: the methods of its class RunTrainer
+take precedence over the subclass's, and the Trainer's arguments come from the run's settings. So a subclass that works
+in the user's own loop may not work in a run.
+
+The checks come before training (own_trainer.py), when a stage of training begins (run_trainer.py), and after each
 update (loop.py). Each raises UserError with advice.
 
 The second half is about the optimisers that the subclass's `make_optimizer` returns. It also has the helpers with which
@@ -55,7 +58,11 @@ def check_all_used(subclass: type[Trainer], run_trainer: type[Trainer]) -> None:
 def _check_nothing_is_ignored(
     subclass: type[Trainer], run_trainer: type[Trainer], trainer_arguments: Sequence[str]
 ) -> None:
-    """Refuse a subclass that defines a method that a run never calls or replaces, or a default that a run sets."""
+    """Refuse a subclass that defines something that would have no effect in a run.
+
+    That is a method that a run never calls, a method that RunTrainer replaces, or a default for an argument that the
+    run sets. `begin_stage` is allowed, because RunTrainer's version calls the subclass's.
+    """
     replaced = [name for name in vars(run_trainer) if not name.startswith("__") and name != "begin_stage"]
     advice_by_name = NOT_CALLED | dict.fromkeys(trainer_arguments, "use the run's settings (docs/settings.md)")
     advice_by_name |= dict.fromkeys(replaced, "docs/extend.md lists the methods to override")
@@ -68,6 +75,7 @@ def _check_constructor(subclass: type[Trainer], trainer_arguments: Sequence[str]
     """Refuse a subclass whose constructor does not accept the arguments that a run passes, or needs others."""
     keywords = [name for name in trainer_arguments if name not in ("teacher", "plan", "cond")]
     try:
+        # Only the signature is tried, so the values are placeholders.
         inspect.signature(subclass).bind("teacher", "plan", **dict.fromkeys(keywords))
     except TypeError as error:
         raise UserError(
@@ -87,7 +95,8 @@ def check_has_networks(trainer: Trainer) -> None:
 def check_unchanged(trainer: Trainer, attributes: Mapping[str, Any]) -> None:
     """Check that the subclass's constructor has kept the run's `attributes`, which are given by name.
 
-    The student and the checkpoints follow config.json, so the trainer must follow it too.
+    These come from the run's config.json, which also describes the saved student and the checkpoints. If the trainer
+    used other values, that description would be wrong.
     """
     check_has_networks(trainer)
     for name, value in attributes.items():
@@ -166,10 +175,11 @@ def _is_same(value: object, other: object) -> bool:
 
 
 def watch_optimizer(trainee: Trainee) -> None:
-    """Check that a trainee's optimiser suits a run, and add a hook that checks its state after each step.
+    """Check that an optimiser suits a run, and add a hook that checks its state after each step.
 
-    A checkpoint can hold only tensors for the network's parameters. With any other state, a resumed run would differ,
-    or the first checkpoint would fail after hours.
+    A trainee is a network in training, the student or the critic, with its optimiser. Of an optimiser's state, a
+    checkpoint can hold only tensors that belong to the network's parameters. With any other state, a resumed run would
+    differ, or the first checkpoint would fail after hours.
     """
     name = type(trainee.optimizer).__name__
     if not isinstance(trainee.optimizer, Optimizer):
@@ -214,8 +224,8 @@ def _has_only_tensors(optimizer: Optimizer) -> bool:
 def _check_can_be_sharded(optimizer: Optimizer) -> None:
     """Check that the optimiser can update sharded weights, by trying a copy of it on tiny ones.
 
-    If the copy fails on unsharded weights too, the optimiser passes. The copy itself may then be at fault, since torch
-    copies only an optimiser's groups and state.
+    The optimiser is refused only if its copy fails on sharded weights and works on unsharded ones. A copy that fails on
+    both may just be incomplete, since torch copies only an optimiser's groups and state, and not its other attributes.
     """
     error = _trial_error(optimizer, sharded=True)
     if error and not _trial_error(optimizer, sharded=False):
@@ -234,14 +244,18 @@ def _trial_error(optimizer: Optimizer, sharded: bool) -> Exception | None:
     try:
         copy.deepcopy(optimizer, memo=stand_ins).step()  # deepcopy takes what the memo has, instead of copying it
     except Exception as error:
-        if processes.lost_peer(error):
+        if processes.lost_peer(error):  # another process has gone, which says nothing about the optimiser
             raise
         return error
     return None
 
 
 def _tiny_parameters(optimizer: Optimizer, sharded: bool) -> dict[int, Any]:
-    """Return a tiny stand-in for each of the optimiser's parameters, by the parameter's id."""
+    """Return a tiny stand-in for each of the optimiser's parameters, by the parameter's id.
+
+    A stand-in has one row for each process, so that it can be sharded. To keep the trial short, only one stand-in of
+    each kind gets a gradient, where a kind is a parameter group and a number of dimensions.
+    """
     from torch.distributed.tensor import DTensor, distribute_tensor
 
     stand_ins: dict[int, Any] = {}
@@ -254,7 +268,7 @@ def _tiny_parameters(optimizer: Optimizer, sharded: bool) -> dict[int, Any]:
                 ones = distribute_tensor(ones, weights.device_mesh, weights.placements, src_data_rank=None)
             stand_ins[id(weights)] = nn.Parameter(ones)
             kind = (group_index, weights.ndim)
-            if weights.requires_grad and kind not in kinds_with_gradient:  # a step on one of each kind is enough
+            if weights.requires_grad and kind not in kinds_with_gradient:
                 kinds_with_gradient.add(kind)
                 stand_ins[id(weights)].grad = ones.clone()
     return stand_ins

@@ -6,7 +6,8 @@ of_sample   a SampleView, with one image or clip
 of_seeds    a SeedsView, with all images of one prompt
 of_flow     a ClipView. The formula returns a FlowMeter, which then gets a PairFlow for each pair of frames
 of_reading  a ReadingView, with what a test world's reader sees in one sample
-details     ClipsByPrompt, with the values of all samples
+
+The field `details` may hold a further function, which gets the values of all samples as ClipsByPrompt.
 
 A test world, such as `sprites`, is a built-in domain so simple that a program, its reader, can tell what a sample
 shows. items.csv is a result's table with a row for each sample.
@@ -70,9 +71,9 @@ class SeedsView:
     images             uint8 (seeds, H, W, 3)
     network            the network that the metric's MetricSpec names, if any
     reader             a test world's reader; None outside a test world
-    readings           for each sample, the value of each factor (such as colour) that the reader sees; None if it is
-                       illegible
-    dinov3_embeddings  only for `dinov3_similarity`, which adds each image's embedding, to be stored with the result
+    readings           for each sample, the value that the reader sees for each factor, such as the colour. A value is
+                       None if the reader cannot tell it
+    dinov3_embeddings  an output: the metric `dinov3_similarity` appends each image's embedding, which the result stores
     """
 
     prompt: str
@@ -113,7 +114,8 @@ class PairFlow:
     flow    the flow (H', W', 2) that covers the frame
     padded  the same flow (H'', W'', 2) with the estimator's padding, which VBench scores too
     stride  the distance between the two frames: 1 for consecutive frames
-    blank   whether the frames hold nothing to follow; None for an estimator that finds no flow in such frames anyway
+    blank   whether the frames hold nothing to follow. RAFT reports motion even in such frames, so metrics need to know.
+            It is None for an estimator without that flaw
 
     If the estimator has resized the frames, both arrays have more or fewer vectors than a frame has pixels.
     """

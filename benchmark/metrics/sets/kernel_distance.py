@@ -57,7 +57,8 @@ def paired_kernel_distance(twins: np.ndarray, samples: np.ndarray) -> float:
     """Return the kernel distance of two sets in which `twins[i]` and `samples[i]` come from the same noise.
 
     The kernel between each sample and its twin is left out, which makes the distance unbiased (Gretton et al., JMLR
-    2012, lemma 6). The chance in drawing the noises then cancels, as far as the samples resemble their twins.
+    2012, lemma 6). Sharing the noise also lowers the variance: the more the samples resemble their twins, the less
+    the distance depends on which noises were drawn.
     """
     between_twins = ((1 + (twins * samples).sum(1, dtype=np.float64)) ** 3).sum()
     across = float(_kernel_sum(twins, samples) - between_twins) / (len(samples) * (len(samples) - 1))
@@ -65,11 +66,10 @@ def paired_kernel_distance(twins: np.ndarray, samples: np.ndarray) -> float:
 
 
 def kernel_distance_replicates(reference: np.ndarray, samples: np.ndarray, kept_groups: np.ndarray) -> np.ndarray:
-    """Return the `kernel_distance` of each replicate (replicates,), without computing the pairs again for each
-    replicate.
+    """Return the `kernel_distance` of each replicate, as an array (replicates,). The kernel is computed only once.
 
-    `kept_groups`, bool (replicates, GROUPS), says which groups each replicate keeps. Row i belongs to group i mod
-    GROUPS.
+    `kept_groups`, bool (replicates, GROUPS), says which groups each replicate keeps. Row i of a set belongs to the
+    group i mod GROUPS.
     """
 
     def kernel_sums(a: np.ndarray, b: np.ndarray) -> np.ndarray:

@@ -3,7 +3,7 @@
 The page of a comparison and the table of several models both show it. An artefact can be counted in two ways. The
 unpaired count covers all samples of one model. The paired count covers only the samples that a comparison has matched
 with the base's, and the verdict rests on it. This module starts from the unpaired counts and puts in the paired counts,
-so that the table agrees with the headlines.
+so that the table agrees with the verdicts.
 """
 
 from __future__ import annotations
@@ -38,21 +38,24 @@ def _with_paired_counts(
 ) -> dict[str, ModelCount]:
     """Return a student's column, with the comparison's counts in place of the `unpaired` counts.
 
-    A column's keys describe the artefacts, such as "stand still". Artefacts that were judged together get a further
-    entry for their joint count, and only that entry is marked as failed.
+    A column's keys describe the artefacts, such as "stand still". A comparison may judge several artefacts together, by
+    their joint count of the samples that have any of them. That count gets a further entry. If it fails, only the joint
+    entry is marked as failed, and not the entries of its parts.
     """
     column = dict(unpaired)
     base_ids = ids_in_base(base, comparison)
     for check, count in comparison.with_evidence(ArtefactCount):
-        if check.is_repeat:  # another count has a better name for the same fault
+        if check.is_repeat:  # another count reports the same artefact under a better name
             continue
-        if is_read_exactly(count.name, base) and not count.notable:  # a metric says exactly what this count guesses
+        # Some counts only guess whether samples show their prompts. If a metric measures that exactly, the guess is
+        # left out, unless the verdict's headline mentions it (`notable`).
+        if is_read_exactly(count.name, base) and not count.notable:
             continue
         has_failed = check.status == FAILED
         paired = _model_count(count, has_failed and not count.joint, comparison, base_ids)
         paired = replace(paired, is_part=count.joint is not None)
         column[count.says] = _merged(paired, column.get(count.says))
-        if count.joint:  # it lists no samples, because the entries of its parts do
+        if count.joint:  # the joint entry lists no samples, because the entries of its parts do
             joint = _model_count(count.joint, has_failed, comparison, base_ids)
             column[count.joint.says] = replace(joint, prompts=(), files=(), stands_out=False)
     return column
@@ -89,8 +92,9 @@ def _labels_of(prompt_ids: Sequence[str], comparison: Comparison) -> list[str]:
 def _merged(paired: ModelCount, unpaired: ModelCount | None) -> ModelCount:
     """Return the entry to show for one artefact, which is usually the `paired` count.
 
-    If both counts cover the same samples, the entry takes the file names of the `unpaired` count. Blank and noisy
-    samples are shown even if the comparison has left them out, so for these artefacts the larger count is used.
+    If both counts found the same samples, the entry takes the file names of the `unpaired` count. A comparison may
+    leave out samples that are BLANK, or STATIC (pure noise). They should still be shown, so for these two artefacts the
+    larger count is used.
     """
     if unpaired is None:
         return paired

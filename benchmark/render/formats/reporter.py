@@ -4,7 +4,9 @@ There are three kinds of comparison: prompt by prompt, of samples from the same 
 has a subclass of `Reporter`, whose abstract methods supply the words, the table and the pictures. report.py then calls
 `show`, `markdown`, `junit`, `json` and `page`, which are the same for all kinds.
 
-A comparison consists of checks. Its verdict is "passed", "undecided" or "failed".
+A comparison consists of checks, each the outcome of one rule, such as a limit on a metric. Its verdict is "passed",
+"undecided" or "failed", and its caveats say what the verdict does not cover. `Findings` are the words and the table
+that people read.
 """
 
 from __future__ import annotations
@@ -26,7 +28,8 @@ from .findings import Findings
 
 Result = TypeVar("Result", bound=CheckedResult)
 FULL_WIDTH = 96  # characters of a terminal that has room for all columns
-#: Makes the comment and the JUnit XML agree with the exit code of --fail-if-undecided.
+#: With --fail-if-undecided, this check is added to the Markdown and the JUnit XML, so that they agree with the exit
+#: code.
 UNDECIDED_FAILS = Check("verdict", FAILED, "The verdict is undecided, which fails the job with --fail-if-undecided.")
 
 
@@ -94,8 +97,9 @@ class Reporter(ABC, Generic[Result]):
     def junit(self) -> str:
         """Return the checks as JUnit XML.
 
-        After a baseline was replaced, a student is also checked against the first baseline. These checks get a separate
-        suite and class, because GitLab and Jenkins show only one of two tests with the same class and name.
+        If the base is a stored baseline that has replaced earlier ones, the student is also checked against the first
+        of them, so that a series of small losses is noticed. These checks get a separate suite and class, because
+        GitLab and Jenkins show only one of two tests with the same class and name.
         """
         cases = self.cases()
         current = [case for case in cases if not case.since_first]

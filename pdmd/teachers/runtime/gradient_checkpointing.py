@@ -18,8 +18,8 @@ from torch.utils.checkpoint import CheckpointPolicy, checkpoint, create_selectiv
 from pdmd.teachers.runtime.lora import active_adapters, layers_of, switched
 
 Context = AbstractContextManager[Any]
-#: Further arguments of `checkpoint`, so that the saved output of attention is not offloaded to the CPU. torch 2.16
-#: needs to be told so, and earlier versions lack the argument.
+#: Further arguments of `checkpoint`. Without them, torch 2.16 would offload the output of attention, which
+#: `keep_attention` saves, to the CPU with the other activations. Earlier versions of torch lack the argument.
 NO_OFFLOAD: Any = (
     {"respect_saved_tensors_hooks": False} if "respect_saved_tensors_hooks" in signature(checkpoint).parameters else {}
 )

@@ -6,7 +6,8 @@ Users may name a run's folder wherever a model is expected, so model_source.py m
     runs/NAME/checkpoints/step-000100/   a checkpoint, from which training can resume
     runs/NAME/student/                   the student, once the run is finished
 
-A diffusers model may have a config.json too, so that file alone does not make a folder a run.
+A diffusers model may have a config.json too, so that file alone does not make a folder a run. A pipeline is recognised
+by its INDEX, the file model_index.json.
 """
 
 from __future__ import annotations

@@ -7,8 +7,11 @@ saved as a whole pipeline folder (`save_pipeline`). After LoRA training, it is s
 In both cases, student.json has the noise levels (the "grid") and the expert of each step. For LoRA files, it also names
 the base, and `on` has the index of each file's transformer in that base. docs/export.md describes the formats.
 
+The teacher is the base, possibly with a LoRA of the user's merged into it. A LoRA student's files then include that
+LoRA too, so that they work on the base alone. A pipeline's "parts" are its components, such as the autoencoder.
+
 A `FineTune` holds a change of weights: low-rank `factors` by layer, dense differences (`others`) by parameter, and the
-changes of the text `encoders`.
+changes of the text `encoders`. A quantised weight is stored with "scales", by which it is multiplied when it is loaded.
 """
 
 from __future__ import annotations
@@ -130,6 +133,7 @@ def save_pipeline(
     (to / SETTINGS_FILE).write_text(json.dumps(settings, indent=1) + "\n")
     student.write(to)
     fits_stock_pipeline = all(replaced.get(name) is not None for name in expert_names)
+    # "beside" selects the model card for a folder with more experts than diffusers runs.
     (to / CARD).write_text(card(teacher, student, "pipeline" if fits_stock_pipeline else "beside"), encoding="utf-8")
 
 
@@ -139,7 +143,8 @@ def _write_teachers_parts(teacher: PipelineTeacher, replaced: Collection[str], d
     changed_encoders = {name for name, _ in teacher.tuned_encoders}
     for name in source.parts:
         is_scaled = name in teacher.encoders and has_scales(source.path / file for file in source.weights_of(name))
-        if name in changed_encoders or is_scaled:  # transformers would drop the scales of a copy
+        # A quantised encoder cannot simply be copied, because transformers would load the copy without its scales.
+        if name in changed_encoders or is_scaled:
             _save_changed_encoder(teacher, name, dtype, to / name)
         elif name not in replaced:
             _copy_part(source, name, to / name)
@@ -180,7 +185,7 @@ def _copy_part(source: PipelineFolder, part: str, to: Path) -> None:
     for file in source.weights_of(part):
         variant_suffix = f".{variant_of(file)}" if variant_of(file) else ""
         copy = to / Path(file).name.replace(variant_suffix, "", 1)
-        if file.endswith(".json"):  # it names the shards
+        if file.endswith(".json"):  # the index of a sharded model, in which the shards' names change too
             copy.write_text((source.path / file).read_text().replace(variant_suffix, ""))
         else:
             shutil.copyfile(source.path / file, copy)
@@ -200,8 +205,8 @@ def save_lora(
 ) -> None:
     """Write a LoRA student's folder: its LoRA files, student.json, the files for other programs, and the model card.
 
-    `changes` has each expert's change to the published base, and `on` the index of each expert's transformer. B
-    includes the scale alpha / rank, so loaders use a strength of 1.
+    `changes` has each expert's change to the published base, and `on` the index of each expert's transformer. The
+    LoRA factor B is already multiplied by alpha / rank, so loaders use a strength of 1.
     """
     student = _without_private_path(student)
     teacher.save_scheduler(student.grid, to)
@@ -228,13 +233,15 @@ def _header(teacher: PipelineTeacher, student: StudentFile, k: int, transformer:
         "licence": teacher.students_licence.identifier,
         "guidance_scale": teacher.stock_arguments.get("guidance_scale", 1.0),
     }
-    return {"pdmd": json.dumps(description)}  # one entry: safetensors writes several in no fixed order
+    # A single entry keeps the file reproducible, because safetensors writes several entries in no fixed order.
+    return {"pdmd": json.dumps(description)}
 
 
 def _save_expert_files(teacher: PipelineTeacher, change: FineTune, header: dict[str, str], to: Path, stem: str) -> None:
-    """Write one expert as STEM.safetensors with diffusers' layer names, and again for each of the teacher's formats.
+    """Write one expert as STEM.safetensors with diffusers' layer names, and again in the formats of other programs.
 
-    That is usually STEM_comfyui.safetensors. DiffSynth-Studio gets a file too if it cannot read ComfyUI's.
+    The teacher lists those formats. Usually there is one, STEM_comfyui.safetensors for ComfyUI. DiffSynth-Studio gets
+    its own file if it cannot read ComfyUI's.
     """
     # Each format has the suffix of its file's name, the prefix of its layers, and the replacements in their names.
     formats: list[tuple[str, str, Mapping[str, str]]] = [("", f"{teacher.denoiser}.", {})]
@@ -290,7 +297,7 @@ def read_lora(file: Path, names: Collection[str]) -> FineTune:
         if key.endswith(".lora_A.weight"):
             b = tensors[stored_key.replace(".lora_A.", ".lora_B.")]
             network_change.factors[key.removesuffix(".lora_A.weight")] = x, b
-        elif ".lora_" not in key:
+        elif ".lora_" not in key:  # a dense difference
             layer, _, suffix = key.rpartition(".")
             name = f"{layer}.{part_by_suffix[suffix]}"
             if not is_encoder and name not in names:
@@ -318,13 +325,14 @@ def warn_of_other_configuration(base: PipelineTeacher, folder: Path, student: St
     """Warn if a LoRA student's base has moved, and has another configuration than in training.
 
     This is not an error, because the configuration's checksum also covers the size of the samples, which the user may
-    have changed on purpose.
+    have changed on purpose. There is no warning if the student's folder has a pdmd.json, which may set the size.
     """
     assert student.lora
     recorded = student.teacher.get(CONFIGURATION)
     has_moved = base.spec != student.lora.base
     if not has_moved or recorded is None or (folder / SETTINGS_FILE).exists():
         return
+    # An earlier version of pdmd may have computed the recorded checksum in another way, so those ways count too.
     identities = chain([base.identity()], base.earlier_identities())
     if all(identity.get(CONFIGURATION) != recorded for identity in identities):
         warn_once(
@@ -346,10 +354,11 @@ def attach(base: PipelineTeacher, folder: Path, student: StudentFile) -> list[nn
     base.merged = [FineTune({}, {}) for _ in base.experts]
     for k, (name, on) in enumerate(zip(lora.files, lora.on, strict=True)):
         with explained(f"cannot load {folder / name} on {lora.base}"):
-            change = read_lora(folder / name, ())
-            if not base.merged[on].others:  # all experts on one transformer have the same dense differences
+            change = read_lora(folder / name, ())  # no parameter names are needed, since `change.others` is not used
+            # All experts on one transformer have the same dense differences, so these are merged only once.
+            if not base.merged[on].others:
                 base.merged[on] = merge_file(base.experts[on], folder / name, 1.0, with_factors=False)
-            if k == 0:  # and all experts have the same changes of the text encoders
+            if k == 0:  # likewise, all experts have the same changes of the text encoders
                 base.change_encoders(change.encoders)
             net = _adapter_with(change.factors, base.experts[on], f"expert_{k}")
         experts.append(net.requires_grad_(False).eval())

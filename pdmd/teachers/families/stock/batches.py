@@ -5,8 +5,9 @@ runs for a single sample (loop.py). `one_by_one` simply does that for each sampl
 `together` gives the same result in three stages:
 
 1. The loop runs for each sample without a network, only to collect the denoiser's arguments.
-2. These arguments are joined, and the denoiser runs once for each call of a step. That gives each sample's answers.
-3. The loop runs for each sample again, gets these answers in place of a network, and guides as it always does.
+2. These arguments are joined into a batch, and the denoiser runs on it. A step may have several calls, as with CFG, and
+   each call gets its own batch. The outputs are split up again, and are called a sample's "answers".
+3. The loop runs for each sample again, gets its answers in place of a network, and applies guidance as usual.
 
 The third stage is skipped if the pipeline hands the denoiser's output to its scheduler unchanged.
 """
@@ -28,8 +29,9 @@ from pdmd.teachers.families.stock.loop import Calls, Loop, Network
 
 #: Samples with larger latents fill a GPU alone, and are never joined. This is FLUX.1's latent for 1024 x 1024 pixels.
 LARGEST_JOINED_LATENT = 2**18
-#: The relative difference between a sample in a batch and the same sample alone that counts as rounding, by the
-#: networks' dtype. The two use different kernels, and a GPU runs float32 convolutions with only ten bits.
+#: By the networks' dtype, the relative difference between a sample in a batch and the same sample alone that still
+#: counts as rounding. The two use different kernels, and a GPU runs float32 convolutions with only ten bits of
+#: mantissa.
 TOLERANCE = {"float32": 5e-3, "bfloat16": 5e-2}
 
 
@@ -87,10 +89,11 @@ def check_batch(loop: Loop, network: Network, conditions: Sequence[Condition], d
     _, in_batch = _run_joined(loop, network, calls)
 
     def compare(*args: Any, **kwargs: Any) -> Any:
+        """Stand in for the network in a step of the second sample alone, and compare each call with the batch's."""
         alone = network(*args, **kwargs)
         expected, actual = _flattened(alone), _flattened(in_batch.pop(0))
         error = float((actual - expected).norm() / expected.norm().clamp(min=1e-12))
-        if not error < TOLERANCE[dtype]:
+        if not error < TOLERANCE[dtype]:  # NaN fails too
             raise ValueError(f"its network's output differs by {error:.1%} in a batch")
         return alone
 
