@@ -1,4 +1,11 @@
-"""The losses of the critic and of the student. In equations, T is the guided teacher and F is the critic."""
+"""The losses of the critic (the fake score network) and of the student.
+
+Noise levels run from 1, pure noise, down to 0. A `Phase` is a range of the student's sampling steps that ends at the
+noise level s. A `Rollout` has the student's samples x_s at that level, and its estimate x0 of the clean samples. Adding
+the noise eps to x_s gives x_t, at a higher level t. In equations, T is the guided teacher's velocity at x_t, and F is
+the critic's. The `Plan` describes the method: its `target` selects the critic's loss, and its `weight` selects the
+student's gradient.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +22,7 @@ __all__ = [
 
 #: Smallest denominator of the normalised gradient, in standard deviations of the latents.
 NORMALISER_FLOOR = 1e-2
-#: The weight with which `stepwise` pulls each step towards the finished sample, in addition to the gradient.
+#: The weight with which the method `stepwise` pulls each step towards the finished sample (see `student_loss`).
 STRAIGHTEN = 0.2
 #: Upper limits of the two weights in TDM's loss: the importance weight and the signal-to-noise ratio.
 IMPORTANCE_CLAMP, SNR_CLAMP = 10.0, 5.0
@@ -91,8 +98,8 @@ def student_gradient(
     """The gradient at x_s that the student descends, (n, ...), with the plan's weight. `teacher` and `fake` are the
     velocities of the guided teacher and of the critic at x_t.
 
-    With the target "x0" it is the gradient at the student's x0, as in TDM: a step from t_k to s moves x0 by t_k / (t_k
-    - s) times as much as x_s.
+    With the target "x0" it is scaled to be the gradient at the student's x0, as in TDM. The phase's last step goes from
+    t_k to s, so a change of its velocity moves x0 by t_k / (t_k - s) times as much as it moves x_s.
     """
     t_k, s = phase.times[-2:]
     scale = t_k / (t_k - s) if plan.target == "x0" else 1.0
@@ -123,8 +130,9 @@ WEIGHTED_GRADIENTS = {"paper": _paper_gradient, "normalised": _normalised_gradie
 def student_loss(x_s: Tensor, sample: Rollout, gradient: Tensor) -> Tensor:
     """The student's loss, a scalar. x_s carries the graph, and usually has the same values as `sample.x_s`.
 
-    With `each_step`, x_s is the result of jumping from one of the steps to the end. It is then also pulled towards the
-    finished sample. Without that pull the early steps decide too little, and the last steps cannot make up for it.
+    The pull is then zero. It only acts in a phase with `each_step`, where x_s is the result of jumping from one of the
+    steps straight to the phase's end. That x_s is pulled towards `sample.x_s`, the result of taking all steps. Without
+    the pull the early steps decide too little, and the last steps cannot make up for it.
     """
     pull = STRAIGHTEN * (x_s - sample.x_s).detach()
     return surrogate(x_s, gradient + pull)

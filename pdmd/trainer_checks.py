@@ -1,8 +1,11 @@
 """Checks the arguments of a `Trainer` (trainer.py), so that a mistake is refused instead of training a wrong student.
 
-Users build trainers, plans and even teachers by hand in Python, where nothing else would check them. A new trainer
-calls `check_arguments`, and `load_state_dict` calls `check_state`. Every `check_` function returns nothing, and raises
-UserError or prints a warning if something is wrong.
+Users build trainers, plans and even teachers by hand in Python, where nothing else would check them. A Plan describes a
+method of distillation (plan.py): its `grid` has the student's noise levels, its `phases` are ranges of these levels,
+and its `experts` say which of the student's networks takes each step. In a plan, "fake" means the critic.
+
+A new trainer calls `check_arguments`, and `load_state_dict` calls `check_state`. Every `check_` function returns
+nothing, and raises UserError or prints a warning if something is wrong.
 """
 
 from __future__ import annotations
@@ -65,6 +68,7 @@ def _warn_of_default_shift(teacher: Any, plan: Plan) -> None:
     The default shift is Wan's. With it, the student of a small model hardly beats the undistilled baseline.
     """
     shift = getattr(teacher, "shift", None)
+    # The shift is recovered from the grid, which needs a second noise level below 1.
     has_default_shift = plan.grid[1] < 1 and math.isclose(shift_of(plan.grid), DEFAULT_SHIFT, rel_tol=1e-3)
     if not (has_default_shift and isinstance(shift, int | float)):
         return
@@ -110,8 +114,8 @@ def check_state(state: Any, trainer: Any) -> None:
 
 
 def check_teacher(teacher: Any, plan: Plan) -> None:
-    """Check that the teacher is loaded. A teacher of pdmd's also checks that it can have a student at the plan's noise
-    levels."""
+    """Check that the teacher is loaded. If it comes from `load_teacher`, also check that a student with the plan's
+    noise levels could be saved."""
     require(hasattr(teacher, "guided"), "the teacher is not loaded; give pdmd.teachers.load_teacher(teacher)")
     if is_built_in(teacher):
         teacher.check_student(plan.grid, False)  # False stands for a student without LoRA
@@ -163,7 +167,7 @@ def check_plan(plan: Plan) -> None:
     require(experts == list(range(len(experts))), f"the plan's experts are {experts}; number them from 0")
 
     _check_count("plan.points", plan.points, 0)
-    _check_count("plan.fits", plan.fits, 1 if plan.has_fake else 0)
+    _check_count("plan.fits", plan.fits, 1 if plan.has_fake else 0)  # the critic's updates per student update
     _check_positive("plan.t_shift", plan.t_shift)
     require(0 <= plan.ema < 1, f"plan.ema is {plan.ema}; give a decay from 0 to below 1")
     require(not (plan.has_fake and plan.unit_gradients), "a plan with a critic takes no unit_gradients")
@@ -175,6 +179,11 @@ def check_plan(plan: Plan) -> None:
 
 
 def _check_phase(phase: Phase) -> None:
+    """Check a phase of a plan.
+
+    Its `times` are its noise levels, from `start` down to `end`. Training draws noise levels between `low` and `high`,
+    and raises them to at least `floor`. With a `boundary`, the next expert takes over after that many steps.
+    """
     name = f"the phase {phase.times}"
     descends = phase.steps > 0 and all(t > s for t, s in pairwise(phase.times))
     require(descends and phase.start <= HIGHEST_T, f"{name} needs noise levels that fall, from at most 1")

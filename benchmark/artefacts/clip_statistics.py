@@ -1,17 +1,21 @@
-"""Computes the statistics of a clip in which detectors.py finds artefacts. They need no network.
+"""Computes the statistics of a clip in which detectors.py finds artefacts. They need no neural network.
 
 score.py passes each sample's frames through a `ClipStatistics`, and stores the values as columns of items.csv, the
 table with a row for each sample. Every sample has the statistics of frame_statistics.py, and a tiny thumbnail in the
-column `look`. A clip also has the curves of decay.py, and these columns:
+column `look`. A clip also has two curves that say how its colour and its detail decay over time (decay.py), and these
+columns:
 
 stopped     the share of the clip that comes after its last visible change
 repeated    the share of frames that repeat the frame before
 own_change  the share of the change that no move of the camera explains
 cuts        the number of cuts to another scene
-flicker     the share by which a typical frame is brighter or darker than its neighbours
+flicker     the share by which a frame is brighter or darker than its neighbours, as the median over the clip
 unrest      how much the picture oscillates, relative to how much it moves forward
 drift       how much the colour of the light changes from start to end
 again       how far the clip is from looping or running backward: 0 if it does
+
+Here a "frame" is in colour and at full size. A "picture" is a small copy of it, which is grey unless it is called a
+colour picture, and a "tiny" picture has only TINY_SIZE. A grey level is one of the 256 steps that a pixel can have.
 
 These statistics only serve to detect artefacts. A number that is averaged over prompts, and can be better or worse, is
 a metric and belongs in metrics/. If you change or add a statistic, raise STATISTICS_VERSION in scoring/cache.py.
@@ -39,18 +43,24 @@ from .signature import Signature, Timeline, key_frame_indices
 MIN_ROWS = 270  # large frames are subsampled to no fewer rows
 FLICKER_STRIDE = 3  # flicker and unrest are measured in every third frame
 SPAN_COUNT = 3  # the camera's motion is slow to find, so it is searched for at only this many times in a clip
-BY_MAXIMUM = "burnt", "lost"  # a clip has the maximum of these statistics over frames, and the median of the others
+#: Two of a frame's statistics: the shares of its pixels with a clipped colour, and of its black or white pixels. A clip
+#: gets their maximum over its key frames. Of every other statistic of a frame, it gets the median.
+BY_MAXIMUM = "burnt", "lost"
 SPAN_SECONDS = 0.75  # between the two frames that are aligned to find the camera's motion
 DEFAULT_FPS = 16  # for a clip that states no frame rate
-CHANGE_LEVELS, CHANGE_SHARE = 4, 1e-3  # a picture has changed if this share of it differs by more grey levels
-MOTION_LEVELS = 0.3  # consecutive frames that differ by more grey levels show motion
-REPEAT_SHARE, REPEAT_RADIUS = 0.2, 3  # a frame is a repeat if its step is below this share of the largest steps nearby
+#: A picture has changed visibly if more than CHANGE_SHARE of its pixels differ by more than CHANGE_LEVELS grey levels.
+CHANGE_LEVELS, CHANGE_SHARE = 4, 1e-3
+MOTION_LEVELS = 0.3  # grey levels: a larger mean difference between consecutive frames is motion
+#: A frame's "step" is its mean difference from the frame before. The frame is a repeat if its step is below
+#: REPEAT_SHARE of the largest step among the REPEAT_RADIUS frames on each side.
+REPEAT_SHARE, REPEAT_RADIUS = 0.2, 3
 TINY_SIZE = 16, 9  # columns and rows of a picture in which small motion does not show
-CUT_LEVELS, CUT_RATIO = 8, 2.5  # a cut jumps by more grey levels, and by this many times the neighbouring jumps
+#: A cut is a `jump_size` of more than CUT_LEVELS grey levels, and of more than CUT_RATIO times the neighbouring jumps.
+CUT_LEVELS, CUT_RATIO = 8, 2.5
 FLICKER_MIN_LEVEL = 16  # grey levels: darker pixels do not show flicker
 ECC_ITERATIONS, ECC_TOLERANCE = 20, 1e-3  # of the search for the camera's motion
 UNREST_GRID = 26, 15  # columns and rows of the regions in which unrest is measured
-UNREST_FLOOR = 0.05  # squared grey levels that hardly count
+UNREST_FLOOR = 0.05  # squared grey levels added to the divisor of unrest, so that a still region does not look restless
 COLOUR_FRAMES = 64  # about this many tiny colour pictures show whether a clip drifts or loops
 END_FRACTION = 6  # the first and the last sixth of a clip are its start and its end
 DARK_OFFSET = 8  # grey levels: keeps the colours of dark pixels from counting much
@@ -85,10 +95,12 @@ class ClipStatistics:
         # For `cuts`, `flicker` and `unrest`
         self.recent_pictures: list[np.ndarray] = []  # the last three frames in grey
         self.recent_tiny: list[np.ndarray] = []  # the same frames at TINY_SIZE
-        self.jumps: list[float] = []
-        self.flashes: list[float] = []
-        self.oscillation: np.ndarray = np.zeros(1, np.float32)  # squares for each pixel, summed over the clip
-        self.progress: np.ndarray = np.zeros(1, np.float32)  # likewise
+        self.jumps: list[float] = []  # each frame's `jump_size` from the frame before
+        self.flashes: list[float] = []  # the `flash_strength` of every third frame
+        # Two sums of squares for each pixel, over the same frames as `flashes`. `oscillation` is of a frame's distance
+        # from the mean of its two neighbours, and `progress` is of half the difference between those neighbours.
+        self.oscillation: np.ndarray = np.zeros(1, np.float32)
+        self.progress: np.ndarray = np.zeros(1, np.float32)
 
         # For `own_change` and `look`: the frames at both ends of a few spans of time, by their index
         self.span = min(max(1, round(SPAN_SECONDS * (fps or DEFAULT_FPS))), length - 1)
@@ -105,8 +117,8 @@ class ClipStatistics:
 
         # For the curves of decay, and for the signature
         self.decay_indices = decay_frame_indices(length)
-        self.cells: dict[int, np.ndarray] = {}
-        self.timeline = Timeline()
+        self.cells: dict[int, np.ndarray] = {}  # by a frame's index: a coarse grid of its colour and detail (cells.py)
+        self.timeline = Timeline()  # four numbers for every frame (signature.py)
 
     def __len__(self) -> int:
         return len(self.frames)
@@ -164,7 +176,8 @@ class ClipStatistics:
         if index % max(1, len(self) // COLOUR_FRAMES) == 0:
             self.colours.append(tiny_colours(frame))
         if index in self.decay_indices:
-            # Fine detail is slow to measure, and only the signature's key frames need it.
+            # Fine detail is slow to measure, and only the signature's key frames need it. So the other frames copy the
+            # fine detail of frame 0.
             self.cells[index] = cells_of(frame, earlier=None if is_key_frame else self.cells[0])
 
     def signature(self) -> Signature:
@@ -179,7 +192,7 @@ class ClipStatistics:
         if has_motion_statistics:
             numbers |= self._motion_statistics()
         values: dict[str, float | str] = {name: round(float(number), 4) for name, number in numbers.items()}
-        values["look"] = thumbnail_text(self.span_pictures[self.span_starts[1]])
+        values["look"] = thumbnail_text(self.span_pictures[self.span_starts[1]])  # where the middle span starts
         if has_motion_statistics:
             values.update(decay_curves(list(self.cells.values())))
         return values
@@ -216,8 +229,8 @@ class ClipStatistics:
 
 
 def small_grey(frame: np.ndarray) -> np.ndarray:
-    """Return a frame in greyscale, at the small size at which DIS estimates optical flow. For speed, a large frame is
-    subsampled first."""
+    """Return a frame in greyscale, at the small size at which optical flow is estimated (features/dis.py). For speed, a
+    large frame is subsampled first."""
     step = max(1, min(frame.shape[:2]) // MIN_ROWS)
     grey = cv2.cvtColor(frame[::step], cv2.COLOR_RGB2GRAY)
     if step > 1:
@@ -228,7 +241,7 @@ def small_grey(frame: np.ndarray) -> np.ndarray:
 def image_statistics(image: np.ndarray) -> ClipStatistics:
     """Return the finished statistics of an image, uint8 (H, W, 3)."""
     collector = ClipStatistics([image])
-    for _ in collector:
+    for _ in collector:  # iterating collects the statistics
         pass
     return collector
 
@@ -285,8 +298,9 @@ def flash_strength(before: np.ndarray, now: np.ndarray, after: np.ndarray) -> fl
 def unrest(oscillation: np.ndarray, progress: np.ndarray) -> float:
     """Return how much a clip oscillates, relative to how much it moves forward.
 
-    The arguments are each pixel's mean squares of both (h, w). Fast motion oscillates too, but only in a part of the
-    picture. Shaking and boiling are everywhere, so the calmest quarter of the regions decides.
+    The arguments (h, w) are the sums of the same names in ClipStatistics, divided by their number of frames. Fast
+    motion oscillates too, but only in a part of the picture. A shaking camera or a shimmering texture oscillates
+    everywhere, so the result is the lower quartile of the regions' ratios.
     """
     region_oscillation = cv2.resize(oscillation, UNREST_GRID, interpolation=cv2.INTER_AREA)
     region_progress = cv2.resize(progress, UNREST_GRID, interpolation=cv2.INTER_AREA)
@@ -317,8 +331,8 @@ def loop_mismatch(pictures: np.ndarray) -> float:
     """Return how far a clip is from repeating itself, from its `tiny_colours` (n, rows, columns, 3).
 
     The clip is compared with itself played backward, and with itself shifted by a quarter to three quarters of its
-    length. The result is the best match relative to the mean over the shifts, so it is 0 for a clip that loops. A clip
-    that hardly moves gets 1.
+    length. The result is the smallest of these differences, divided by the mean difference of the shifts. So it is 0
+    for a clip that loops. A clip that hardly moves gets 1.
     """
     pictures = pictures.astype(np.float32)
     count = len(pictures)

@@ -1,5 +1,7 @@
-"""The command `pdmd prompts`, which prints or saves a suite's prompts, so that another tool can make samples for
-them."""
+"""The command `pdmd prompts`, which prints or saves a suite's prompts, so that another tool can make samples for them.
+
+A suite is one of the benchmark's sets of prompts and metrics, such as "motion".
+"""
 
 from __future__ import annotations
 
@@ -47,7 +49,7 @@ def prompts(
         print(text, end="")
         return
     check_output("--out", out)
-    write_output(out, text, kind="")
+    write_output(out, text, kind="")  # without the marker that pdmd puts into its reports
     sample = f"{chosen[0].id}_0.png" if SUITES[suite].frames == 1 else f"{chosen[0].id}.mp4"
     command = f"pdmd bench --suite {suite} --media samples"
     if domain != "open":

@@ -27,7 +27,7 @@ MIN_SIDE = 128
 
 
 class DeviceMemoryError(ValueError):
-    """A network does not fit into its device's memory, which may change later."""
+    """A network does not fit into its device's free memory. A later attempt may succeed."""
 
 
 class Estimator(Protocol):
@@ -41,8 +41,10 @@ class Estimator(Protocol):
         """Return the estimator's versions, settings and weights, as values that JSON can hold."""
 
     def load(self) -> None:
-        """Load a network that would otherwise wait until it is first needed. Raises UserError if its files do not hold
-        that network."""
+        """Load the weights now, if the estimator would otherwise load them when it is first used.
+
+        By default there is nothing to load. Raises UserError if the files do not hold the expected network.
+        """
         return
 
     def try_on(self, frames: np.ndarray) -> None:
@@ -54,9 +56,10 @@ class Network(Estimator):
     """An estimator with weights. `path` is their file or folder, `digest` is their sha256, and `device` is where the
     network runs.
 
-    A network in SOURCES (weights.py) is constructed as Class(path, device), which raises UserError for the weights of
-    another network. It needs `label`, `provenance` and a method that its metric calls. Several threads call that method
-    at once, so the method holds NETWORK_LOCK while the network runs.
+    The networks that pdmd can fetch are listed in SOURCES (weights.py). Each is constructed as Class(path, device), and
+    raises UserError if `path` has the weights of another network. A subclass needs `label`, `provenance` and a method
+    that its metric calls. Several threads call that method at once, so it must hold NETWORK_LOCK while the network
+    runs.
     """
 
     path: Path
@@ -137,7 +140,8 @@ def warp(image: np.ndarray, flow: np.ndarray, interpolation: int) -> np.ndarray:
     This moves the later frame of a pair back onto the earlier frame. Outside the image, its border is repeated.
     """
     ends = flow + pixel_grid(*flow.shape[:2])
-    # The second map has to be None. OpenCV 5 reads from an empty array, unless the image has two channels.
+    # `ends` has both x and y, so remap's second map is unused. It has to be None and not an empty array, because
+    # OpenCV 5 would read from that array unless the image has two channels.
     return cv2.remap(image, ends, None, interpolation, borderMode=cv2.BORDER_REPLICATE)  # type: ignore[call-overload]
 
 

@@ -1,8 +1,10 @@
 """Writes samples to files in a thread, so that a model can make the next batch while the last batch is encoded.
 
 generate.py hands each batch to a SampleWriter. Writing overlaps with sampling only if the model leaves the CPU free;
-otherwise the model waits for each write. A "function" in this file is a model that the user has given as a Python
-function, of which pdmd does not know where it computes.
+otherwise the model waits for each write. The "encoder" is the video or PNG encoder.
+
+A "function" in this file is a model that the user has given as a Python function. pdmd does not know on which device
+such a function computes, so it measures how busy the CPU is during a call.
 """
 
 from __future__ import annotations
@@ -38,8 +40,8 @@ MAX_IDLE_CPU_SHARE = 0.25
 class NewSample:
     """A sample that has no file yet. `video` is uint8 (frames, H, W, 3).
 
-    `identity` is the hash of everything that determines the sample. It is passed along because it depends on autocast,
-    which only the model's thread knows.
+    `identity` is the hash of everything that determines the sample. That includes the autocast state, which belongs to
+    the model's thread. So the writing thread cannot compute the hash itself.
     """
 
     identity: str
@@ -49,7 +51,10 @@ class NewSample:
 
 
 def save_sample(generation: Generation, out: Path, new: NewSample, rank: int = 0) -> Sample:
-    """Write a sample's file, and its line in this rank's manifest. Raises UserError if either cannot be written."""
+    """Write a sample's file, and its line in this rank's manifest, which lists the finished samples.
+
+    Raises UserError if either cannot be written.
+    """
     prompt = new.prompt
     is_image = len(new.video) == 1
     suffix = ".png" if is_image else generation.codec.suffix
@@ -87,7 +92,8 @@ class SampleWriter:
 
         Raises the error of a failed write, which may belong to the previous batch.
         """
-        if not self._is_overlapping:  # once they overlap, the measured CPU time would include the encoder's
+        # Decide whether to overlap. A yes is final, because from then on the CPU time also includes the encoder's.
+        if not self._is_overlapping:
             self._is_overlapping = _can_run_meanwhile(self.generation.model, self._cpu_share())
         self._wait()
         if self._is_overlapping and _is_function(self.generation.model):  # its next call may draw into the same array
@@ -106,7 +112,9 @@ class SampleWriter:
         except Exception as failed_write:
             if error is None:
                 raise
-            if failed_write is not error:  # the block's own error goes on, so this one is only a warning
+            # The block is already ending with `error`, which must not be replaced. So a failed write is only a warning,
+            # and needs none if it is that very error.
+            if failed_write is not error:
                 warn(first_line(failed_write))
         finally:
             self._stop.set()
@@ -160,5 +168,6 @@ def _can_run_meanwhile(model: Any, cpu_share: float) -> bool:
         return True
     if not _is_function(model):
         return False
-    chose_gpu_itself = sys.modules["torch"].cuda.is_initialized()  # waiting for CUDA keeps a thread busy
+    # A function that uses CUDA can have a high `cpu_share` too, because waiting for CUDA keeps a thread busy.
+    chose_gpu_itself = sys.modules["torch"].cuda.is_initialized()
     return chose_gpu_itself or cpu_share < MAX_IDLE_CPU_SHARE

@@ -1,13 +1,15 @@
 """The statistics of a paired comparison: how much the student has lost against the base, with a confidence interval.
 
-The student is the model being judged, and the base is the model that it is compared with. The file has three parts:
+The student is the model being judged, and the base is the model that it is compared with. A "result" has one model's
+measurements, and a "loss" is how much worse the student's are. The file has three parts:
 
-- The scales, `Difference` and its subclasses, turn two arrays of values into a loss and its interval. A scale works
-  with drops, such as differences of logarithms, and `stated` converts a drop into the loss that users see.
+- The scales, `Difference` and its subclasses, turn two arrays of values into a loss and its interval. A scale computes
+  with "drops", such as differences of logarithms, and `stated` converts a drop into the loss that users see.
 - `PairedValues` holds one metric's values in both results, prompt by prompt, and chooses the scale for them.
 - `PairedCounts` holds which samples of both results have an artefact.
 
-align/paired_values.py and artefact_counts.py build the last two, and gates.py decides on them.
+align/paired_values.py and artefact_counts.py build the last two. gates.py then compares each loss with its "margin",
+which is the largest loss that is allowed.
 """
 
 from __future__ import annotations
@@ -25,8 +27,8 @@ from ..metrics.optical_flow import MAX_SLOW_DRIFT
 from ..metrics.table import DIS, FLOW, gate_spec, spec
 from ..stats import Cells, Interval, PValue
 
-#: In pixels a frame. A clip with less optical flow stands still. Of the built-in world's 440 rendered clips, the
-#: still ones are below it by a factor of 1000, and the moving ones are all above it.
+#: In pixels a frame. A clip with less optical flow stands still. Of 440 clips that pdmd rendered with known
+#: motion, the still ones are below it by a factor of 1000, and the moving ones are all above it.
 FLOW_FLOOR = 0.01
 #: Flow below this share of another flow looks like no motion beside it.
 VISIBLE_SHARE = 0.1
@@ -38,9 +40,9 @@ MAX_GAIN = 1e6  # as a factor: keeps the intervals of very uneven prompts finite
 class Difference:
     """The scale of most metrics: how far the mean drops from `first` to `second`.
 
-    Both are float64 (n,), with one value per prompt. `first` is the base if higher values are better, and otherwise the
-    student, so that a positive drop is always a loss. Only the prompts that `counted` marks, bool (n,), count; by
-    default all do.
+    Both are float64 (n,), with one value per prompt. If higher values are better, `first` is the base and `second` the
+    student. Otherwise they are swapped, so that a positive drop is always a loss. `counted`, bool (n,), selects the
+    prompts that count; by default all do.
     """
 
     name = "difference"
@@ -111,7 +113,7 @@ class Ratio(Difference):
 
     @staticmethod
     def stated(drop: float) -> float:
-        return -math.expm1(min(-drop, math.log(MAX_GAIN)))
+        return -math.expm1(min(-drop, math.log(MAX_GAIN)))  # 1 - exp(-drop), with a gain of at most MAX_GAIN
 
 
 class SmallRatio(Ratio):
@@ -136,8 +138,10 @@ class RisingRatio(Ratio):
 
 
 def _floor_below(values: np.ndarray) -> float:
-    """Return the value that zero counts as: FLOW_FLOOR, or a tenth of the smallest positive value if any is as small as
-    FLOW_FLOOR."""
+    """Return the value that stands in for zero in a logarithm, which is usually FLOW_FLOOR.
+
+    If some positive values are no larger than FLOW_FLOOR, it is a tenth of the smallest, so that they stay above it.
+    """
     small = values[(values > 0) & (values <= FLOW_FLOOR)]
     return float(small.min()) / 10 if len(small) else FLOW_FLOOR
 
@@ -157,7 +161,7 @@ class RatioOfMeans(Difference):
 
 
 class MeanShare(Difference):
-    """The scale of shares if each value is a mean over several seeds."""
+    """The scale of a yes-or-no metric if each value is a mean over several seeds, and so lies between 0 and 1."""
 
     name = "share"
 
@@ -167,9 +171,10 @@ class MeanShare(Difference):
 
 
 class Share(MeanShare):
-    """The scale of shares if each value is yes (1) or no (0).
+    """The scale of a yes-or-no metric if each value is yes (1) or no (0).
 
-    A few equal answers do not show that there is no loss, so this scale uses Newcombe's interval instead.
+    If a few prompts all get the same answer from both models, their drops have no spread, but that does not prove that
+    there is no loss. So this scale uses Newcombe's interval for paired proportions, which is still wide then.
     """
 
     @cached_property
@@ -216,10 +221,10 @@ class PairedValues:
     direction            which values are better: "higher" or "lower"
     same                 whether both results measured the same files
     problem              why the metric cannot be judged, such as prompts without a pair of values; None if it can
-    left_out             notes on damaged samples that were left out, but do not count as a problem
+    left_out             notes on damaged samples that were left out without causing a `problem`
     base_against_itself  whether the base's values come from comparing each of its samples with itself
-    nearly_still         the prompts whose clips at most drift slowly, on both sides (artefacts/slow_drift.py)
-    moving_visibly       the prompts whose motion is visible on either side, even if their flow is low
+    nearly_still         the prompts whose clips at most drift slowly, in both models (artefacts/slow_drift.py)
+    moving_visibly       the prompts whose motion is visible in at least one model, even if their flow is low
     scale_name           the scale that the results record for the metric
     contrast_gain        for sharpness: the student's contrast over the base's (n,), if both results have it
     user_spec            the description that the results record for a user's metric (--metric)
@@ -243,7 +248,7 @@ class PairedValues:
 
     @property
     def is_secondary(self) -> bool:
-        """Whether the metric only backs up the suite's main question."""
+        """Whether the metric is a side check, and not the main subject of the benchmark's suite."""
         return (self.user_spec or gate_spec(self.metric)).secondary
 
     @property
@@ -254,7 +259,7 @@ class PairedValues:
 
     @property
     def is_flow(self) -> bool:
-        return self.metric.removesuffix(DIS) == FLOW
+        return self.metric.removesuffix(DIS) == FLOW  # DIS is the suffix of OpenCV's estimator of flow
 
     @cached_property
     def scale(self) -> type[Difference]:
@@ -267,8 +272,10 @@ class PairedValues:
         base = self.base
         student = np.where(self._is_among(self.nearly_still), base, self.student)  # slow drift is no loss and no gain
         if self.is_flow:
-            # A frozen clip has no ratio to a moving clip, so its flow counts as barely visible.
+            # A frozen clip has a flow near zero, so its ratio to a moving clip would be huge and arbitrary. Its flow is
+            # therefore raised to the least flow that is visible, and to VISIBLE_SHARE of the other clip's flow.
             floor = np.maximum(self._least_visible_flow, VISIBLE_SHARE * np.maximum(base, student))
+            # Prompts that stand still in both models are left out. If the base never moves, all prompts count.
             counted = self.is_visible if self.base_moves else None
             return self.scale(np.maximum(base, floor), np.maximum(student, floor), counted)
         if self.direction == "higher":
@@ -277,7 +284,7 @@ class PairedValues:
 
     @cached_property
     def is_visible(self) -> np.ndarray:
-        """For optical flow: which prompts move visibly on at least one side, bool (n,)."""
+        """For optical flow: which prompts move visibly in at least one model, bool (n,)."""
         return (np.maximum(self.base, self.student) > self._least_visible_flow) & ~self._is_among(self.nearly_still)
 
     @property
@@ -297,8 +304,8 @@ class PairedValues:
     def _least_visible_flow(self) -> np.ndarray:
         """The flow above which each prompt counts as moving (n,), in pixels a frame.
 
-        It is VISIBLE_SHARE of the base's mean flow, within fixed limits. For a prompt that is known to move visibly, it
-        is only FLOW_FLOOR.
+        It is usually VISIBLE_SHARE of the base's mean flow, clipped to lie between FLOW_FLOOR and MAX_SLOW_DRIFT. For
+        the prompts in `moving_visibly`, it is only FLOW_FLOOR.
         """
         mean = self.base.mean() if len(self.base) else 0.0
         usual_limit = np.clip(VISIBLE_SHARE * mean, FLOW_FLOOR, MAX_SLOW_DRIFT)
@@ -329,8 +336,9 @@ class PairedCounts:
     def together(counts: Sequence[PairedCounts]) -> PairedCounts:
         """Return the joint count of several artefacts, in which a sample counts if it has any of them.
 
-        An artefact is ignored for a prompt in which both sides show it equally often. There it belongs to the prompt,
-        and would hide the other artefacts.
+        An artefact is ignored for a prompt in which both models show it equally often. For example, a prompt may make
+        all samples of both models flicker. These samples would all count already, so a further artefact in the
+        student's samples would not raise the count.
         """
         base_prompts, student_prompts = counts[0].base_prompts, counts[0].student_prompts
         in_base, in_student = [], []
@@ -342,9 +350,10 @@ class PairedCounts:
         return PairedCounts(np.any(in_base, axis=0), np.any(in_student, axis=0), base_prompts, student_prompts, in_twos)
 
     def without_falls_in(self, ruined: PairedCounts) -> PairedCounts:
-        """Return the counts with this artefact cleared in the prompts where it has fallen while `ruined` has risen.
+        """Return the counts without the improvements that only come from a total failure, which `ruined` counts.
 
-        `ruined` counts a total failure, such as blank samples, which merely hides this artefact.
+        For example, a student's blank samples cannot flicker, but that is no improvement. So in each prompt where this
+        artefact has fallen while `ruined` has risen, the artefact is cleared from the samples of both models.
         """
         is_hidden = (self._rises < 0) & (ruined._rises > 0)
         base, student = self.base & ~is_hidden[self.base_prompts], self.student & ~is_hidden[self.student_prompts]

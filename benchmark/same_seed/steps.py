@@ -1,7 +1,8 @@
 """Checks many pairs of files for a same-seed comparison. A pair is a reference and a new sample from the same seed.
 
-`with_metrics` prepares the rule by which the pairs are checked, and loads the LPIPS network for it. `check_all` then
-checks all pairs in parallel, each with `check_pair` from check.py. compare/same_seed.py calls both.
+A `Rule` has the settings by which pairs are checked, such as the tolerance. `with_metrics` adds PSNR, SSIM and LPIPS to
+it. `check_all` then checks all pairs in parallel, each with `check_pair` from check.py. compare/same_seed.py calls
+both.
 """
 
 from __future__ import annotations
@@ -51,10 +52,12 @@ def check_all(pairs: Sequence[Pair], rule: Rule, quiet: bool = False) -> list[Ch
         try:
             return check_pair(pair, rule, task)
         except UserError as error:
-            read_through(pair.reference, _decode_all)  # raises if the reference is at fault
+            # One of the two files cannot be read. If it is the reference, decoding it alone raises, which ends the
+            # comparison. Otherwise it is the new sample, and a check with that `problem` gives the failed pair.
+            read_through(pair.reference, _decode_all)
             return check_pair(replace(pair, problem=str(error)), rule)
 
-    with progress_bars(quiet) as bars, ordinary_modes():
+    with progress_bars(quiet) as bars, ordinary_modes():  # without the caller's torch modes, such as autocast
         outcomes = in_parallel(pairs, check, add_bar(bars, "checking pairs"))
     outcomes.sort(key=lambda checked: (not checked.damage, -checked.excess))  # failed pairs first, then by difference
     return [checked.as_check() for checked in outcomes]

@@ -40,8 +40,9 @@ def score_reading(
 ) -> None:
     """Apply the world's reader and encoder to a sample's frames, uint8 (F, H, W, 3), and fill in the sample's `item`.
 
-    The item gets its embedding, and the value of each metric that is computed from the reading (`of_reading`). Its
-    facts get the flow that the reader sees in a clip, or the factors that it sees in an image.
+    The `item` holds the sample's scores. It gets the embedding, and the value of each metric that is computed from what
+    the reader sees (`of_reading`). Its `facts`, which are values other than metrics, get the flow that the reader sees
+    in a clip, or the factors that it sees in an image. If a step fails, the reason goes into the item's `problems`.
     """
     reader = folder.reader
     assert reader
@@ -115,6 +116,6 @@ def against_base(
         model = f"{media.domain}-i2v" if "first_frames" in media.record else media.domain  # the world's teacher
         return Missing(FRECHET, "the base model was not measured in the same run", f"{command} --model {model}")
     base_embeddings = embeddings.load(base / embeddings.WORLD)
-    label = encoder.label(0, 0)
+    label = encoder.label(0, 0)  # this encoder's label does not depend on the frames' height and width
     model_embeddings = embeddings_of(scored.items, embeddings.WORLD)
     return distance_metric(model_embeddings, base_embeddings, media.prompts, base.name, label)

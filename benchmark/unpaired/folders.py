@@ -1,9 +1,9 @@
 """Compares two folders or archives of images as whole sets, for `pdmd compare`. This is the fallback for files that
 cannot be paired by prompt. The first side is the base, and the second is the student.
 
-The images are embedded with DINOv2, and result.py computes the distances, precision and coverage. No gate limits these
-metrics, so they never fail the comparison. It fails only for too many unreadable files, or for a visible artefact in
-nearly all of the student's images.
+The images are embedded with DINOv2, and result.py computes the distances, precision and coverage. These metrics are
+only reported: no gate (a limit on a metric) applies to them. The comparison fails only for too many unreadable files,
+or for a visible artefact in nearly all of the student's images.
 """
 
 from __future__ import annotations
@@ -86,7 +86,8 @@ def compare_folders(
     scores = score_set(base.embeddings, student)
     chance_scores = _by_chance(base, student, rng)
 
-    # Check whether the sets are too close to be independent draws. A kernel distance below 0 is one sign of that.
+    # Check whether the sets are too close to be independent draws, as when both show the same prompts. One sign is a
+    # kernel distance whose whole interval lies below 0.
     is_clearly_negative = scores.metrics[KERNEL].high < 0
     too_close = is_clearly_negative or share_subjects(base.embeddings, student.embeddings, rng)
     overlap = _lines_on_copies(base_read, student_read)
@@ -109,8 +110,10 @@ def compare_folders(
 
 
 def _check_set(folder: Path, read: ReadSet, skipped: list[str], drawn: int, remarks: _Remarks) -> None:
-    """Add a side's missing, unreadable and repeated images to `remarks`. `skipped` describes the files that were not
-    taken for images, and `drawn` is the number of images that pdmd tried to read.
+    """Add what is wrong with one side to `remarks`: files that were left out, and unreadable or repeated images.
+
+    `skipped` describes the files that were not taken for images, and `drawn` is the number of images that pdmd tried to
+    read.
 
     Raises UserError if too few images could be read.
     """
@@ -174,7 +177,8 @@ def _by_chance(base: ImageSet, student: ImageSet, rng: np.random.Generator) -> S
 
 
 def in_words(scores: SetScores, chance_scores: SetScores) -> list[str]:
-    """Return two lines: whether the sets differ, and how the student's coverage compares with that of an equal set."""
+    """Return two lines: whether the sets differ, and the student's coverage, which is the share of the base's images
+    that it reaches. The second line also gives the coverage of a set that differs from the base only by chance."""
     differ = scores.metrics[KERNEL].low > 0
     coverage, by_chance = scores.metrics["coverage"], chance_scores.metrics["coverage"]
     return [

@@ -41,7 +41,8 @@ def doctor(
     It shows versions and devices, runs the built-in teacher, writes and reads a video, and says which weights the
     benchmark has, and which features lack a library.
     """
-    if unmet("compare") and not fetch:  # the list of weights needs these packages too
+    # Without the packages of `pdmd compare`, the list of weights cannot be made, so only print the checks.
+    if unmet("compare") and not fetch:
         check()
         raise typer.Exit(1)
     from pdmd.benchmark.features import weights
@@ -53,7 +54,7 @@ def doctor(
             print(visible(path))
         return
     passed = check()
-    if weights.can_run():  # the commands need torch, too
+    if weights.can_run():  # torch is installed, which both the networks and the commands that fetch them need
         print(
             "\nWeights for metrics. Where there are none, the command below gets them, and so does pdmd bench --fetch:"
         )
@@ -92,7 +93,7 @@ def _packages() -> str:
     """Return the installed versions. Raises LibraryError if a package is too old, or if `pdmd compare` lacks a
     package."""
     require("compare")
-    too_old = [package for package, floor in FLOORS.items() if is_before(package, floor)]
+    too_old = [package for package, floor in FLOORS.items() if is_before(package, floor)]  # FLOORS: the lowest versions
     if too_old:
         raise LibraryError(f"pdmd {advice_on({package: FLOORS[package] for package in too_old})}")
     installed = [package for package in SHOWN if version_of(package)]
@@ -133,6 +134,7 @@ def _driver_sees_gpu() -> bool:
 
 
 def _torchvision() -> str:
+    """Import RAFT, the network for optical flow, and say whether torchvision's compiled operators load."""
     import torch
     from torchvision.models.optical_flow import raft_large
 

@@ -1,6 +1,6 @@
 """The class `Domain`, which says what a model's prompts are about, and the interfaces that a test world implements.
 
-`Domain` itself is the open domain of real models: any prompt is allowed, and no program knows what a sample shows. A
+`Domain` itself is the open domain of real models: any prompt is allowed, and no code can tell what a sample shows. A
 test world, such as `sprites`, is a small synthetic data set with a subclass of `Domain`. Its scenes are described by
 factors, such as colour or motion, and a prompt states the values of some factors. The world's `Reader` reads the
 factors back from pixels, so the benchmark can tell exactly whether a sample shows what its prompt asked for.
@@ -31,8 +31,8 @@ class Reader(Protocol):
     name: str
     #: The height and width of the samples that it can read.
     size: tuple[int, int]
-    #: The name that results record instead of `name` for a metric over the factors that `choices` returns. It has to
-    #: change when these factors change.
+    #: The name that results record in place of `name` for a metric that compares a prompt's seeds. Such a metric counts
+    #: the factors that `choices` returns, so this name has to change when those factors change.
     choices_name: str
 
     def stated(self, prompt: str) -> dict[str, str]:

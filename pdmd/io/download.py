@@ -50,7 +50,9 @@ def _write_checked(url: str, sha256_prefix: str, part: Path) -> None:
         file.flush()
         if sha256_prefix:
             return sha256(part).startswith(sha256_prefix)
-        return zipfile.is_zipfile(part)  # the only weights without a hash are a zip archive, whose index comes last
+        # The only file that pdmd downloads without a hash is a zip archive. Its index comes last, so a truncated
+        # archive is not recognised.
+        return zipfile.is_zipfile(part)
 
     with part.open("wb") as file, progress_bars() as bars:
         update = add_bar(bars, f"downloading {url.rpartition('/')[2]}, MB")
@@ -81,7 +83,7 @@ def _chunks(url: str, update: Update, is_whole: Callable[[], bool]) -> Iterator[
                 if size >= MEGABYTE:
                     update(received // MEGABYTE, size // MEGABYTE)
             states_length = size > 0 or "chunked" in response.headers.get("Transfer-Encoding", "")
-        if received < size:  # http.client reports no error for that
+        if received < size:  # http.client does not report a connection that ends early
             raise ConnectionResetError(f"the connection broke after {received} of {size} bytes")
         if not states_length and not is_whole():
             raise ConnectionResetError(f"the connection broke after {received} bytes")

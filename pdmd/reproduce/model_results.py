@@ -1,12 +1,14 @@
 """Measures the models of `pdmd reproduce` with the benchmark's suites, and saves their results. See `results_of` first.
 
-A model is a student, or the teacher as the base model that students are compared with. The parameter `samples` names
-what the models generate, such as "images" or "motion", and with it the file of their results.
+`pdmd reproduce` trains small students of a built-in teacher, and prints tables that compare them. A "model" here is
+such a student, or the teacher with guidance, which is the base model that students are compared with. The parameter
+`samples` is a name for what the models generate, such as "images" or "motion". It selects the suite, which is a set of
+prompts and metrics, and the file of the results.
 
 Training a student takes minutes to hours, but its result is only a few kilobytes. So results are saved and committed,
 as one line of JSON per model in OUT/results/SAMPLES.jsonl. A saved line is used if it names the same teacher and the
-same settings. Each line ends with the sha256 of its content, so that an edited line is noticed. Tables that measure
-their models in other ways store their lines with the same functions.
+same settings. Each line ends with the sha256 of its content, so that an edited line is noticed. Some tables measure
+their models without the benchmark. They store their lines with the same functions, from `lines_file` to `read_line`.
 
 The repository has these files compressed, as SAMPLES.jsonl.gz. A compressed file is only read, and only while there is
 no SAMPLES.jsonl. The first new result writes SAMPLES.jsonl with all lines.
@@ -49,7 +51,7 @@ from .tables import BASE, FLOW_READ
 
 #: A student, or the teacher as base model.
 Model = StudentRun | Guided
-#: Columns of items.csv that the tables read, in addition to the metrics' columns.
+#: The columns that the tables read of items.csv, which has a row for each sample, besides the metrics' columns.
 COLUMNS = ("id", "seed", "prompt", "frames", "height", "width", "fps", FLOW_READ)
 #: For each kind of samples, the benchmark's suite that generates and measures them.
 SAMPLES = {
@@ -59,8 +61,8 @@ SAMPLES = {
     "motion-i2v": get_suite("motion-i2v"),
     "sweep": get_suite("diversity", clips=True),
 }
-#: The name of the file whose results also have readings, which say what each clip shows (readings.py). It is a separate
-#: file, so that a result and its readings always come from the same training run.
+#: The name of the file whose lines also have "readings", which say what each clip shows (readings.py). Such a line has
+#: its own copy of the result, so that the result and the readings always come from the same training run.
 WITH_READINGS = "freeze"
 #: The kinds of samples that have a file of prompts instead of their suite's prompts.
 PROMPTS = {"sweep": Path(str(files("pdmd.prompts").joinpath("sprites", "sweep.jsonl")))}
@@ -81,8 +83,8 @@ def results_of(
 ) -> dict[str, SavedResult]:
     """Return the results of these models by name, and the base model's result under the name BASE.
 
-    A model without a saved result is measured, and its result is saved. `with_readings` also saves what `find_readings`
-    returns.
+    A model without a saved result is measured, and its result is saved. With `with_readings`, the results are kept in
+    the file WITH_READINGS, together with their readings.
     """
     base = base_model(teacher_of(options, samples))
     by_name: dict[str, Model] = {BASE: base, **{model.name: model for model in models}}
@@ -93,12 +95,15 @@ def results_of(
 
     missing = [name for name in by_name if name not in results]
     if missing:
-        result_with_samples(options, samples, base)  # the others are compared with the base model's samples
+        # Measuring a model compares it with the base model's samples, and a saved line has no samples. So make sure
+        # that they exist.
+        result_with_samples(options, samples, base)
     for name in missing:
         results[name] = result_with_samples(options, samples, by_name[name])
         save_result(options, samples, by_name[name], results[name], with_readings)
 
-    for result in results.values():  # a saved result may come from another version of an estimator
+    # A saved result may have been measured in another way, such as with another version of the estimator of flow.
+    for result in results.values():
         check_comparable(results[BASE], result)
     return results
 
@@ -115,9 +120,9 @@ def base_at_guidance(options: ReproduceOptions, samples: str, scales: Sequence[f
 
 
 def result_with_samples(options: ReproduceOptions, samples: str, model: Model) -> SavedResult:
-    """Return a model's full result in `options.runs`, which unlike a saved line has its samples beside it.
+    """Return a model's full result from its folder in `options.runs`. Unlike a saved line, that folder has the samples.
 
-    The model is measured first if that folder has no result of it.
+    The model is measured first if the folder has no result of it.
     """
     loaded = load_model(str(model.folder(options))) if isinstance(model, StudentRun) else model
     out = options.runs / "bench" / samples
@@ -144,15 +149,19 @@ def _has_result(folder: Path, model: Any, prompts: PromptSet) -> bool:
         generation = schema.load(folder / "result.json").generation
     except UserError:
         return False
+    # A model's identity is a dict of its checksums and its sampling settings.
     identity = _as_stored({"name": model.name, "domain": model.domain, **identity_without_path(model.identity)})
     return identity_without_path(generation.get("model", {})) == identity and same_prompts(generation, prompts)
 
 
 def read_values(results: Sequence[SavedResult], metrics: Sequence[str]) -> dict[str, pd.DataFrame]:
-    """Return a model's values by metric, each as (training seeds, prompt ids). `results` has one result for each seed.
+    """Return a model's values by metric, each as a table with a row per training seed and a column per prompt.
 
-    The Fréchet distance is always added. It is one value for all prompts, so it has a single column. Raises UserError
-    if a prompt lacks a value. Only FLOW_READ may lack values, which are NaN.
+    `results` has one result for each training seed. The Fréchet distance is always added. It is one value for all
+    prompts, so its table has a single column.
+
+    Raises UserError if a prompt lacks a value. The exception is FLOW_READ, the flow of the objects that were recognised
+    in a clip: it is NaN if none were.
     """
     by_metric = {}
     for metric in metrics:
@@ -208,7 +217,7 @@ def find_line(options: ReproduceOptions, samples: str, model: Model) -> dict[str
     if isinstance(model, StudentRun):
         # Settings that the line lacks count as their defaults.
         row["settings"] = _as_stored(dataclasses.asdict(Config())) | row["settings"]
-        # Settings that only affect the speed may differ, so accept the line's values.
+        # Settings that only affect the speed may differ. Copying the line's values makes them compare as equal.
         identity["settings"] |= {key: row["settings"][key] for key in SPEED_ONLY}
     saved_identity = {key: row[key] for key in identity}
     return row if saved_identity == identity else None
@@ -320,7 +329,8 @@ def _lines(file: Path) -> list[str]:
 
 @lru_cache(maxsize=1)  # a table looks up hundreds of lines in one file
 def _decompress(content: bytes) -> str:
-    if not content:  # gzip would return no lines, and every student would be trained again
+    # gzip accepts an empty file. It would pass for a file without results, and every student would be trained again.
+    if not content:
         raise EOFError("the file is empty")
     return gzip.decompress(content).decode("utf-8")
 

@@ -1,4 +1,13 @@
-"""Drives the Trainer in a run's folder: logs, validation, checkpoints, signals and resuming."""
+"""Drives the Trainer in a run's folder: logs, validation, checkpoints, signals and resuming. Start with `train`.
+
+A `Run` is that folder, and a `Task` has what is loaded for training: the settings, the teacher and the prompts. A
+"step" is one update of the trainer, and its "row" is the dict of metrics that goes into the log. A "stage" is a range
+of steps that trains one part of the plan, such as the warm start or a phase.
+
+A "spare" checkpoint is written where the run might be killed without a chance to save, such as before validation. It
+lies in a separate folder, and the next checkpoint replaces it. If the run stops first, the spare checkpoint becomes the
+run's newest checkpoint (saving.py).
+"""
 
 from __future__ import annotations
 
@@ -35,7 +44,8 @@ CHECKPOINT_SECONDS = 30 * 60
 #: After a signal, a run has this many seconds to finish its step. Then it stops before the next micro-batch, and saves
 #: the finished updates. A step of a large model takes an hour, and clusters kill a process soon after the signal.
 GRACE = 15.0
-#: Without a critic, each step longer than GRACE is saved, if that takes at most this share of its time.
+#: A method without a critic changes the student several times in a step, so it cannot be saved in the middle of a step.
+#: So each of its steps that is longer than GRACE gets a spare checkpoint, if saving takes at most this share of a step.
 SAVING_SHARE = 0.05
 
 
@@ -49,19 +59,25 @@ def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
     Raises Interrupted once the state is saved, Diverged at a NaN or an infinity, and UserError for bad input.
     """
     with closing(run), advice.memory_advice(run, task.teacher.kind):
+        # Record the teacher and the prompts of a new run. A resumed run is compared with that record instead, and is
+        # warned of what has changed since it began.
         if processes.rank() == 0:
             corrections = compat.correction_warnings(run, task.source)
             teacher, prompts = task.teacher, task.batches.sha256
             differences = run.note_or_compare(teacher.identity(), prompts, teacher.pin, teacher.earlier_identities())
             for warning in differences + corrections:
                 report.warn(warning)
-            if resume and (warning := keep_earlier_work(run)):
+            if resume and (warning := keep_earlier_work(run)):  # sets aside files that resuming would destroy
                 report.warn(warning)
+
+        # Store the present settings in the run's config.json. A run that version 0.5.0 or an earlier one began has
+        # "earlier rules", and continues with that version's time shift.
         saver = Saver(run, task.config.keep)
         run.adopt(task.config, saver.step)
         task = replace(task, changes=run.changes, earlier_rules=run.has_earlier_rules)
         if task.earlier_rules:
             compat.keep_shift(task.teacher)
+
         task.batches.bars = report.bars
         trainer = _Loop(run, task, saver, resume, report).all_steps()
         write_student(task, trainer, run.student)
@@ -76,20 +92,21 @@ class _Loop:
         self.run, self.task, self.config, self.report = run, task, task.config, report
         self.saver, self.signals = saver, Signals()
         _let_signals_stop(task, self.signals, saver)
-        step = saver.step if resume else 0  # a run may end before its first checkpoint
-        #: The row of the checkpoint's step, if the run stopped while it validated that step.
+        step = saver.step if resume else 0  # a resumed run has step 0 too if it stopped before its first checkpoint
+        #: If the run stopped while it validated the checkpoint's step: that step's row, which is still to be logged.
         self.pending_row = processes.broadcast(run.pending_row(step))
         self.validation_set = _rewind(run, task, step - 1 if self.pending_row else step, report.bars)
         self.trainer = _resumed(run, task, saver) if step else _new_trainer(task)
-        self.watch = SubclassWatch(self.trainer)
+        self.watch = SubclassWatch(self.trainer)  # warns if a user's subclass of Trainer would not resume exactly
         self.saved_at = time.monotonic()
         self.longest_update = 0.0  # in seconds
-        task.start.clear()
+        task.start.clear()  # frees the initial weights, which the trainer no longer needs
 
     def all_steps(self) -> RunTrainer:
         """Train to the last step. Returns the finished trainer."""
         trainer = self.trainer
-        checkpoints.prune(self.run.checkpoints, self.config.keep)  # only now is the newest known to load
+        # Remove older checkpoints only now that the newest has loaded, since it might have been damaged.
+        checkpoints.prune(self.run.checkpoints, self.config.keep)
         self.report.log(trainer.learning_rates)
         with self.signals:
             try:
@@ -108,6 +125,7 @@ class _Loop:
         return trainer
 
     def _step(self, monitor: StageMonitor) -> None:
+        """Make one update, and validate, log and save it as needed. `monitor` watches the current stage."""
         trainer = self.trainer
         stage, step = trainer.stage, trainer.done + 1
 
@@ -129,9 +147,9 @@ class _Loop:
             trainer.end_stage()
             check_stage_ended(trainer)
             if not trainer.finished:
-                keep_small_updates(trainer)
+                keep_small_updates(trainer)  # keeps bfloat16 from rounding away the new stage's updates
 
-        # Validate, once the step is saved.
+        # Validate. That may kill the process, so first store the step's row and write a spare checkpoint.
         if monitor.validation_is_due:
             self.run.log_later(step, stage=stage, **row)
             self._save(spare=True)
@@ -140,7 +158,7 @@ class _Loop:
         if stage == WARM_START and trainer.stage != WARM_START:
             self.report.log(trainer.learning_rates)
 
-        # Save, and stop if there is a reason.
+        # Save, and stop after a signal or if the student hardly learns (`monitor.stuck`).
         if self.signals.waiting() and not trainer.finished:
             raise Interrupted
         overdue = processes.any_rank(time.monotonic() - self.saved_at > CHECKPOINT_SECONDS)
@@ -178,6 +196,7 @@ class _Loop:
         self.report.on_step(self.trainer.done, self.config.generator_steps, stage, row)
 
     def _diverged(self, error: NotFinite, step: int, stage: int) -> Diverged:
+        """Remove the spare checkpoint, and return the error to raise for a NaN or an infinity."""
         self.saver.remove_spare()  # it is so recent that it has probably diverged too
         problem = f"{error} is not finite at step {step}, {stage_name(stage)}"
         return Diverged(f"{problem}; {advice.after_nan(self.run, self.task, stage)}")
@@ -202,7 +221,11 @@ def _let_signals_stop(task: Task, signals: Signals, saver: Saver) -> None:
 
 
 def _rewind(run: Run, task: Task, step: int, bars: Bars) -> ValidationSet | None:
-    """Drop what the run logged after a step. Returns its validation set, unless validation is off."""
+    """Drop the log's rows and the best students that came after a step, and return the run's validation set.
+
+    Returns None if validation is off. The teacher's validation metrics are read from the log if it has them, and are
+    otherwise measured and logged.
+    """
     teacher_metrics = processes.broadcast(ValidationMetrics.read(run.teacher_row(), "teacher"))
     clears_log = step == 0 and not teacher_metrics  # the row of step 0 is worth keeping only for these metrics
     run.rewind(-1 if clears_log else step)
@@ -224,10 +247,15 @@ def _new_trainer(task: Task) -> RunTrainer:
 
 
 def _resumed(run: Run, task: Task, saver: Saver) -> RunTrainer:
-    """The trainer in the newest checkpoint."""
+    """Return the trainer in the newest checkpoint.
+
+    A run is "extended" if it had finished at that checkpoint, and has since been given more steps. Its checkpoint holds
+    the stage of its last step, so the trainer is made for that stage. The next step then either begins a new stage, or
+    continues the same stage.
+    """
     checkpoint = checkpoints.newest(run.checkpoints)
     step = checkpoints.step_of(checkpoint)
-    extended = step == run.finished_at  # a finished run's checkpoint has the stage of its last step, not of the next
+    extended = step == run.finished_at
     trainer = RunTrainer(task, step - 1 if extended else step)
     keep_small_updates(trainer)
     checkpoints.load(trainer, checkpoint)
@@ -235,6 +263,6 @@ def _resumed(run: Run, task: Task, saver: Saver) -> RunTrainer:
     if extended and trainer.stage != stage_of(task.config, step)[0]:
         trainer.begin_stage()
         keep_small_updates(trainer)
-    elif extended:  # a run ends with the EMA in place of the latest weights
+    elif extended:  # the end of the run swapped the EMA with the latest weights, so swap them back
         trainer.swap_ema()
     return trainer

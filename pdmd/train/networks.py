@@ -1,8 +1,8 @@
 """Makes the student's and the critic's networks for RunTrainer: full copies of the teacher, or LoRA adapters on it.
 
-A model that consists of several networks calls them experts, and all three models can have them. The student has an
-expert for each phase, which is a range of its sampling steps. The teacher may have an expert for each range of noise
-levels, and the critic can have an expert for each of the teacher's.
+A model may consist of several networks, which are called its experts. The student has an expert for each phase, which
+is a range of its sampling steps. The teacher may have an expert for each range of noise levels, with `teacher.bounds`
+between the ranges. The critic may have an expert for each of the teacher's experts.
 
 Settings call the critic "fake". A "stage" is the part of a run that trains one phase, or all phases together.
 """
@@ -26,15 +26,16 @@ StateDict = dict[str, Tensor]
 
 
 def start_weights(teacher: Teacher, config: Config, source: ModelSource | None = None) -> list[StateDict]:
-    """Return for each of the student's experts its initial weights, from the student that `start_from` names.
+    """Return the initial weights of each of the student's experts, taken from an earlier student.
 
-    The weights are put together in host memory, because the teacher is not sharded yet. `source` is that student, if
-    its name is resolved already. Raises UserError if that student does not fit.
+    The setting `start_from` names that earlier student, and `source` is the same student if its name is resolved
+    already. The weights are put together in host memory, because the teacher is not sharded yet. Raises UserError if
+    the earlier student does not fit the new one.
     """
     with teacher.copies_on_cpu() if config.student == "full" else nullcontext():
         experts = first_experts(teacher, config)
     levels = [config.plan().level(k) for k in range(len(experts))]
-    start_student(config.start_from, teacher, experts, levels, source)
+    start_student(config.start_from, teacher, experts, levels, source)  # loads its weights into `experts`
     weights = []
     for net in experts:
         weights.append({name: parameter.detach().cpu() for name, parameter in net.named_parameters()})
@@ -84,11 +85,11 @@ def critic_lora(config: Config, stage: int) -> Lora | None:
 
 
 def learning_rate_of(net: nn.Module, lr: float, width: int) -> float:
-    """Return the learning rate of a network: for LoRA adapters, `lr` times sqrt(`width` / the transformer's width).
+    """Return a network's learning rate. `lr` is the rate for LoRA adapters on a transformer of the reference `width`.
 
-    At a fixed learning rate, a transformer's output changes with the square root of its width, so adapters on a
-    transformer narrower than `width` get a higher learning rate. `lr` is returned unchanged if `width` is 0, or if the
-    network has no adapters.
+    At a fixed learning rate, a transformer's output changes with the square root of its width. So adapters get `lr`
+    times sqrt(`width` / their transformer's width), which is higher on a narrower transformer. `lr` is returned
+    unchanged if `width` is 0, or if the network has no adapters.
     """
     if not width:
         return lr

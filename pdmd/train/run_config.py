@@ -1,14 +1,18 @@
 """Reads a run's config.json, and works out which settings a command changes when it resumes that run.
 
-run.py writes the file. In this module, `folder` is the run's folder, and `content` is the parsed file, with these keys
-among others:
+A run is one training of a student. Its settings come from a recipe, which is a file of settings, and from the command's
+options. Its "length" is the setting `generator_steps`, the number of updates.
+
+run.py writes config.json. In this module, `folder` is the run's folder, and `content` is the parsed file, with these
+keys among others:
 
     config      the run's current settings
     started_in  the working directory that the relative paths among the settings start from
     made_of     what the run began with, such as the teacher's identity (its checksums); absent until it has begun
     trainer     the user's subclass of Trainer, if there is one
-    changes     the learning rates and numbers of critic updates that changed, each with its step and its old value
-    replaced    the old values of the other settings that pdmd's advice changes, such as `accumulate`
+    changes     the history of the RECORDED_CHANGES, which are the learning rates and the numbers of critic updates.
+                Each entry has the step of a change and the old value
+    replaced    the old values of other settings that pdmd may advise the user to change, such as `accumulate`
 """
 
 from __future__ import annotations
@@ -43,8 +47,10 @@ VERSION = 1
 def read_config(folder: Path, check_plan: bool = True, teacher: str = "") -> tuple[Config, dict[str, Any]]:
     """Return a run's settings, with paths that work from the current directory, and the content of its config.json.
 
-    `check_plan` also checks that the settings make a method, which loads torch. `teacher` is the teacher's new place,
-    if it has moved. Raises UserError if the folder holds no run, or if the run is damaged or of a newer version.
+    With `check_plan`, the settings must also give a valid training plan; that check loads torch. `teacher` is the
+    teacher's new place, if it has moved.
+
+    Raises UserError if the folder holds no run, or if the run is damaged or of a newer version.
     """
     path = folder / "config.json"
     try:
@@ -62,7 +68,7 @@ def read_config(folder: Path, check_plan: bool = True, teacher: str = "") -> tup
         config = _with_resolved_paths(folder, config, content)
         config = _with_earlier_defaults(config, teacher or config.teacher, pdmd_version)
         if check_plan:
-            config.plan()
+            config.plan()  # only for its errors
     except UserError:
         # A newer pdmd may have written settings that this one refuses. Then the advice is to upgrade.
         needs_newer_pdmd = needs_newer_pdmd or is_newer(pdmd_version)
@@ -96,8 +102,11 @@ def _with_resolved_paths(folder: Path, config: Config, content: Mapping[str, Any
 
 
 def _copy_of_lora(file: str, folder: Path, content: Mapping[str, Any]) -> str:
-    """Return a copy of a missing `teacher_lora` file that lies in the run's folder or in the working folder, and has
-    the recorded checksum. Returns `file` itself if there is no such copy."""
+    """Look for a `teacher_lora` file that is no longer at its path, and return the path of a copy of it.
+
+    A copy has the same name and the recorded checksum, and lies in the run's folder or in the working directory.
+    Returns `file` itself if there is no copy.
+    """
     fine_tune = recorded_teacher(content).get("fine_tune") or {}
     for copy in folder / Path(file).name, Path(Path(file).name):
         if copy.is_file() and cached_sha256(copy) in fine_tune.get("files", {}).values():
@@ -131,7 +140,10 @@ def teacher_pin(content: Mapping[str, Any]) -> str:
 
 
 def trains_module(content: Mapping[str, Any]) -> bool:
-    """Return whether the run's teacher is the user's own module. A built-in module differs by having a domain."""
+    """Return whether the run's teacher is the user's own torch module, and not a diffusers pipeline.
+
+    A built-in teacher can be a module too. Its record has the key "domain", which a user's module lacks.
+    """
     teacher = recorded_teacher(content)
     return teacher.get("family") == MODULE and "domain" not in teacher
 
@@ -168,9 +180,10 @@ def changed_settings(folder: Path, stated: Stated) -> dict[str, Any]:
 
     These are the `stated` settings, from the command's options and its recipe, that differ from the run's.
 
-    The exception protects a job that a cluster requeues, which repeats the command that began the run. For example, a
-    run began with `--teacher sprites --set lr=1e-4`, and the user has since lowered `lr`. If the first command comes
-    again, the run keeps the lower `lr`, and a warning says how to go back on purpose.
+    A setting is left out if it only repeats the command that began the run, because a cluster that requeues a job
+    repeats that command. For example, a run began with `--teacher sprites --set lr=1e-4`, and the user has since
+    lowered `lr`. If the first command comes again, the run keeps the lower `lr`, and a warning says how to go back on
+    purpose.
 
     Raises UserError if the command changes a setting that a resumed run may not change.
     """
@@ -184,11 +197,12 @@ def changed_settings(folder: Path, stated: Stated) -> dict[str, Any]:
     # Look at each change that would take a setting back to a value that the run had before.
     earlier = _earlier_values(folder, content)
     has_new_length = "generator_steps" in changes and ["generator_steps", changes["generator_steps"]] not in earlier
+    # A requeued job never gives the run a length that it has not had before, so such a command is the user's own.
     for key, value in list(changes.items()):
         if [key, value] not in earlier:
             continue
         current = getattr(config, key)
-        is_deliberate = has_new_length and _comes_with_new_length(key, stated)  # a requeued job never has a new length
+        is_deliberate = has_new_length and _comes_with_new_length(key, stated)
         if not is_deliberate and _is_from_first_command(key, stated, config, content):
             del changes[key]
             command = _command_to_set(key, value, folder, config, content)
@@ -213,10 +227,11 @@ def _check_may_change(folder: Path, config: Config, changes: Mapping[str, Any]) 
 
 
 def _comes_with_new_length(key: str, stated: Stated) -> bool:
-    """Return whether a command that gives the run a new length also means to state this setting.
+    """Return whether a setting is meant as a change, in a command that gives the run a new length.
 
-    That can hold only for learning rates and numbers of critic updates. If the command's options set the length, the
-    setting must be among the options too: the earlier values in its recipe still do not count as changes.
+    Only learning rates and numbers of critic updates can be. Such a setting is meant if it is an option, or if both it
+    and the length come from the recipe. For example, `--recipe old.toml --set generator_steps=900` only extends the
+    run, and does not bring back the learning rate in old.toml.
     """
     if key not in RECORDED_CHANGES:
         return False
@@ -247,11 +262,10 @@ def _earlier_values(folder: Path, content: Mapping[str, Any]) -> list[list[Any]]
 def _is_from_first_command(key: str, stated: Stated, config: Config, content: Mapping[str, Any]) -> bool:
     """Return whether a setting with an earlier value only repeats the command that began the run.
 
-    A value from the recipe always counts as a repetition. An option counts only if it is a learning rate, a number of
-    critic updates or a shorter length, and if the command could begin a run: it names a teacher, a method or a recipe.
+    A value from the recipe always counts as a repetition. An option counts only if both of these hold:
 
-    The user's own module must be named in every command, so its name does not count. If that module was passed in
-    Python as a FlowModel, the call's settings are taken as deliberate.
+    - It is a learning rate, a number of critic updates, or a shorter length.
+    - The command could begin a run, because it names a teacher, a method or a recipe.
     """
     is_from_recipe = key not in stated.options
     if is_from_recipe:
@@ -261,6 +275,8 @@ def _is_from_first_command(key: str, stated: Stated, config: Config, content: Ma
         return False
     names_method = stated.recipe is not None or "method" in stated.options
     if trains_module(content):
+        # The user's own module is named in every command, so naming the teacher says nothing here. If the module was
+        # passed as an object from Python, the call's settings are always taken as deliberate.
         is_module_from_file = bool(FUNCTION_NAME.fullmatch(config.teacher))  # FILE.py:FUNCTION
         return names_method and is_module_from_file
     return names_method or "teacher" in stated.options

@@ -1,7 +1,8 @@
 """Finds the libraries whose versions differ between two results, and which can change a metric's values.
 
 Such results can still be compared. values.py only adds a note to the comparison. The versions come from each result's
-provenance, which records the installed packages and has an entry for each estimator, such as that of optical flow.
+provenance, which records the installed packages. It also has an entry for each estimator, which is a network or an
+algorithm that a metric is computed with.
 """
 
 from __future__ import annotations
@@ -13,8 +14,8 @@ from pdmd.libraries.installed import OPENCV, SAMPLING
 from ...metrics.table import spec
 from ...results.schema import Result
 
-#: The keys of an estimator's provenance that hold a library's version. Each key is the library's name, except for
-#: "package", whose library has the name of the estimator.
+#: The keys of an estimator's provenance that hold a library's version. A key is usually the library's name. The key
+#: "package" is for an estimator that is a package itself, so the library has the estimator's name.
 VERSION_KEYS = ("opencv", "timm", "rapidocr", "package")
 #: The packages that read samples, and those that run the metrics' networks.
 READING = ("av", "pillow", OPENCV)

@@ -3,8 +3,9 @@
 A page calls `page_media` once, to decide whether its samples are embedded as data URLs or linked. It then calls
 `PageMedia.show` for each sample, and hands the resulting `Shown` to its template.
 
-The motion in these pictures is optical flow from DIS, OpenCV's fast estimator. The pictures of a clip are cached on
-disk, so a later page with the same file does not decode or render it again.
+A clip's "pictures" are its first frame, the strip of frames, and a second strip that shows their motion. That motion is
+optical flow from DIS, OpenCV's fast estimator. The pictures are cached on disk, so a later page with the same file does
+not decode or render it again.
 """
 
 from __future__ import annotations
@@ -67,7 +68,7 @@ class Shown:
     strip    some frames of the clip, side by side
     flow     the motion in those frames, as colour
     link     the sample's file, if the page does not embed it
-    read     the text that a network has read in an image
+    read     the text that OCR has found in an image
     problem  the reason, if there is nothing to show
     """
 
@@ -93,8 +94,11 @@ class Shown:
 
 @dataclass(frozen=True)
 class PageMedia:
-    """How a page gets its media. With a `folder`, the page stays in that folder and links to the files. Otherwise the
-    files are embedded, as downscaled copies if `small` is set."""
+    """How a page gets its media. By default, the samples' files are embedded in the page.
+
+    folder  if set, the page is saved in this folder, and links to the files instead
+    small   whether downscaled copies are embedded in place of the files
+    """
 
     folder: Path | None = None
     small: bool = False
@@ -102,8 +106,8 @@ class PageMedia:
     def show(self, home: Path, row: Mapping[str, str], estimator: FlowEstimator | None = None) -> Shown:
         """Return what a page shows of a sample, or the problem if its file cannot be read.
 
-        `row` is the sample's row of items.csv, and `home` is the folder of its file. The `estimator` computes the flow
-        for a clip's pictures.
+        `row` is the sample's row of items.csv, the table of all samples in a result. `home` is the folder of the
+        sample's file. The `estimator` computes the flow for a clip's pictures.
         """
         estimator = estimator or Dis()
         try:
@@ -129,8 +133,11 @@ class PageMedia:
         return Shown(row["seed"], preview.width, preview.height, picture, link=link, read=row.get("read", ""))
 
     def _clip_url(self, path: Path) -> str:
-        """Return a URL from which a browser can play a clip. An embedded clip is re-encoded if necessary, but a linked
-        clip in an unplayable format gets an empty URL."""
+        """Return a URL from which a browser can play a clip.
+
+        A page with links gets the link, or "" if browsers cannot play the file's format. Any other page gets a data
+        URL, for which the clip is re-encoded if its format is unplayable or if it has to be small.
+        """
         mime = playable(path)
         if self.folder:
             return relative_url(path, self.folder) if mime else ""
@@ -145,7 +152,8 @@ class PageMedia:
 def estimator_for_pictures(result: Result) -> FlowEstimator:
     """Return the estimator for the pictures of a result's clips: the version of DIS that measured the result.
 
-    RAFT is too slow for pages, so a result that RAFT measured gets the default version of DIS for its domain.
+    RAFT, the other estimator of flow, is too slow for pages. So a result that RAFT measured gets the version of DIS
+    that suits its domain, which is "open" for real models, or else the name of a built-in synthetic data set.
     """
     name = result.provenance.get("flow", {}).get("name")
     domain = result.generation.get("model", {}).get("domain", "open")
@@ -223,7 +231,8 @@ def _cache_file(path: Path, estimator: FlowEstimator) -> Path:
 
 
 def cached_pictures(path: Path, estimator: FlowEstimator) -> Shown | None:
-    """Return the pictures that an earlier page has rendered of a clip, or None if they are missing or damaged."""
+    """Return the pictures that an earlier page has rendered of a clip, or None if they are missing or damaged. An image
+    is never cached, so it always gets None."""
     try:
         return Shown(**parse_json(read_cached(_cache_file(path, estimator))))
     except (OSError, ValueError, TypeError):

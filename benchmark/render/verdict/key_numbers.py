@@ -1,15 +1,19 @@
-"""Words the one number that a headline quotes. headline.py and causes.py call one function for each verdict:
+"""Puts into words the one number that the headline of a comparison quotes. There is a function for each verdict:
 
 passed     `kept_words`     "it keeps 96 % of the motion (92 to 103)"
 failed     `failure_words`  "it keeps only 48 % of the motion (39 to 62)"
 undecided  `estimate_of`    "it may have lost 30 % of the motion"
 
-Here "it" is the student, and a share is relative to its base. A Change says how one metric differs between the two
-models. An Outcome is the decision of the metric's gate, whose margin is the largest loss that it allows.
+headline.py and causes.py call them. Here "it" is the student, and a share is relative to the base, which is the model
+that the student is compared with. A gate is a rule that limits the student's loss in one metric, and its margin is the
+largest loss that it allows. An Outcome is a gate's decision. A Change says how one metric differs between the models.
 
-A Change has one or two rows, each an estimate with its interval, and `judged` is the row to quote. Sharpness grows with
-contrast, so it has a plain row and a row "at equal contrast". If a change of contrast explains a loss of sharpness, the
-words say so.
+A Change has one or two "rows". Each is one way of measuring the change, with an estimate and its interval, and
+`Change.judged` is the row to quote. The "plain" row measures the metric as it is. Two metrics have a second row:
+
+- Motion is also measured in the "typical prompt", which gives each moving prompt the same weight.
+- Sharpness grows with contrast, so it is also measured "at equal contrast". If a change of contrast explains a loss of
+  sharpness, the words say so.
 """
 
 from __future__ import annotations
@@ -70,7 +74,8 @@ def plain_title(metric: str) -> str:
 def kept_words(comparison: Comparison) -> str:
     """Say what a student keeps in the first topic that has a gate, such as "it keeps 96 % of the motion (92 to 103)".
 
-    A gain in sharpness is not quoted. Returns "" if no share is known, or if both models have the same files.
+    A topic is what a metric is about, such as motion or sharpness. A gain in sharpness is not quoted. Returns "" if no
+    share is known, or if both models have the same files.
     """
     for noun, change in by_noun(comparison, TABLE_NOUNS).items():
         has_gate = bool(change.judged.status)
@@ -88,14 +93,14 @@ def failure_words(change: Change, outcome: Outcome, comparison: Comparison) -> s
 
     A metric without such a share is described by its difference: "its steadiness fell by 0.07 (0.06 to 0.09)".
     """
-    change = words.with_leading_row(change)
+    change = words.with_leading_row(change)  # quotes the plain row, unless the other row is worse or undecided
     noun, kept = _topic_noun(change), share_kept(change)
     if noun and kept:
         loss = f"it keeps only {share_words(noun, change, kept)}"
         contrast = _contrast_behind(change, outcome, comparison)
-        if contrast is None or not words.is_clear(contrast):
+        if contrast is None or not words.is_clear(contrast):  # a change is clear if its interval excludes 0
             return loss
-        tone = words.tone_words(contrast)
+        tone = words.tone_words(contrast)  # such as "20 % less contrast"
         has_less_contrast = contrast.change < 0
         return f"it has {tone}, so {loss}" if has_less_contrast else f"with {tone}, {loss}"
     verb = "fell" if change.direction == "higher" else "rose"
@@ -104,7 +109,10 @@ def failure_words(change: Change, outcome: Outcome, comparison: Comparison) -> s
 
 
 def estimate_of(change: Change, outcome: Outcome, comparison: Comparison, since: str = "") -> Estimate:
-    """Return the Estimate of an undecided gate. `since` follows the number, as " since the first baseline" does."""
+    """Return the Estimate of an undecided gate.
+
+    `since` is a phrase to put after the number, such as " since the first baseline".
+    """
     change = words.with_leading_row(change)
     loss = next(row.loss for row in outcome.rows if row.name == change.judged.name)
     concern = _concern(loss, outcome.margin, change)
@@ -118,7 +126,8 @@ def estimate_of(change: Change, outcome: Outcome, comparison: Comparison, since:
         text, neutral_text = _about_change(change, since, concern)
     if contrast and contrast.change > 0:
         text = neutral_text = f"with {words.tone_words(contrast)}, {neutral_text}"
-    row_has_most_prompts = 2 * change.judged.n > change.n  # a row may skip prompts that stand still
+    # A row of motion skips the prompts that stand still. Its own count is only quoted if it skips at least half of all.
+    row_has_most_prompts = 2 * change.judged.n > change.n
     n = change.n if row_has_most_prompts else change.judged.n
     return Estimate(change, n, concern, text, neutral_text, is_from_contrast=contrast is not None)
 
@@ -148,7 +157,7 @@ def _about_share(noun: str, share: float, suffix: str, concern: Concern) -> tupl
         lost = "probably lost" if concern == Concern.PROBABLE else "may have lost"
         text = f"it {lost} {100 * (1 - share):.0f} % of the {noun}{suffix}"
         return text, text
-    if share > LARGE_CHANGE:
+    if share > LARGE_CHANGE:  # the student has so much more than the base that "kept" would be the wrong word
         text = f"it shows no loss of {noun} ({percent} of the base's{suffix})"
         return text, f"it has {percent} of the {noun}{suffix}"
     judgement = "looks fine" if concern == Concern.FINE else "is borderline"
@@ -176,8 +185,8 @@ def _about_difference(change: Change, suffix: str, concern: Concern) -> tuple[st
 def _contrast_behind(change: Change, outcome: Outcome, comparison: Comparison) -> ChangeRow | None:
     """Return the change of contrast if it explains a loss of sharpness, and None otherwise.
 
-    Less contrast can cause a loss in the plain row. More contrast can hide a loss from the plain row, so that the loss
-    only appears at equal contrast.
+    There are two cases. Less contrast can cause a loss in the plain row. More contrast can hide a loss: the plain row
+    then loses at most half of the margin, while the row at equal contrast loses more than that.
     """
     contrast = next((tone for tone in comparison.tone if tone.name == "contrast"), None)
     if contrast is None:
@@ -185,7 +194,7 @@ def _contrast_behind(change: Change, outcome: Outcome, comparison: Comparison) -
     if contrast.change < 0:
         return contrast if is_from_contrast(change, outcome) else None
     if contrast.change > 0 and change.judged.name == AT_EQUAL_CONTRAST:
-        plain_loss = -change.by_row("").judged.change
+        plain_loss = -change.by_row("").judged.change  # the plain row of sharpness has the name ""
         loss_at_equal_contrast = -change.judged.change
         if plain_loss <= outcome.margin / 2 < loss_at_equal_contrast:
             return contrast

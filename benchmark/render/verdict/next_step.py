@@ -4,8 +4,13 @@ After a failure, the advice is about the most important cause, and usually says 
 (remedies.py). After an undecided verdict, it says which samples to look at, and how to get enough samples for a verdict
 (more_seeds.py).
 
-A cause is a Check of the student against its base. It is either a gate, which limits the loss in one metric, or a count
-of the samples that have a fault, such as flicker. Some faults come with fixed advice (artefacts/faults.py).
+The student is the model being judged, and the base is the model that it is compared with. A Check is what one rule of
+the comparison found, and a cause is a Check that did not pass. There are two kinds of rules. A "gate" limits the loss
+in one metric, and its `evidence` is an Outcome. A "count" counts the samples that have a fault, which is an artefact
+such as flicker. Some faults come with fixed advice (artefacts/faults.py).
+
+A "baseline" is a result that the user has stored with --accept, to serve as the base of later comparisons. The student
+is then also compared with the first baseline that was ever accepted; a Check from that comparison has `since_first`.
 """
 
 from __future__ import annotations
@@ -53,7 +58,11 @@ def advised_seeds(comparison: Comparison) -> int:
 
 
 def _after_failure(comparison: Comparison, max_remedies: int | None) -> str:
-    """Return the advice for the most important failure, unless wrong pairs or a root cause may explain it."""
+    """Return the advice for the most important failure.
+
+    Two explanations come first, because they make other checks fail too: files that may be paired wrongly, and a fault
+    that is a root cause of other failures.
+    """
     if comparison.failed == [SPEED]:
         return "time both in one benchmark on an idle device (--with-teacher); or lower min_speedup"
     # The metric "content" and the fault "stranger" both fail if samples resemble the base's for another prompt.
@@ -91,9 +100,10 @@ def _where_to_look(gate: Check, comparison: Comparison) -> str:
 
 
 def _is_accelerated_base(comparison: Comparison) -> bool:
-    """Return whether the student seems to be no trained model, but its base with a cache, another kernel or fewer bits.
+    """Return whether the "student" seems to be just its base made faster, by a cache, another kernel or quantisation.
 
-    Such a model draws nearly the same frames as its base.
+    The sign is that it draws nearly the same frames as its base. That does not count if pdmd knows the model to be a
+    trained student, or the teacher with fewer steps.
     """
     student = comparison.results.student.result
     is_known_kind = student.generation.get("model", {}).get("kind") == "student" or is_undistilled(student)
@@ -104,7 +114,10 @@ def _is_accelerated_base(comparison: Comparison) -> bool:
 
 
 def _advice_on_counts(comparison: Comparison) -> str:
-    """Return the fixed advice of the first undecided count that has any, or "". More prompts would not decide it."""
+    """Return the fixed advice of the first undecided count whose fault has such advice, or "" if there is none.
+
+    That advice replaces the usual request for more prompts, which would not decide such a count.
+    """
     for check in comparison.checks:
         if check.decides and check.status == UNDECIDED and check.fault and check.fault.advice:
             return check.fault.advice
@@ -141,7 +154,7 @@ def _before_more_samples(comparison: Comparison) -> str:
     if comparison.has_prompts and _is_accelerated_base(comparison):
         base, student = results.rows
         differ_in_length = any(base[key]["frames"] != student[key]["frames"] for key in base.keys() & student.keys())
-        only_lost_a_frame = differ_in_length and not results.other_length
+        only_lost_a_frame = differ_in_length and not results.other_length  # `other_length` ignores a single frame
         options = "--same-seed --tolerance 2" + (" --allow length" if only_lost_a_frame else "")
         return f"{SAME_SCENES}, so add {options}, which judges each pair by the limits for a cache"
     return ""
@@ -164,9 +177,9 @@ def _more_samples(comparison: Comparison, command: str, pace: float) -> str:
 
 
 def _then_accept(comparison: Comparison) -> str:
-    """Return the reminder to renew the base if it is an accepted baseline, and "" otherwise.
+    """Return the reminder to accept the base's new result if the base is a baseline, and "" otherwise.
 
-    Only the seeds that both results have are compared, so a stored baseline needs the further seeds too.
+    Only the seeds that both results have are compared, so the baseline has to be replaced by one with the new seeds.
     """
     is_baseline = "accepted" in comparison.results.base.result.provenance
     return "; then make the base's new result the baseline with --accept" if is_baseline else ""
@@ -204,7 +217,8 @@ def _where_prompts_are(comparison: Comparison) -> str:
 def _suite_for_prompts(comparison: Comparison) -> str:
     """Return the name of the suite whose prompts to recommend, which is usually the comparison's suite.
 
-    For another tool's clips, "motion" is only a guess. If the pairs share their first frames, they are image-to-video.
+    If another tool made the clips, pdmd has only guessed the suite "motion". If both models' clips then start with the
+    same frames, they are image-to-video, so the suite with first frames fits better.
     """
     was_guessed = comparison.suite == "motion" and comparison.results.student.may_lack_prompts
     return FIRST_FRAMES if was_guessed and comparison.shares_first_frames else comparison.suite

@@ -1,6 +1,7 @@
 """Arranges the file names of one folder as a table, with a row for each file.
 
-A column is a position at which most of the names have a number. These names have two columns, the first and the last:
+A column is a position at which most of the names have a "number", which here is any word with a digit in it. These
+names have two columns, the first and the last:
 
     rank0_a_red_fox-0.png        rank0 | a red fox | 0
     rank1_two_dogs-1.png         rank1 | two dogs  | 1
@@ -8,6 +9,9 @@ A column is a position at which most of the names have a number. These names hav
 A name's key is what remains of it when some columns are left out. Without both columns, the first name has the key
 "aredfox". Files with the same key are taken to show the same prompt. This module finds the columns and computes the
 keys, and name_rule.py decides which columns to leave out.
+
+A "name" is a file's whole path within that folder, so it may start with the names of subfolders. The file's "own name"
+is the last part of that path.
 
 A marked seed is a number that the name itself calls a seed, as in cat_seed42.png. It is never part of a key.
 """
@@ -44,7 +48,8 @@ class NameColumn:
 
     place    names the position: "name 0" is the first word of the file's own name, "name -1" its last word, and
              "folder -1" the last word of its folders' names. Seeds, times and ids have their kind as their place
-    indices  for each file, the indices of the column's words in `Name.words`; empty if the file has no number there
+    indices  for each file, the indices of the column's words in `Name.words`. There is usually one index, and none if
+             the file has no number there. A seed, a time or an id may have several words
     values   for each file, the text of these words; empty if the file has no number there
     is_last  whether no other number follows in the file's own name, except a time or an id
     """
@@ -71,7 +76,8 @@ class NameColumn:
     def counts_files(self) -> bool:
         """Return whether the column numbers the files consecutively.
 
-        Such columns of two folders agree whatever the files show, so their agreement proves little.
+        Two folders that both number their files 0 to 99 have the same numbers, whatever the files show. So equal
+        numbers in such a column hardly show that two files belong together.
         """
         if not (self.unique and all(map(is_number, self.values))):
             return False
@@ -90,8 +96,8 @@ class FolderNames:
     names        each file's name, split into words
     seeds        the column of marked seeds; None if the names mark no seeds
     columns      all other columns, from left to right
-    added_words  the words that one of two compared folders adds to all its names, such as "student". name_rule.py sets
-                 them, and keys leave them out by default
+    added_words  the words that this folder adds to all its names, and the folder that it is compared with does not,
+                 such as "student". name_rule.py sets them, and keys leave them out by default
     """
 
     def __init__(self, names: Sequence[Name]) -> None:
@@ -122,8 +128,9 @@ class FolderNames:
     def keys(self, ignored: Iterable[NameColumn], depth: int | None = None, keep_added: bool = False) -> list[str]:
         """Return the key of each file: its name without the `ignored` columns, the marked seed and the `added_words`.
 
-        `depth` is the number of enclosing folders whose words count, or None for all of them. Columns in the names of
-        higher folders count at any depth. With `keep_added`, the keys keep the `added_words`.
+        `depth` is the number of enclosing folders whose words count, or None for all of them. It does not limit the
+        numbers in columns: with depth 0, "run1/cats/a.png" loses "cats", but keeps "run1" if that is in a column.
+        With `keep_added`, the keys keep the `added_words`.
         """
         ignored_columns = frozenset(ignored)
         cache_key = ignored_columns, depth, keep_added
@@ -163,8 +170,8 @@ class FolderNames:
 def _seed_column(names: Sequence[Name]) -> NameColumn | None:
     """Return the column of marked seeds, or None if no name marks a seed. Of several seeds in a name, the last counts.
 
-    "seed42" always marks a seed. Two separate words, as in "seed 3", only do if most names mark a seed. In a few names
-    only, they are more likely a part of the prompt.
+    "seed42" always marks a seed. Two separate words, as in "seed 3", only do if most names mark a seed. If just a few
+    names have such words, they are more likely a part of the prompt. If no name says "seed", the form "s3" is tried.
     """
     marked = [name.marked_seeds() for name in names]
     if not _is_majority(marked):
@@ -186,8 +193,8 @@ def _is_majority(entries: Sequence[Sized]) -> bool:
 def _short_seeds(names: Sequence[Name]) -> list[dict[int, int]]:
     """Return the seed of each name such as p3_s1, as {word index: seed}. The list is empty if "s" marks no seeds.
 
-    "s" may also stand for scene or steps. So it only marks a seed if it comes with every name's last number, if these
-    numbers vary, and if each of them occurs in several names.
+    "s" may also stand for scene or steps. So it only marks a seed if all of these hold: every name has one such word,
+    no number follows that word, there are several different seeds, and each seed occurs in several names.
     """
     marked = []
     names_per_seed = Counter[int]()
@@ -243,9 +250,11 @@ def _indices_of_kind(name: Name, kind: str) -> tuple[int, ...]:
 def _columns_by_position(names: Sequence[Name], free: Sequence[Sequence[int]], part: str) -> list[NameColumn]:
     """Return a column for each position at which most names have a number. `free` has each name's `_free_words`.
 
-    Prompts differ in length, so positions count from both ends of a name, and a word belongs to one column only. The
-    position at which the most names have a number gets its words first. That matters if most prompts are equally long,
-    because counting from the wrong end then fits most names too.
+    Prompts differ in length, so positions count from both ends of a name. Each word thus has two positions, but it may
+    belong to one column only. The position at which the most names have a number gets its words first.
+
+    For example, in red_fox_0, two_dogs_0 and a_big_cat_0, position -1 has a number in all three names, and position 2
+    in only two of them. So the column is at position -1.
     """
     numbers = _numbers_by_position(names, free)
     names_without_number = {position: numbers[position].count(()) for position in numbers}
@@ -307,6 +316,7 @@ def _kind(names: Sequence[Name], indices: Sequence[tuple[int, ...]], is_last: bo
 
 
 def _kind_of_word(name: Name, index: int, in_last_column: bool) -> Kind:
+    """Return what the number at this index of a name looks like, by its form and by the word before it."""
     word = name.words[index]
     before = name.words[index - 1].text if index else ""
     if word.kind == "setting":

@@ -63,8 +63,8 @@ class Job:
 
     @cached_property
     def own_trainer(self) -> OwnTrainer:
-        """Return the class that trains, wrapped in an OwnTrainer. It is cached, so that the user's file runs only
-        once."""
+        """Return the class that trains, which is Trainer or the user's subclass, wrapped in an OwnTrainer. It is
+        cached, so that the user's file runs only once."""
         from pdmd.train.own_trainer import find_trainer
 
         return find_trainer(self.trainer)
@@ -83,7 +83,7 @@ class Job:
         from pdmd.train.run_config import changed_settings
 
         assert self.out
-        find = partial(self._find, find_planned)
+        find = partial(self._find, find_planned)  # unlike find_model, it downloads nothing for a well-known model
         stated = stated_settings(self.method, self.teacher_name, self.recipe, self.overrides, find)
         return changed_settings(self.out, stated)
 

@@ -8,8 +8,9 @@ AS_PIPELINE  as the pipeline does by itself, so nothing is changed
 AS_TOKENS    token by token, in the shape of the packed latents
 AS_PIXELS    pixel by pixel, before the latents are packed
 
-A pipeline keeps its own noise if it has the setting "noise": "pipeline", or if it is for image-to-video or img2img. The
-benchmark adds that setting if the command line also names a function and no student of pdmd.
+A pipeline keeps its own noise if it is for image-to-video or img2img, or if it has the setting "noise": "pipeline". The
+benchmark adds that setting to compare the pipeline with a user's Python function, unless it also has a student of pdmd.
+Such a function probably calls a diffusers pipeline itself, and so starts from that pipeline's noise.
 """
 
 from __future__ import annotations
@@ -33,14 +34,15 @@ from pdmd.teachers.sources.sampling_record import SamplingRecord
 def noise_order(source: ModelSource, pipeline_type: Any, record: SamplingRecord) -> str:
     """Return the order of the noise that a pipeline starts from, which is usually the order of its students.
 
-    The pipeline keeps its own order if the record says so, or if it mixes an image into its first latents.
+    The pipeline keeps its own order if its sampling settings in `record` say so, or if it mixes an image into its first
+    latents.
     """
     # A pipeline with an argument for the length is image-to-video, and a pipeline with "strength" is img2img.
     mixes_image = record.image and (length_argument(pipeline_type) or "strength" in call_parameters(pipeline_type))
     asks_for_own_noise = bool(record.noise)
     if asks_for_own_noise or mixes_image or not hasattr(pipeline_type, "prepare_latents"):
         return AS_PIPELINE
-    family = own_family(source.pipeline, record.overrides)
+    family = own_family(source.pipeline, record.overrides)  # pdmd's hand-written teacher class for it, if any
     return family.noise_order if family else noise_order_of(pipeline_type)
 
 
@@ -63,7 +65,7 @@ def starting_from(pipeline: Any, order: str, seed: int) -> Iterator[None]:
     try:
         yield
     finally:
-        del pipeline.prepare_latents
+        del pipeline.prepare_latents  # uncovers the class's own method again
 
 
 def _noise_like(tokens: Tensor, order: str, seed: int, positions: Any = None) -> Tensor:

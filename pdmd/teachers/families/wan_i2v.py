@@ -85,9 +85,9 @@ class WanI2V(Wan):
 
     @staticmethod
     def defaults(pipeline: Any) -> Settings:
-        """Return the default settings.
+        """Return the pipeline's default settings.
 
-        They also cover Wan2.1, because the generic teacher takes its defaults from here.
+        This class does not run Wan2.1, but the generic teacher that does takes its defaults from here.
         """
         net = pipeline.transformer.config
         is_wan22 = net.image_dim is None  # only Wan2.1 takes the output of an image encoder
@@ -107,6 +107,7 @@ class WanI2V(Wan):
         return super().shape(frames)
 
     def at_size(self, height: int, width: int) -> Any:
+        """Return the teacher for samples of another size. It shares this teacher's cache of encoded first frames."""
         resized: Any = super().at_size(height, width)
         if self.embeddings is not None:
             resized._frame_cache = self._frame_cache  # all sizes share one limit on host memory
@@ -116,13 +117,13 @@ class WanI2V(Wan):
     def encode(self, prompts: Sequence[str], images: Images = None) -> FirstFrames:
         """Return the conditions of the prompts and their first frames. Raises UserError if a prompt has no image.
 
-        Programs for version 0.1.0 pass no `images`, but prompts of the class `Pictured`, which carry their image.
+        Users' code for pdmd 0.1.0 passes no `images`. Its prompts are of the class `Pictured`, and carry their image.
         """
         if images is None:
             images = [prompt.image for prompt in prompts if isinstance(prompt, Pictured)]
         if len(images) != len(prompts):
             raise UserError(f"teacher {self.name} needs a first frame with every prompt")
-        if self.embeddings is None:
+        if self.embeddings is None:  # the teacher has no cache
             rows = list(self._first_frames(images, range(len(images))))
         else:
             keys, encode_missing = self._by_key(images)

@@ -15,7 +15,7 @@ from typing import Any
 
 from pdmd.errors import warn_once
 
-#: Tensors that only say how a program should compute in eight bits. pdmd computes in 16 or 32.
+#: The names of tensors that only tell other tools how to compute in eight bits. pdmd computes in 16 or 32 bits.
 QUANTISATION_MARK = re.compile(r"(^|\.)(scaled_fp8|scale_input|input_scale|comfy_quant)$")
 #: SPARSE_GATE is in the names of the layers that FastVideo's sparse attention (VSA) adds to each block. The message
 #: below says why pdmd refuses such a model.
@@ -32,7 +32,7 @@ PREDICTIONS = {
 
 def open_tensors(file: Path) -> Any:
     """Open a .safetensors file without torch. Use the result in a `with` statement."""
-    from safetensors import safe_open  # an installation for comparing alone lacks it
+    from safetensors import safe_open  # an installation only for `pdmd compare` lacks this package
 
     return safe_open(file, "numpy")
 

@@ -6,14 +6,17 @@ models on the hub.
 
 A name may stand for:
 
-- a built-in teacher, such as "sprites";
+- a built-in teacher, such as "sprites". Each is a tiny model of a synthetic data set;
 - a diffusers folder, a hub id (owner/name), or a Stable Diffusion checkpoint in a single file;
-- a student that pdmd has trained, or its finished run. A LoRA student holds only adapters. The model that they were
-  trained on is its "base";
+- a student that pdmd has trained, or its finished run (the folder that training wrote). A LoRA student holds only
+  adapters. The model that they were trained on is its "base";
 - an "alias": a folder with only a pdmd.json, which names another model as `base` and changes that model's settings;
 - the user's Python code, as FILE.py:FUNCTION. Only `find_module` and `find_sampled` accept such a name.
 
-A "pin" is owner/name@commit. Runs and students record the pin of their teacher, to find the same weights again.
+A pdmd.json is an optional file of settings, such as the size of the samples. A student.json describes a student, and
+records its teacher. A "pin" is owner/name@commit. Runs and students record the pin of their teacher, to find the same
+weights again. A "published" model is a well-known model, such as Wan2.1, whose architecture and default settings pdmd
+keeps in the table PUBLISHED. A "module" is a torch network wrapped in a FlowModel, in place of a diffusers pipeline.
 """
 
 from __future__ import annotations
@@ -115,7 +118,8 @@ class ModelSource:
 
     name           the name as the user gave it
     spec           a name that finds the model from any working directory, such as an absolute path
-    kind           MIXTURE, UNCONDITIONAL, PIPELINE, MODULE or FUNCTION
+    kind           MIXTURE (the built-in Gaussian mixture), UNCONDITIONAL (a U-Net without prompts), PIPELINE, MODULE,
+                   or FUNCTION (the user's function that makes samples)
     files          the model's folder, and the files that are loaded from it
     student        the content of its student.json; None for a teacher
     settings       the keys of its pdmd.json that both training and sampling follow
@@ -123,13 +127,15 @@ class ModelSource:
     alias_of       for an alias: the model that its pdmd.json names as `base`. An alias always counts as a teacher
     overrides      keys that replace those in `settings`, such as the keys of an alias's pdmd.json
     planned        for a dry run of a published model, which has no files: the model's architecture
-    needed_by      the `spec` of each LoRA student that has led to this base. It reveals a student that is its own base
-    layers         the settings that only sampling follows: first those in the pdmd.json files, then the options
-    teacher_of     the student whose teacher this model is, and with whose records it must agree
+    needed_by      for a base: the `spec` of each LoRA student through which it was reached. It stops an endless chain
+                   of bases, in which a damaged student names itself
+    layers         the settings that only sampling follows, as one Layer for each place that states some: first the
+                   pdmd.json files, then the user's options. A later Layer takes precedence
+    teacher_of     for a student's teacher: that student. The teacher must agree with what the student has recorded
     checkpoint     for the student in a training checkpoint: that checkpoint. The `files` are then temporary
-    module         for the kind MODULE: the FlowModel, or a student's teacher. A built-in module, which belongs to one
-                   of pdmd's test worlds, also has its domain in `settings`
-    moved_teacher  for a student: the teacher that the user has named. It replaces the recorded teacher if it fits
+    module         for the kind MODULE: the FlowModel. A student has its teacher's FlowModel here
+    moved_teacher  for a student: the teacher that the user has named with --teacher. It replaces the recorded teacher
+                   if it has the recorded checksum
     """
 
     name: str
@@ -199,8 +205,10 @@ class ModelSource:
         return recorded
 
     def may_have_weights(self, sha256: object) -> bool:
-        """Return whether a pipeline's weights have this checksum. Weights that are not downloaded yet pass for now,
-        and are checked if they are ever loaded."""
+        """Return whether a pipeline's weights have this checksum.
+
+        Returns True for weights that are not downloaded yet. They are checked later, if they are ever loaded.
+        """
         model = self.alias_of or self
         return model.needs_download or model.downloaded().files.has_sha256(sha256)
 
@@ -222,7 +230,7 @@ class ModelSource:
 
     @property
     def makes_only_images(self) -> bool:
-        """Whether its pipeline makes images from prompts."""
+        """Whether its pipeline makes images from prompts, and cannot make clips."""
         name = self.files.class_name
         for model in PUBLISHED.values():
             if model.blueprint.pipeline == name:
@@ -306,7 +314,7 @@ class ModelSource:
         return self.options.get("lora", [])
 
     def unpacked(self) -> ModelSource:
-        """Return the model as a folder. A checkpoint in a single file is converted, unless the cache has it."""
+        """Return the model as a folder. A single-file checkpoint is converted to diffusers' layout once, and cached."""
         if not self.folder.is_file():
             return self
         return replace(self, files=PipelineFolder.read(single_file.converted(self.folder)))
@@ -343,11 +351,11 @@ class ModelSource:
             missing = self._missing_files()
             if missing:
                 raise hub.HubError(f"the cache lacks {missing[0]} of {self.name}, and pdmd {self.snapshot.failure}")
-        self.files.check_classes(self.name)
+        self.files.check_classes(self.name)  # before the download, which is wasted if a network cannot be loaded
         if self.snapshot:
             self.snapshot.download(self.large_files)
             self.snapshot.keep_for_offline_use()
-        refuse_pointers(self.folder / file for file in self.large_files)
+        refuse_pointers(self.folder / file for file in self.large_files)  # a clone without Git LFS has only pointers
         if self.student:
             check_student(self.folder)
         return self.unpacked()
@@ -370,7 +378,7 @@ def find_model(name: str, pin: str = "", module: FlowModel | None = None) -> Mod
     for the model. The student of a user's own module needs that `module`, since its folder has no code.
 
     Raises UserError if there is no such model, if a small file is damaged, or if the hub fails while the cache lacks
-    the model. It also refuses training checkpoints and unfinished runs, which `find_trained` resolves.
+    the model. It also refuses training checkpoints and unfinished runs; `find_trained` resolves those.
     """
     check_name(name)
     if alias := _read_alias(name):
@@ -378,6 +386,7 @@ def find_model(name: str, pin: str = "", module: FlowModel | None = None) -> Mod
         source = _alias(_find(base, pin), name, keys)
     else:
         source = _find(name, pin)
+    # The student of a built-in module needs no `module` from the caller, since pdmd has that teacher's code.
     if source.student and source.student.teacher.get("domain") in BUILT_IN_MODULES:
         teacher = _built_in_module(source.student.teacher["domain"])
         source = replace(source, module=teacher.module, settings=teacher.settings)
@@ -441,6 +450,7 @@ def _require_libraries(source: ModelSource) -> None:
 
 
 def _require_pipeline(class_name: str, model: str) -> None:
+    """Raise LibraryError if this class of pipeline has requirements of its own in FEATURES, and they are not met."""
     if class_name in FEATURES:
         require(class_name, model)
 
@@ -478,6 +488,7 @@ def of_module(module: FlowModel) -> ModelSource:
 
 
 def _built_in_module(name: str) -> ModelSource:
+    """Return the source of a built-in teacher that is a module. Its name is also the domain of its prompts."""
     from pdmd.domains import domain_of  # loads numpy
 
     module = domain_of(name).module()
@@ -505,7 +516,9 @@ def find_planned(name: str, pin: str = "") -> ModelSource:
     """
     base, overrides = _read_alias(name) or (name, {})
     published_keys = {key: key for key in PUBLISHED} | {hub_id: key for key, hub_id in HUB_IDS.items()}
-    needs_stock_loop = "call" in overrides or "image" in overrides  # only the pipeline's own loop follows these keys
+    # The keys "call" (further arguments for the pipeline) and "image" make pdmd run the pipeline's own sampling loop
+    # in place of pdmd's code for that model. Such a model is resolved from its files, even if it is published.
+    needs_stock_loop = "call" in overrides or "image" in overrides
     if base not in published_keys or needs_stock_loop:
         return find_model(name, pin)
     blueprint = PUBLISHED[published_keys[base]].blueprint
@@ -568,8 +581,9 @@ def _find_folder(name: str) -> ModelSource:
         return _source_in_folder(name, str(folder.resolve()), PipelineFolder.read(folder))
     except UserError:
         if (folder / INDEX).is_file() and (folder / STUDENT_FILE).is_file():
+            # The folder holds a student. These two calls may raise a better error, which names the damaged file.
             read_student(folder)
-            check_student(folder)  # a student's checksums say better which file is damaged
+            check_student(folder)
         raise
 
 

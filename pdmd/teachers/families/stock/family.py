@@ -1,9 +1,10 @@
 """Makes the teacher's class for a diffusers pipeline that has no model family of its own.
 
-A hand-written family, such as Wan's, states in class attributes which part of its pipeline is the denoiser, and which
-parts are text encoders. For any other pipeline, load_pipeline.py calls `stock_family`, which reads these facts from
-model_index.json. That needs no weights, so an unsuitable pipeline is refused before anything large is downloaded or
-loaded.
+A "family" is a teacher's class for one kind of pipeline. A hand-written family, such as Wan's, states in class
+attributes which part of its pipeline is the denoiser, and which parts are text encoders. Any other pipeline becomes a
+StockTeacher, which runs the pipeline's own code. load_pipeline.py then calls `stock_family`, which reads the same facts
+from model_index.json. That needs no weights, so an unsuitable pipeline is refused before anything large is downloaded
+or loaded.
 """
 
 from __future__ import annotations
@@ -45,6 +46,7 @@ def stock_family(files: PipelineFolder, spec: str) -> type[StockTeacher]:
             encoders.append(part)
     has_optional_checker = SAFETY_CHECKER in parts and SAFETY_CHECKER in pipeline_type._optional_components
     unused = [SAFETY_CHECKER] if has_optional_checker else []
+    # Any remaining part, such as the autoencoder, may affect the conditions that are cached for the prompts.
     conditioning_parts = [part for part in parts if part not in (*denoisers, *encoders, *unused, "scheduler")]
     _refuse_pickles(files, [part for part in parts if part not in unused])
 
