@@ -84,8 +84,9 @@ class MetricCode:
         if self.stated_version and other.stated_version:
             return "" if self.stated_version == other.stated_version else f"other code (version {self.stated_version})"
         stated_version = self.stated_version or other.stated_version
-        if stated_version not in ("", "1"):
-            unreached = True  # one side may have raised the default version, which only the whole checksum includes
+        may_have_raised_version = stated_version not in ("", "1")
+        if may_have_raised_version:
+            unreached = True
 
         if difference := self._code_difference(other, unreached):
             return difference
@@ -98,7 +99,8 @@ class MetricCode:
 
     def _code_difference(self, other: MetricCode, unreached: bool) -> str:
         """Return the part of `difference` that concerns the code itself, or "" if the code is the same."""
-        if self.checksum and other.checksum:
+        both_have_checksums = self.checksum and other.checksum
+        if both_have_checksums:
             if self.checksum == other.checksum:
                 return ""
             reaches_same_code = (self.reached or self.checksum) == (other.reached or other.checksum)

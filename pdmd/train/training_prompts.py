@@ -134,7 +134,8 @@ def _read_as_begun(
             continue
         if prompts := prompts_if_matching(rows):
             return prompts
-        if not teacher.first_frames:
+        prompts_have_images = teacher.first_frames
+        if not prompts_have_images:
             continue
         # Up to 0.4.0, a prompt's image came from a fixed column, whatever other columns there were.
         if prompts := prompts_if_matching(with_only_image(rows)):

@@ -93,11 +93,12 @@ class ValidationSet:
         #: The prompt of each of the n samples. The samples of one prompt follow each other.
         self.prompts = prompts[rows]
 
-        seeds = [FIRST_SEED + i for i in range(len(rows))]
-        if reference and not reference.errors:  # it is from before version 0.7.0, when all prompts shared their noise
-            seeds = [i % self.seeds for i in range(len(rows))]
+        noise_seeds = [FIRST_SEED + i for i in range(len(rows))]
+        is_old_reference = reference and not reference.errors  # only those from before 0.7.0 lack standard errors
+        if is_old_reference:  # back then all prompts shared their noise, and the student must get that noise too
+            noise_seeds = [i % self.seeds for i in range(len(rows))]
         #: The noise (n, ...) and the encoded prompts of the samples.
-        self.z = noise(teacher, seeds, teacher.frames)
+        self.z = noise(teacher, noise_seeds, teacher.frames)
         self.cond = teacher.encode(self.prompts.texts, self.prompts.images).to(teacher.device)
 
         other_texts = ranked_texts[PROMPTS:]
@@ -172,7 +173,8 @@ class ValidationSet:
         """
         latents = finite("the validation sample", self.sample(trainer, stage))
         metrics = self.measure(latents, show)
-        if stage < len(trainer.plan.stages) - 1:
+        has_later_stages = stage < len(trainer.plan.stages) - 1
+        if has_later_stages:
             return metrics
         return replace(metrics, following=processes.broadcast(self.wide_following(latents, trainer)))
 

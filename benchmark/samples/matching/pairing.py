@@ -232,8 +232,8 @@ def _units(
     files_with_id = Counter(sample.id for sample in samples)
     units = []
     for (only_named, prompt), group in grouped(samples, prompt_of).items():
-        same_group = len({sample.id for sample in group}) == 1 and files_with_id[group[0].id] == len(group)
-        keeps_id = same_group and (keep_ids or len(group) == 1)
+        is_exactly_one_id = len({sample.id for sample in group}) == 1 and files_with_id[group[0].id] == len(group)
+        keeps_id = is_exactly_one_id and (keep_ids or len(group) == 1)
         id = group[0].id if keeps_id else prompt
         seeds = [label_of[sample].seed for sample in group] if only_named else _stated_seeds(group)
         units.append(Unit(id, group, seeds, _keys(id, group[0], label_of[group[0]], reading)))
@@ -295,7 +295,8 @@ def _pair_by_keys(base: Sequence[Unit], student: Sequence[Unit]) -> dict[Pair, s
     """
     pairs: dict[Pair, str] = {}
     paired: set[Unit] = set()
-    for ways, cut, mention in (WHOLE_WAYS, False, ""), (SHORT_NAMES, False, WITHOUT_ADDED), (WAYS, True, CUT):
+    rounds = (WHOLE_WAYS, False, ""), (SHORT_NAMES, False, WITHOUT_ADDED), (WAYS, True, CUT)
+    for ways, cut, mention in rounds:
         if cut:  # a short name may be the beginning of many that have their partners already
             base = [unit for unit in base if unit not in paired]
             student = [unit for unit in student if unit not in paired]
@@ -346,7 +347,10 @@ def _twins(units: Sequence[Unit], paired: Set[Unit], way: str) -> dict[frozenset
     named = [unit for unit in units if unit.keys["spelling"] and not unit.samples[0].by_pattern]
     for key, group in grouped(named, lambda unit: frozenset(unit.keys[way])).items():
         is_one_name = all(key) and all(unit.keys["path"] == group[0].keys["path"] for unit in group)
-        if is_one_name and len({name_of(unit.samples[0].file).written for unit in group}) == len(group):
+        if not is_one_name:
+            continue
+        written_names = {name_of(unit.samples[0].file).written for unit in group}
+        if len(written_names) == len(group):
             spellings = {unit: min(unit.keys["spelling"]) for unit in group if unit not in paired}
             twins[key] = sorted(spellings, key=lambda unit: (len(spellings[unit]), spellings[unit]))
     return twins

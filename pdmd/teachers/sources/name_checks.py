@@ -40,7 +40,8 @@ def check_name(name: str) -> None:
     if HUB_ID.fullmatch(name):
         repository, _ = hub.split(name)  # without the revision, which may have slashes
         parent = Path(repository).parent
-        if parent != RUNS and not parent.is_dir():
+        is_mistyped_path = parent == RUNS or parent.is_dir()
+        if not is_mistyped_path:
             return
     else:
         parent = Path(name).parent

@@ -71,12 +71,12 @@ def with_same_conditions(loop: Loop, condition: Condition, untouched: Sampling, 
     Raises ValueError if a condition differs by more than rounding.
     """
     rounded = {}
-    for ours, stock, rows in zip(_constant_arguments(loop, condition), untouched.first_step, loop.rows, strict=True):
+    for ours, theirs, rows in zip(_constant_arguments(loop, condition), untouched.first_step, loop.rows, strict=True):
         for place, value in ours.items():
-            if not same(value, stock.get(place), TOLERANCES[dtype]):
+            if not same(value, theirs.get(place), TOLERANCES[dtype]):
                 raise ValueError(f"the network's {place} differs from that of the pipeline with its own scheduler")
-            if _is_a_few_numbers(value, rows) and not same(value, stock[place], tolerance=0):
-                rounded[place] = value, stock[place].to(value)
+            if _is_a_few_numbers(value, rows) and not same(value, theirs[place], tolerance=0):
+                rounded[place] = value, theirs[place].to(value)
     return replace(loop, rounded=tuple(rounded.values()))
 
 
