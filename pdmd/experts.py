@@ -1,11 +1,13 @@
 """Selects the network that takes a step of a phase, for the rollouts in rollout.py.
 
-An "expert" is one of the student's networks, and `phase.experts` has the index of the expert for each step. Usually a
-phase has one expert, and the argument `expert` of the functions here is simply that network. If several experts train
-together, `Trainer` passes them as `Experts`.
+A phase is a run of consecutive sampling steps of the student. An "expert" is one of the student's networks, and
+`phase.experts` has the index of the expert for each step. A phase with a `boundary` changes to a second expert there.
 
-A user's program may also pass a plain nn.ModuleDict. That can be a dict of experts, or one network that keeps its
-layers in a dict, so the functions here have to tell which.
+Usually a phase has one expert, and the argument `expert` of the functions here is simply that network. If several
+experts train together, `Trainer` passes them as `Experts`.
+
+A user who calls pdmd from Python may also pass a plain nn.ModuleDict. That can be a dict of experts, or one network
+that keeps its layers in a dict, so the functions here have to tell which.
 """
 
 from __future__ import annotations
@@ -63,8 +65,8 @@ def velocity_at(velocity: Velocity, expert: nn.Module, phase: Phase, step: int, 
     is_ambiguous = type(expert) is nn.ModuleDict and not phase.boundary and index in expert
     if not is_ambiguous:
         return velocity(network_of(expert, phase, step), x, t, cond)
-    # A plain ModuleDict with numbered members may hold layers or experts. If `velocity` can use all of it, they are
-    # layers.
+    # A plain ModuleDict with numbered members may hold layers or experts. First try the whole dict as one network. If
+    # `velocity` fails on that, the members are taken for experts.
     try:
         return velocity(expert, x, t, cond)
     except (NotImplementedError, AttributeError, KeyError, TypeError):

@@ -48,8 +48,10 @@ def failure_of(name: str, error: BaseException) -> NetworkError:
 
 
 def failures_in(networks: Mapping[str, object]) -> dict[str, NetworkError]:
-    """Return the errors of the networks that have failed, by name. In `networks`, such an error stands in the network's
-    place."""
+    """Return the errors of the networks that have failed, by name.
+
+    `networks` maps each name to the loaded network, or to its NetworkError if it has failed.
+    """
     return {name: error for name, error in networks.items() if isinstance(error, NetworkError)}
 
 

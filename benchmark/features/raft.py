@@ -41,7 +41,7 @@ from .weights import SOURCES
 from .weights_file import WeightsFile, check, read, weights_errors
 
 ITERATIONS = 20
-CONTEXT = 128  # channels of the context encoder's output beside the hidden state's
+CONTEXT = 128  # channels of the context; the context encoder's other channels are the first hidden state
 BATCH_BYTES = 2**30  # target for the pairs that run together; a single pair may need more
 GPU_BATCH_FACTOR = 4  # a GPU is fast only with larger batches
 CELL_BYTES = 40_000  # of activations per pair and 8 x 8 cell, without the correlation volumes; measured
@@ -92,6 +92,8 @@ def from_raft_names(state: Mapping[str, torch.Tensor]) -> dict[str, torch.Tensor
 def load_weights(path: Path) -> tuple[WeightsFile, str]:
     """Return the weights under torchvision's names, and the name of their training: "C_T_V1" or "unrecognised".
 
+    torchvision publishes RAFT-large from several trainings, on different data, and the file's checksum tells which one
+    it is. A file with an unknown checksum is accepted as "unrecognised".
     Raises UserError if the file is not RAFT-large, is damaged, or is known to be from another training.
     """
     weights = read(path, "raft")
@@ -159,7 +161,8 @@ class Gru:
     def step(self, h: torch.Tensor, motion: torch.Tensor, context_term: torch.Tensor) -> torch.Tensor:
         """Return the next hidden state. This is ConvGRU.forward(h, [context, motion]), summed in another order.
 
-        `context_term` (n, 3 c, h, w) is what the context adds to the three gates in every iteration.
+        `h` is the hidden state, with c channels. `context_term` has 3 c channels, and is what the context adds to the
+        three gates in every iteration.
         """
         c = h.shape[1]
         gates = F.conv2d(torch.cat([h, motion], dim=1), self.zr, padding=self.padding) + context_term[:, : 2 * c]
@@ -183,10 +186,10 @@ class OnDevice:
 
 
 class Raft(Network):
-    """The estimator behind `optical_flow` and `dynamic_degree`."""
+    """The estimator behind the metrics `optical_flow` and `dynamic_degree`."""
 
-    suffix = ""
-    guesses_on_blank_frames = True
+    suffix = ""  # other estimators add a suffix to these names, such as "_dis"
+    guesses_on_blank_frames = True  # it reports motion even where there is nothing to see
 
     def __init__(self, weights: Path, device: str = "cpu") -> None:
         file, self.training = load_weights(weights)
@@ -206,6 +209,7 @@ class Raft(Network):
         return self.record("raft_large", training=self.training, iterations=ITERATIONS)
 
     def try_on(self, frames: np.ndarray) -> None:
+        """Compute one flow and discard it, so that a fault shows before hours of sampling."""
         next(self.pairs(frames))
 
     def pairs(self, frames: Iterable[np.ndarray], interval: int = 1, max_batch: int = 0) -> Iterator[PairFlow]:
@@ -243,8 +247,8 @@ class Raft(Network):
     ) -> list[PairFlow]:
         """Return the flow of one batch of pairs, which are given by the numbers of their frames.
 
-        Each frame goes to the device once, as uint8. The CPU does its part outside the lock, so that a GPU does not
-        wait for it.
+        Each frame goes to the device once, as uint8. Several threads call this, and take turns on the device by
+        NETWORK_LOCK. Upscaling and cropping happen outside the lock, so that a GPU does not wait for the CPU.
         """
         firsts, seconds = zip(*pairs, strict=True)
         height, width = frame_buffer[firsts[0]].shape[:2]

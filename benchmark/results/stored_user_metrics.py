@@ -3,11 +3,15 @@
 A later command has to judge and show these metrics without their code. So the provenance in result.json stores two
 records for each of them:
 
-- `UserMetricRecord` has the words and the margin from the metric's definition, its MetricSpec.
+- `UserMetricRecord` has fields of the metric's definition, its MetricSpec, such as the words for a better and a worse
+  value, and the margin, which is the loss that a comparison allows.
 - `MetricCode` identifies the code and the weights that computed the values.
 
 A comparison has two sides: the base, which is the reference, and the student. It uses `MetricCode` to find out whether
 both sides were measured with the same code, because their values cannot be compared otherwise.
+
+A metric may also be defined by a user's script that calls pdmd from Python, and adds it to metrics/table.py. Numbers
+such as 0.11.0 are releases of pdmd, whose results can still be read. A metric's own "version" is a field of MetricSpec.
 """
 
 from __future__ import annotations
@@ -56,13 +60,13 @@ class UserMetricRecord:
 class MetricCode:
     """What the values of a user's metric depend on. running/metric_code.py computes it.
 
-    version            the checksum of its files' bytes, or the version that its program has stated
+    version            with --metric, the checksum of its files' bytes; from a script, the version in its MetricSpec
     checksum           the checksum of its syntax trees, which ignores comments; empty in results of 0.11.0
     weights            the sha256 of each file of weights that its code names, by file name
     states_direction   False for a plain function, which does not say whether higher or lower values are better
     had_middle_frames  True if it got only the middle frames of the diversity suite's clips, as in version 0.11.0
     stated_version     the version that its MetricSpec states. Results up to 0.12.0 lack this field and the next two
-    reached            the checksum of only those statements that the metric reaches, directly or through other code
+    reached            like `checksum`, but of only those statements that the metric uses, directly or indirectly
     unreached_weights  the names in `weights` that appear only in the other statements
     """
 
@@ -79,10 +83,13 @@ class MetricCode:
         """Return why the values of the two codes cannot be compared, or "" if they can.
 
         The words follow "measured with", such as "other code" or "other weights in model.pt". If both sides state a
-        version, only the versions count. With `unreached`, code and weights that the metric does not reach count too.
+        version, only the versions count. Otherwise the code and the weights that the metric uses are compared. With
+        `unreached`, the comparison is stricter: it goes by `checksum` and by all weights, whether used or not.
         """
         if self.stated_version and other.stated_version:
             return "" if self.stated_version == other.stated_version else f"other code (version {self.stated_version})"
+        # At most one side states a version. Unless that is the default, 1, the user may have raised it to mark a
+        # change. `reached` leaves the version out and would miss that, whereas `checksum` includes it.
         stated_version = self.stated_version or other.stated_version
         may_have_raised_version = stated_version not in ("", "1")
         if may_have_raised_version:
@@ -134,10 +141,11 @@ def code_in(saved: SavedResult, metric: str) -> MetricCode | None:
     record = records.get(metric) if isinstance(records, Mapping) else records  # `read` refuses a damaged entry
     if record is not None:
         return read(MetricCode, record, f"the result of {result.model}, {USER_CODE}.{metric}")
-    if metric not in user_metrics_of(result):  # not from --metric: a program has added it to metrics/table.py
+    if metric not in user_metrics_of(result):  # not from --metric: a script has added it to metrics/table.py
         return MetricCode(judging.version, stated_version=judging.version)
 
-    # The result is from 0.11.0. Where that version scored clips as images, a metric got only their middle frames.
+    # The result is from 0.11.0, which stored no MetricCode, so it is reconstructed. When that release scored clips as
+    # images, a metric of single samples got only their middle frames.
     scored_as_images = bool(saved.prompts)
     has_value_per_sample = bool(saved.items) and metric in saved.items[0]
     has_clips = any(row["frames"] not in ("0", "1") for row in saved.items)
@@ -171,9 +179,13 @@ def advice_to_measure_again(base: SavedResult, code: MetricCode | None = None) -
 def lacked_prompts(sides: Sequence[SavedResult], metric: str) -> bool:
     """Return whether a metric needed prompts, but did not get usable ones in all of these results.
 
-    That is so if it has read an empty prompt. Prompts that were taken from the files' names are usable, with two
-    exceptions: all names give the same prompt, as "Wan output_1" and "Wan output_2" do, or one result used the names
-    while another went without prompts, as results of version 0.11.0 did.
+    If nobody has stated a sample's prompt, the metric gets a prompt from the file's name, or else an empty prompt. The
+    column LACKED_PROMPT records which. This function returns True in three cases:
+
+    - The metric has read an empty prompt.
+    - It took prompts from the names, but a result's different prompts all got the same text, as the files
+      "Wan output_1" and "Wan output_2" do.
+    - It took prompts from the names in one result, and went without them in another, as it did in 0.11.0.
     """
     column = metric.removesuffix(DIS) + LACKED_PROMPT
     some_side_used_names = False
@@ -188,7 +200,7 @@ def lacked_prompts(sides: Sequence[SavedResult], metric: str) -> bool:
         prompt_ids = {row["id"] for row in without_stated_prompt}
         if saved.result.metric(metric) and len(prompt_ids) > 1:
             prompts_from_names = {prompt_in(PurePath(row["file"]).stem) for row in prompted_by_name}
-            if len(prompts_from_names) < 2:
+            if len(prompts_from_names) < 2:  # 1 in the second case above, and 0 in the third
                 some_side_lacks_distinct_prompts = True
     return some_side_used_names and some_side_lacks_distinct_prompts
 
@@ -222,6 +234,9 @@ def spec_in(result: Result, name: str) -> MetricSpec:
 
 
 def gate_spec_in(result: Result, name: str) -> MetricSpec:
-    """Return a metric's definition like `spec_in`, but for reading the fields that concern its verdict, such as
-    `diagnosis`. A program that replaces one of pdmd's own metrics does not change these fields."""
+    """Return the definition from which a metric's gate, its test of pass or fail, reads fields such as `diagnosis`.
+
+    This differs from `spec_in` only if a user's script has replaced one of pdmd's own metrics. The gate then still gets
+    pdmd's original definition.
+    """
     return user_metrics_of(result).get(name) or gate_spec(name)

@@ -3,7 +3,8 @@
 
 An ordinary result has a value of each metric for each prompt, but these metrics belong to a whole set. So the samples
 are dealt out to the GROUPS groups of a jackknife, and the groups take the place of prompts. Each group gets a
-pseudo-value of the metric, and the mean of the pseudo-values is the metric's value.
+pseudo-value of the metric, which comes from measuring the set without that group. The mean of the pseudo-values is the
+metric's value.
 
 items.csv has a row for each sample, and prompts.csv has a row for each group.
 """
@@ -56,6 +57,9 @@ class GroupedMetric:
 class MeasuredSet:
     """One model's measured samples, ready to be saved.
 
+    suite       the name of the benchmark
+    name        the model's name
+    identity    the record by which pdmd recognises the model, such as the checksum of its weights
     seeds       the seed of each sample
     images      the first samples, each uint8 (H, W, 3); empty if the samples are not images
     columns     further columns of items.csv, with a value for each sample
@@ -93,7 +97,7 @@ def result_folders(names: Sequence[str], out: Path, suite: str) -> list[Path]:
 def save(measured: MeasuredSet, folder: Path) -> None:
     """Write the result with its reports into a folder. If another process works there, wait for it.
 
-    If the folder has different images for the same seeds, its earlier files move into earlier/ first.
+    If the folder has different images for the same seeds, its files first move into its subfolder earlier/.
     """
     with lock_folder(folder, log):
         make_room_for_result(folder)
@@ -150,6 +154,7 @@ def _remove_earlier_copy(folder: Path) -> None:
     """Delete the sets of images that were moved into earlier/ before, since they only illustrate a result. A set is
     kept if it has a file that the user has edited or added."""
     for place in (folder / EARLIER).glob("samples*"):
+        # "Own" files are those that pdmd has written. It marks its images as a SAMPLE.
         has_only_own_images = {ownership_of(file).kind for file in place.glob("media/*")} == {SAMPLE}
         has_only_own_files = all(
             any(map(file.match, FILES)) and not ownership_of(file).is_edited for file in place.iterdir()

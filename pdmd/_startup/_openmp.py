@@ -1,4 +1,4 @@
-"""Keeps other work on the machine from stalling torch's CPU threads. Only the program `pdmd` does this, by running
+"""Keeps other work on the machine from stalling torch's CPU threads. Only the command `pdmd` does this, by running
 inside `yielding_to_other_work`; `import pdmd` does not.
 
 The problem: between two operations, the threads of GNU OpenMP (libgomp) spin for milliseconds before they sleep. On an
@@ -62,7 +62,8 @@ def _watch(cpus: Set[int], threads: int, stop: Event) -> None:
     calm_looks, is_throttled = 0, False
     with ExitStack() as throttle:
         for others in _cores_used_by_others(cpus, stop):
-            # A contended look resets the count to 0. libgomp is loaded with torch, so it may not be there yet.
+            # `calm_looks` is 0 exactly if this look finds the CPUs contended. There are no `libraries` to throttle
+            # until torch has been imported, since it loads libgomp.
             calm_looks = 0 if others + threads > len(cpus) + CONTENDED_CORES else calm_looks + 1
             if calm_looks == 0 and not is_throttled and (libraries := loaded_libgomp()):
                 throttle.enter_context(short_spinning(libraries, len(cpus)))
@@ -74,6 +75,7 @@ def _watch(cpus: Set[int], threads: int, stop: Event) -> None:
 
 def _cores_used_by_others(cpus: Set[int], stop: Event) -> Iterator[float]:
     """Yield, after each INTERVAL, how many of the `cpus` other processes have kept busy on average, such as 1.5."""
+    # The other processes' CPU time is that of all processes, minus that of this process.
     then, used_then = time.monotonic(), _busy_seconds(cpus) - time.process_time()
     while not stop.wait(INTERVAL):
         now, used = time.monotonic(), _busy_seconds(cpus) - time.process_time()

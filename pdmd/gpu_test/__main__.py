@@ -10,7 +10,10 @@ CONTRIBUTING.md says how to send them.
 
 # The test consists of the PARTS below. A part is a function that yields the rows of a table. For each part, this
 # program starts itself again with `--rows-of NAME`, so that a part that crashes or hangs does not stop the others. The
-# child process prints each row as a line of JSON, and the parent collects these lines for the report.
+# child process prints each row as a line of JSON, and the parent collects these lines for the report. A row is a dict
+# that begins with the key "what". A row that also has the key "passed" is a check; the others only report measurements.
+#
+# In `rows_of`, `part` is a part's name. Further down it is the part's entry in the report, which `run_part` describes.
 
 from __future__ import annotations
 
@@ -104,7 +107,7 @@ def _run_with_time_limit(command: Sequence[str], seconds: float) -> tuple[list[s
         except subprocess.TimeoutExpired:
             code = -signal.SIGKILL
             timeout_message = f"stopped after {seconds:.0f} s"
-        finally:
+        finally:  # also after a normal end, so that none of the command's children is left running
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             process.wait()

@@ -82,7 +82,7 @@ def listed_in(listing: Path) -> list[str]:
 def check_sums(listing: Path, advice: str = REINSTALL) -> None:
     """Check files against their `listing`. Raises UserError, ending in `advice`, for the first file that differs."""
     if path := changed_file(listing):
-        refuse_pointers([path])
+        refuse_pointers([path])  # raises a clearer error if the file is only a Git LFS pointer
         raise UserError(f"{path} is damaged: its checksum differs from the one in {listing}; {advice}")
 
 
@@ -155,5 +155,5 @@ def digest(path: Path) -> str:
 
 @lru_cache(maxsize=2**16)
 def _digest(path: Path, state: tuple[int, ...]) -> str:
-    """Return the sha256 of a path. `file_state` only serves as a part of the cache's key."""
+    """Return the sha256 of a path. `state` only serves as a part of the cache's key."""
     return sha256(path)

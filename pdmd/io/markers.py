@@ -1,7 +1,7 @@
 """Tells the files that pdmd has written from the user's files, so that a command never overwrites the user's work.
 
-`owned(path)` says what a file is, and outputs.py decides from that what may happen to the file. pdmd recognises its
-files in three ways:
+`ownership_of(path)` says what a file is, and outputs.py decides from that what may happen to the file. pdmd recognises
+its files in three ways:
 
 - Markdown, HTML and XML end in a marker: a comment with the file's kind, and with the length and the checksum of the
   text, which show whether somebody has edited it.
@@ -35,7 +35,7 @@ END_BYTES = 2**20
 # The keys by which each of pdmd's JSON files is recognised, and the start of the CSV table of the paper's claims.
 COMPARISON_KEYS = {"schema_version", "outcomes", "changes"}
 SAME_SEED_KEYS = {"schema_version", "verdict", "tolerance", "pairs"}
-SETS_KEYS = {"schema_version", "reference", "sets"}  # with "teacher" a benchmark's, and otherwise a comparison's
+SETS_KEYS = {"schema_version", "reference", "sets"}  # `pdmd bench` adds the key "teacher", and `pdmd compare` does not
 RESULT_KEYS = {"schema_version", "generation", "metrics"}
 MIXTURE_KEYS = {"shares", "coverage", "weights_tv"}
 DRY_RUN_KEYS = {"teacher", "memory_bytes", "disk_bytes"}
@@ -110,7 +110,10 @@ def _read_ownership(path: Path) -> Ownership:
 
 
 def _from_text_marker(content: bytes, marker: re.Match[bytes]) -> Ownership:
-    """Compare a file's content with the length and the checksum that its marker has recorded."""
+    """Compare a file's content with the length and the checksum that its marker has recorded.
+
+    The file counts as mostly pdmd's work if its text is at most twice as long as the text that pdmd wrote.
+    """
     kind, written_length, written_checksum = marker.groups()
     marker_line = marker[0] + b"\n"
     text = content.removesuffix(marker_line)

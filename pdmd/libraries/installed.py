@@ -87,7 +87,8 @@ def install_command(floors: Mapping[str, str | None]) -> str:
         requirements[package] = f"{name}>={floor}" if floor else name
 
     pip_calls, extra_requirements = [], []
-    # rapidocr would bring the headless OpenCV, which overwrites any other kind.
+    # rapidocr depends on the headless OpenCV, which would overwrite any other kind. If the user has another kind,
+    # rapidocr is installed without its dependencies, and a second call installs the rest of them.
     if "rapidocr" in requirements and _opencv_package() != OPENCV:
         pip_calls.append(["--no-deps", requirements.pop("rapidocr")])
         extra_requirements += OCR_REQUIREMENTS.split()

@@ -123,7 +123,7 @@ def opened_image(path: Path) -> Iterator[Image.Image]:
         if "MAX_TEXT" in str(error):
             raise UserError(f"{path} has more than {MAX_NOTE_BYTES >> 20} MB of notes; save it without them") from error
         if path.suffix.lower() == ".avif":
-            require("avif", str(path))
+            require("avif", str(path))  # raises a clearer error if the installed Pillow cannot read AVIF
         raise UserError(f"{path} is not a readable image of 8 or 16 bits a channel, or it is cut short") from error
 
 

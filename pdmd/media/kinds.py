@@ -36,8 +36,8 @@ NUMBERS = re.compile(r"(\d+)")  # in the name of a frame: clip/frame_0001.png
 def kind_of(path: Path) -> Kind:
     """Return what a path holds: "image", "video", "nothing" (text or sound) or "unknown".
 
-    Animated images and folders of frames count as a "video". A usual ending decides without opening the file, except
-    that PNG and WebP files are opened to see whether they are animated.
+    Animated images and folders of frames count as a "video". A file with a usual ending (extension) is not opened,
+    except for PNG and WebP, which may be animated.
     """
     ending = path.suffix.lower()
     if ending in VIDEOS:
@@ -92,7 +92,7 @@ def _is_raw_stream(path: Path) -> bool:
 def _is_text(path: Path) -> bool:
     """Return whether a file holds text.
 
-    FFmpeg must not see it, because it takes some texts for lists of other files to open.
+    A text file must not be passed to FFmpeg, which reads some texts as playlists and opens the files that they name.
     """
     with path.open("rb") as file:
         start = file.read(SNIFFED_BYTES)
@@ -151,7 +151,7 @@ def check_file(path: Path) -> None:
 
     A pipe is refused, because it may never end.
     """
-    if not os.path.isfile(path) and not frame_files(path):  # unlike Path.is_file, it accepts names of any length
+    if not os.path.isfile(path) and not frame_files(path):  # Path.is_file would raise for a very long name
         raise UserError(f"{path} is not a file" if os.path.lexists(path) else f"{path} does not exist")
     if not os.access(path, os.R_OK):
         raise UserError(f"{path} may not be read; ask its owner for permission")
@@ -167,7 +167,7 @@ def path_inside(folder: Path, file: str) -> Path:
     if Path(file).is_absolute() or ".." in Path(file).parts:
         raise UserError(f"{file!r} leads out of {folder}; only files inside it are read")
     try:
-        if "\0" in file:  # for Path.exists such a file does not exist, but Path.stat raises ValueError
+        if "\0" in file:  # Path.exists would just say no, and a later Path.stat would then raise ValueError
             raise ValueError
         if not path.exists() and (folder / name_on_disk(file)).exists():  # the name on the disk is not UTF-8
             path = folder / name_on_disk(file)

@@ -1,8 +1,8 @@
 """Trains and measures the models of `pdmd reproduce three-methods` and `pdmd reproduce paper-baselines`.
 
-These pages compare distillation methods at equal training compute on the built-in teacher `sprites`, as their protocols
-in reports/paper say. A row is one model of the comparison: a student, the teacher, or an undistilled baseline. A
-replicate is one repetition of the whole experiment, with its own training seed and its own sampling noise.
+Both commands compare distillation methods at equal training compute on the built-in teacher `sprites`, as their written
+protocols in reports/paper say. A row is one model of the comparison: a student, the teacher, or an undistilled
+baseline. A replicate is one repetition of the whole experiment, with its own training seed and its own sampling noise.
 
 three_methods.py calls `measured_replicates`, which returns the values of all replicates. Each row of each replicate is
 saved as a line in OUT/results/three-methods.jsonl, so a later run continues with the missing rows, on any machine.
@@ -50,7 +50,8 @@ REPLICATES, FIRST_SEED = 8, 100
 TEACHER, UNTRAINED, UNGUIDED = "teacher", "untrained", "unguided"
 #: The steps of the undistilled baselines, with and without CFG. Both have the NFE of a student.
 UNTRAINED_STEPS, UNGUIDED_STEPS = 2, 4
-#: Each student's method and settings. With these updates, it takes the training compute of the default run of `phased`.
+#: Each student's method and settings, by row. `generator_steps`, the number of student updates, is chosen so that each
+#: student takes the training compute of the default run of `phased`.
 STUDENTS = {
     "dmd": ("dmd", "generator_steps=364"),
     "few-step": ("few-step", "generator_steps=172"),
@@ -106,7 +107,8 @@ class Replicate:
         return models
 
     def saved(self) -> dict[str, dict[str, Any]]:
-        """Return the saved line of each row that has been measured with the same `--limit` on the prompts."""
+        """Return the saved line of each row. A line only counts if it was measured with the current `--limit`, the
+        limit on the number of prompts."""
         lines = {}
         for row, model in (self.teachers() | self.students()).items():
             line = find_line(self.options, THREE_METHODS, model)
@@ -129,8 +131,8 @@ def training_compute(config: Config) -> float:
     """Return a student's training compute as the protocols count it, in forward passes of one sample.
 
     Every `image_every`-th update trains on single images. These updates are counted separately from those on clips,
-    because they have their own number of critic updates (`fits`), and fill their own pool of cached outputs of earlier
-    phases.
+    because they have their own number of critic updates (`fits`). Each kind of update also has its own pool, a cache of
+    the outputs of the student's earlier phases. `first_pools` counts the passes that fill it for the first time.
     """
 
     def compute(share_of_updates: float, fits: int | None) -> float:
@@ -194,7 +196,7 @@ def measure_and_save(replicate: Replicate, rows: Sequence[str], weights: Mapping
     diversity = replace(DIVERSITY, seeds=tuple(first_seed + seed for seed in DIVERSITY.seeds))
     motion_with_other_noise = replace(MOTION, seeds=(first_seed + NOISES // 2,))
 
-    # Each row's clips are compared with two sets of the teacher's clips.
+    # Each row's clips are compared with two sets of the teacher's clips: from other noise, and from the row's noise.
     teacher_other_noise = _sample(replicate, "other-noise", motion_with_other_noise, teachers[TEACHER], weights)
     teacher_same_noise = _sample(replicate, "motion", motion, teachers[TEACHER], weights)
     checksums = {name: features.load(name, weights).digest for name in NETWORKS}
@@ -219,7 +221,10 @@ def measure_and_save(replicate: Replicate, rows: Sequence[str], weights: Mapping
 
 
 def _sample(replicate: Replicate, name: str, suite: Suite, model: Sampler, weights: Mapping[str, Path]) -> Path:
-    """Run a suite for a model, with DIS for the flow. Returns the folder of the result."""
+    """Sample a model on a benchmark suite, and score the samples. Returns the folder of the result, below `name`.
+
+    The optical flow comes from OpenCV's DIS here. `_by_raft` measures it with RAFT on a share of the clips.
+    """
     out = replicate.folder / name
     limit = replicate.options.limit
     request = Request(

@@ -1,8 +1,8 @@
 """Compares a finished student's spread with the teacher's, for samples that are not images.
 
 The spread is the standard deviation of the samples of one prompt, so a student that has collapsed has too little.
-Validation needs pixels. If the teacher is a module whose samples have none, loop.py reports this comparison at the end
-of the run instead.
+The validation during a run needs pixels. A teacher that is the user's own torch module may make samples that have none.
+loop.py then reports this comparison at the end of the run instead.
 """
 
 from __future__ import annotations
@@ -44,7 +44,8 @@ def spread_share(trainer: RunTrainer) -> float:
     """Return the student's mean standard deviation over seeds, divided by the teacher's. Both get the same noise."""
     teacher, plan, batches = trainer.teacher, trainer.plan, trainer.task.batches
     micro_batch_size = trainer.config.rows_at_once(processes.world_size())
-    split = replace(batches.split, at_once=micro_batch_size, before_part=nothing)  # training is over: no signal checks
+    # `split` samples in micro-batches, shared among the ranks. Training is over, so it need not check for stop signals.
+    split = replace(batches.split, at_once=micro_batch_size, before_part=nothing)
     grid = teacher.grid(teacher.steps)
     count = max(trainer.batch, MIN_SAMPLES)
     run_student = partial(simulate, teacher.velocity, trainer.experts, plan.phases)

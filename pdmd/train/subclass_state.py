@@ -7,10 +7,15 @@ rank's rows of the batches. The files are read with `weights_only`, and hold:
     state              what the subclass's `state_dict` adds
     groups             by role, the settings of each parameter group that training has changed, as a scheduler does
     base_rates         by role, each group's learning rate before any scheduler changed it
-    has_late_schedule  present if the subclass makes its scheduler in its first update, and does not save it
+    has_late_schedule  present if the subclass has a late schedule (see below)
     rate_factors       with a late schedule: by role, the factor by which the last update changed each group's rate
 
-A "role" names an optimiser: "expert" is the student's, and "fake" is the critic's.
+A "role" names an optimiser: "expert" is the student's, and "fake" is the critic's. A group's "settings" are its entries
+such as lr and betas, and a "rate" is a learning rate. `trainer._pdmd_initial_groups` holds the settings as they were
+when the optimisers were made.
+
+A "late schedule" is a scheduler that the subclass makes in its first update, and does not save. It makes that scheduler
+again after resuming, so the saved settings have to be restored later than usual (`_restore_at_first_step`).
 """
 
 from __future__ import annotations
@@ -64,7 +69,7 @@ def _without_base_state(trainer: RunTrainer) -> Iterator[None]:
 
 
 def added_state(trainer: RunTrainer) -> dict[str, Any]:
-    """Return the subclass's `state_dict()`, in which Trainer's own part is only `done` and `stage`.
+    """Return the subclass's `state_dict()`, in which Trainer's own part is only the counters `done` and `stage`.
 
     The result is empty if the subclass does not override that method. Raises UserError if the method returns no dict.
     """
@@ -203,7 +208,10 @@ def _restore_optimizers(trainer: RunTrainer, content: Mapping[str, Any]) -> bool
 
 
 def _check_process_count(trainer: RunTrainer, state: Mapping[str, Any], checkpoint: Path, saved_ranks: int) -> None:
-    """Warn if another number of processes has saved the state. Raises UserError if it then has sharded tensors."""
+    """Warn if the run now has another number of processes than when it saved the state.
+
+    Raises UserError instead if that state has sharded tensors, which are recognised by their method `to_local`.
+    """
     if saved_ranks == processes.world_size():
         return
     name = type(trainer).__name__
@@ -216,7 +224,10 @@ def _check_process_count(trainer: RunTrainer, state: Mapping[str, Any], checkpoi
 
 
 def _load_state(trainer: RunTrainer, state: Mapping[str, Any], checkpoint: Path) -> None:
-    """Pass the saved state to the subclass's `load_state_dict`, and warn of the keys whose values do not come back."""
+    """Pass the saved state to the subclass's `load_state_dict`, and warn of the keys that it does not restore.
+
+    To find these keys, it calls `state_dict` afterwards, and compares the numbers under each key with the saved ones.
+    """
     saved_values = {key: values_in(value, is_saved=True) for key, value in state.items()}
     if has_state_dict(trainer):
         with _without_base_state(trainer):
@@ -239,7 +250,10 @@ def _read(file: Path, device: torch.device) -> dict[str, Any]:
 
 
 def _rescale_rates(changed: Group, old_rate: Any, new_rate: Any) -> bool:
-    """Scale a group's saved rates in place if the user resumes with a new learning rate. Returns whether it is new."""
+    """Scale a group's saved rates in place if the user resumes with a new learning rate. Returns whether it is new.
+
+    `changed` has the group's saved settings. `old_rate` and `new_rate` are its base rates in the checkpoint and now.
+    """
     if not old_rate or new_rate == old_rate:
         return False
     for key in changed.keys() & RATES:
@@ -257,15 +271,16 @@ def _restore_groups(optimizer: Optimizer, changes: list[Group]) -> None:
 def _restore_at_first_step(trainer: RunTrainer, role: str, saved_groups: list[Group]) -> None:
     """Restore an optimiser's settings just before its first step, and only those that the subclass has not set by then.
 
-    This is for a subclass that makes its scheduler in its first update, and winds it forward to `done`. If the learning
-    rate were restored before that, the scheduler would take it for the initial rate, and decay it twice.
+    This is for a late schedule, which the subclass makes again and winds forward to the number of updates that are
+    done. If the learning rate were restored before that, the scheduler would take it for the initial rate, and decay it
+    twice.
     """
     optimizer = trainer.trainees[role].optimizer
     initial_groups = trainer._pdmd_initial_groups[role]
     last_factors = dict(enumerate(trainer._pdmd_rate_factors.get(role, [])))
 
     def restore_once(*_: object) -> None:
-        if not saved_groups:
+        if not saved_groups:  # the hook runs before every step, and its first call has cleared the list
             return
         groups = zip(saved_groups, changed_settings(optimizer, initial_groups), initial_groups, strict=False)
         for index, (saved, set_again, initial) in enumerate(groups):
@@ -279,8 +294,9 @@ def _restore_at_first_step(trainer: RunTrainer, role: str, saved_groups: list[Gr
 def _drop_settings_set_again(saved: Group, set_again: Group, initial: Group, last_factor: float) -> None:
     """Remove from a group's `saved` settings those that the subclass has `set_again` since the run resumed.
 
-    If the subclass has set another learning rate than the saved one, `saved` may get a corrected learning rate instead.
-    That needs a trend: the last update before the checkpoint must have changed the rate, by `last_factor`.
+    The learning rate needs more care, because the subclass may have derived it from the `initial` rate instead of the
+    saved one. So if it differs from the saved rate, `_continued_rate` chooses the rate, which is put back into `saved`.
+    That choice needs a trend. It is skipped if `last_factor` is 1, which means that the last update kept the rate.
     """
     saved_rate, new_rate = saved.get("lr"), set_again.get("lr")
     for key in set_again:
@@ -294,9 +310,10 @@ def _drop_settings_set_again(saved: Group, set_again: Group, initial: Group, las
 def _continued_rate(new_rate: Any, initial_rate: Any, saved_rate: Any, last_factor: float) -> Any:
     """Return the learning rate for a resumed run's first step, for which the subclass has set `new_rate`.
 
-    There are two candidates. The subclass may have computed the right rate. Or it multiplies the current rate by a
-    factor in each update, and has now multiplied the initial rate instead of the saved rate. The right candidate is the
-    one that continues the trend of the last update, which changed the rate by `last_factor`.
+    There are two cases. If the subclass computes the rate from the number of the update, `new_rate` is right. If it
+    does something like `lr *= 0.99` in each update, it has now multiplied the initial rate, and the same factor has to
+    be applied to the saved rate instead. This function takes the candidate that better continues the trend of the last
+    update, which changed the rate by `last_factor`.
     """
     expected = saved_rate * last_factor
     applied_to_saved = saved_rate * (new_rate / initial_rate)

@@ -83,7 +83,8 @@ def prompts_of(
     no_prompts = f"teacher {teacher.name} takes no prompts: leave out --set prompts"
     if teacher.domain == UNCONDITIONAL:
         raise UserError(no_prompts)
-    if teacher.domain == MIXTURE and warn:  # no error, because earlier releases ran such a command
+    # The toy teacher `mixture` takes no prompts either. That is only a warning, as earlier releases allowed it.
+    if teacher.domain == MIXTURE and warn:
         warn(no_prompts)
 
     path = Path(config.prompts)
@@ -160,7 +161,8 @@ def _default_prompts(
         begun_with = _earlier_default_prompts(config, teacher, lengths, resumed_sha256)
         if begun_with:
             return begun_with
-    if warn and teacher.kind != MODULE:  # a module's prompts are the user's own
+    # The warnings are about pdmd's captions. A teacher that is the user's torch module brings prompts of its own.
+    if warn and teacher.kind != MODULE:
         _warn_about_captions(prompts[teacher.frames].texts, config.prompt_count, teacher, warn)
     return prompts
 
@@ -180,7 +182,7 @@ def _earlier_default_prompts(
 
 def _warn_about_captions(texts: Sequence[str], count: int, teacher: Teacher, warn: Log) -> None:
     """Warn if pdmd has fewer than `count` built-in captions, and about their text as for a file of prompts."""
-    if teacher.domain == "open" and len(texts) < count:
+    if teacher.domain == "open" and len(texts) < count:  # "open": it takes free text, unlike a built-in test world
         warn(f"pdmd has only {len(texts):,} different captions, not prompt_count={count}; for more, --set prompts=FILE")
     texts_with_places = [(f"pdmd's caption {i}", text) for i, text in enumerate(texts, start=1)]
     for warning in prompt_warnings(texts_with_places, teacher.token_limits(), teacher.negative_prompt_text):

@@ -1,12 +1,16 @@
 """Samples and measures the student on fixed prompts and noise, the validation set, at intervals during a run.
 
 validation.py decides when, and validation_metrics.py defines the metrics. The set has 4 prompts with 4 seeds each,
-unless a built-in test world asks for more seeds. The teacher's metrics on the same prompts and seeds are the reference.
+unless a built-in test world, such as the synthetic `sprites`, asks for more seeds. The teacher's metrics on the same
+prompts and seeds are the reference.
 
 The student's sampling steps are split into phases, which are usually trained one after the other, each in a "stage" of
 the run. The student runs the phases that are trained so far, and the teacher, with guidance (CFG), finishes the
 samples. In the last phase the student's samples are cheap, so it also samples 32 other prompts, to see whether it
-follows them.
+follows them (the metric `following`).
+
+An "expert" is one of a model's networks; a model may have several, each for its own range of noise levels. To "check
+for signals" is to call `split.before_part`, which may raise to stop the run. All ranks must do so equally often.
 
 GuidanceProgress, at the end of the file, uses the same samples to notice early that a student hardly learns.
 """
@@ -45,7 +49,8 @@ from pdmd.trainer import Trainer
 
 #: The number of validation prompts, and the usual number of samples of each.
 PROMPTS, SEEDS = 4, 4
-#: Each sample has its own noise, from this seed on. The lower seeds are for the metric `following`.
+#: Each sample has its own noise, from this seed on. The metric `following` uses lower seeds: the number SEEDS for the
+#: noise that it adds to the samples, and the numbers after it for the samples of the extra prompts.
 FIRST_SEED = 1000
 #: Further prompts with one sample each, which only the student generates.
 EXTRA_PROMPTS = 32
@@ -62,7 +67,7 @@ FIRST_CHECK, MIN_PROGRESS = 10, 0.1
 FOLLOWING_T = 0.6
 #: If guidance changes the velocity by less than this norm, guidance counts as turned off.
 MIN_GUIDANCE_NORM = 1e-3
-#: Samples that differ by this factor, which is a few steps of bfloat16, have independent rounding errors.
+#: Scaling a sample by this factor hardly changes it, but gives it independent rounding errors in bfloat16.
 NUDGE = 1 + 2**-6
 
 
@@ -217,7 +222,7 @@ class ValidationSet:
     def wide_following(self, x: Tensor, trainer: Trainer) -> float | None:
         """Return `following` over the validation latents x together with the student's samples of `extra_texts`.
 
-        The student runs all of its phases for these samples, so this is only for the last stage.
+        The student runs all of its phases for the extra samples, so this is only for the last stage.
         """
         if not self.can_judge_prompts or len(self.extra_texts) < 2:
             return self.following(x)
@@ -237,7 +242,7 @@ class ValidationSet:
         """Return the numerator and the denominator of `following`, for latents with `per_prompt` samples a prompt."""
         teacher = self.teacher
         net = teacher.experts[expert_at(FOLLOWING_T, teacher.bounds)]
-        eps = torch.randn(x.shape, generator=torch.Generator().manual_seed(SEEDS)).to(x.device)  # no validation seed
+        eps = torch.randn(x.shape, generator=torch.Generator().manual_seed(SEEDS)).to(x.device)  # see FIRST_SEED
         x_t = renoise(x, eps, 0.0, FOLLOWING_T)
 
         def velocity(rows: Tensor, cond: Cond) -> Tensor:
@@ -252,9 +257,13 @@ class ValidationSet:
         return float(error_wrong - error_right), float((v_right - v_wrong).pow(2).sum())
 
     def _measure_pixels(self, x: Tensor, show: Callable[[np.ndarray], object] | None) -> ValidationMetrics:
-        """Decode the latents x (n, ...), and return all their metrics except `following`."""
+        """Decode the latents x (n, ...), and return all their metrics except `following`.
+
+        Only a built-in test world has the metric `fidelity`. Its reader recognises what a clip shows, and `fidelity`
+        compares that with what the prompt states.
+        """
         colours_and_contrasts, motions, fidelities, previews = [], [], [], []
-        reader = domain_of(self.teacher.domain).reader  # reads a clip's attributes; only a built-in test world has one
+        reader = domain_of(self.teacher.domain).reader
         for text, clip in zip(self.prompts.texts, self._decoded(x), strict=True):
             colours_and_contrasts.append(colour_and_contrast(clip[None]))
             motions.append(pixel_motion(clip))
@@ -323,7 +332,7 @@ def _seeds_per_prompt(teacher: Teacher) -> int:
 def _medium_lengths_first(texts: Sequence[str]) -> list[str]:
     """Return the distinct prompts, sorted by how far their number of words is from the median.
 
-    Validation takes prompts of medium length, because they state some factors and leave others open.
+    Validation takes prompts of medium length, because they fix some properties of the scene and leave others open.
     """
     median_words = sorted(len(text.split()) for text in texts)[len(texts) // 2]
     return sorted(dict.fromkeys(texts), key=lambda text: (abs(len(text.split()) - median_words), text))
@@ -343,8 +352,9 @@ class GuidanceProgress:
     change.
 
     In bfloat16, two nearly equal networks differ by their rounding errors, which are larger than a slow student's
-    change. If the run is `rounded`, the change is therefore measured twice, at nearly the same samples. The errors are
-    independent, so they cancel in the inner product of the two changes, which estimates the squared distance.
+    change. `rounded` says that the run has this problem. The student's change is then measured twice, at nearly the
+    same samples. The errors are independent, so they cancel in the inner product of the two changes, which estimates
+    the squared distance.
     """
 
     @torch.no_grad()
@@ -355,6 +365,7 @@ class GuidanceProgress:
         self.net, self.t = trainer.experts[phase.expert], phase.start
         x = validation_set.run(plan.before(phase), trainer)
         self.samples = [x, NUDGE * x] if rounded else [x]
+        # The teacher's network from which this expert of the student was initialised.
         initial_net = self.teacher.experts[expert_at(plan.level(phase.expert), self.teacher.bounds)]
         self.unguided = self._velocities(initial_net)
         guidance = self._velocity(self.teacher.guided, x) - self.unguided[0]

@@ -4,7 +4,11 @@ Each metric's file defines a MetricSpec, and table.py lists them by name. A user
 MetricSpec too. Scoring, comparing and reporting read from it how to treat the metric.
 
 Most metrics have a value for each prompt, and a result reports their mean with its interval. When a student is compared
-with a base model, a metric's gate decides whether the student passes. The gate's margin is the loss that it allows.
+with a base model, a metric's gate decides whether the student passes. The gate's margin is the loss that it allows. If
+the samples cannot tell, the gate is undecided. The gates together give the comparison's verdict.
+
+A suite is one benchmark: prompts and seeds with a question, such as motion or diversity. A test world is a built-in
+synthetic domain, such as `sprites`, and its reader is the code that recognises what one of its samples shows.
 """
 
 from __future__ import annotations
@@ -93,7 +97,7 @@ class MetricSpec:
     key_frames      whether `of_sample` gets only a clip's first, middle and last frame, which saves decoding it again
     everywhere      whether all suites measure `of_sample`, and not only the suites that name the metric
     version         raise it if you change the metric's numbers, so that cached scores are measured again. With
-                    --metric, if two results both state a version, that alone says whether they have the same code
+                    --metric, two results that both state a version count as having the same code if the versions match
 
     These fields concern the metric's gate.
 
@@ -102,10 +106,10 @@ class MetricSpec:
     when_low        what a low value says about a sample. Setting it makes the metric a guard: more motion or diversity
                     is not a gain if a guard gets worse
     diagnosis       what a failed gate says about the student. The sentences in diagnoses.py come with remedies
-    secondary       whether the metric only backs up the suite's own question, and needs far more prompts than that
-                    question does. An undecided gate that shows no loss then does not hold up the verdict
-    max_sound_rise  with scale="ratio", the factor by which a sound model may raise the metric. A clear rise beyond it
-                    is undecided, because artefacts may have caused it
+    secondary       whether the metric only backs up the suite's question, and needs far more prompts to be decided. If
+                    its gate is undecided but shows no loss, it then does not hold up the verdict
+    max_sound_rise  with scale="ratio", the factor by which a model without artefacts may raise the metric. A clear rise
+                    beyond it leaves the gate undecided, because artefacts may have caused the rise
     """
 
     unit: str

@@ -44,9 +44,12 @@ def stated_move(prompt: str) -> str:
 def fit(flow: np.ndarray, positions: np.ndarray) -> np.ndarray:
     """Return the shift in x, the shift in y, the zoom and the rotation (4,) that explain most of a flow.
 
-    `flow` (n, 2) has the vectors at the `positions` (n, 2), which are measured from the frame's centre. The model is u
-    = shift + zoom (x, y) + rotation (-y, x). It is fitted by iteratively reweighted least squares, starting from the
-    median shift. The weights are Tukey's biweight, which ignores points that move in another way.
+    `flow` (n, 2) has the vectors at the `positions` (n, 2), which are measured from the frame's centre. The model is
+
+        flow at (x, y) = shift + zoom * (x, y) + rotation * (-y, x)
+
+    It is fitted by iteratively reweighted least squares, starting from the median shift. The weights are Tukey's
+    biweight, which ignores points that move in another way.
     """
     (x, y), ones, zeros = positions.T, np.ones(len(positions)), np.zeros(len(positions))
     # Each point gives two equations: first come those for x of all points, and then those for y.
@@ -55,6 +58,7 @@ def fit(flow: np.ndarray, positions: np.ndarray) -> np.ndarray:
     motion = np.array([*np.median(flow, axis=0), 0.0, 0.0])
     for _ in range(ITERATIONS):
         residuals = observed - design @ motion
+        # MAD turns the median absolute residual into a standard deviation.
         scale = TUKEY * max(MAD * float(np.median(np.abs(residuals))), TOLERANCE)
         weights = np.clip(1 - (residuals / scale) ** 2, 0, None) ** 2
         weighted = design.T * weights
@@ -69,7 +73,9 @@ class CameraPath:
 
     def __init__(self, height: int, width: int) -> None:
         self.size = np.array([width, height])
-        self.moved = np.zeros(3)  # right, up and in: the shift in short sides, and half the zoom, over the clip
+        # How far the camera has moved right, up and in, in units of the frame's short side. "In" is half the zoom,
+        # which is how far the zoom moves a point that lies half a short side from the centre.
+        self.moved = np.zeros(3)
 
     def add(self, flow: np.ndarray) -> None:
         """Add the camera's motion between the next two frames.
@@ -109,7 +115,7 @@ class CameraFollowed:
         self.path = CameraPath(clip.height, clip.width)
 
     def add(self, pair: PairFlow) -> None:
-        if pair.stride == 1:
+        if pair.stride == 1:  # consecutive frames; pairs that skip frames would count the same motion again
             self.path.add(pair.flow)
 
     def value(self) -> float:

@@ -34,7 +34,7 @@ SPEC = MetricSpec(
 
 def neighbourhoods(reference: np.ndarray, neighbours: int) -> np.ndarray:
     """Return the edge of each row's neighbourhood (n,): the row's cosine with its `neighbours`-th nearest other row."""
-    rank = -neighbours - 1  # the nearest row is the row itself
+    rank = -neighbours - 1  # counted from the largest cosine, which is that of the row with itself
     return np.concatenate([np.partition(block, rank, axis=1)[:, rank] for block in cosine_blocks(reference, reference)])
 
 
@@ -71,7 +71,7 @@ def neighbourhood_replicates(reference: np.ndarray, kept_groups: np.ndarray) -> 
 
     A row that a replicate leaves out has an infinite edge, so that nothing lies in its neighbourhood.
     """
-    rank = -NEIGHBOURS - 1  # the nearest row is the row itself
+    rank = -NEIGHBOURS - 1  # counted from the largest cosine, which is that of the row with itself
     nearest = _nearest_in_groups(reference, reference, -rank)
     edges = []
     for is_kept in kept_groups:
@@ -82,7 +82,8 @@ def neighbourhood_replicates(reference: np.ndarray, kept_groups: np.ndarray) -> 
 def _nearest_in_groups(a: np.ndarray, b: np.ndarray, count: int) -> np.ndarray:
     """Return the `count` largest cosines of each row of `a` with each group of `b`, as (len(a), GROUPS, count).
 
-    If a group has fewer rows than `count`, the remaining values are minus infinity.
+    Row i of `b` is in group i % GROUPS. If a group has fewer rows than `count`, the remaining values are minus
+    infinity.
     """
     blocks = []
     for cosines in cosine_blocks(a, b):

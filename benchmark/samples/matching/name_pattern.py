@@ -30,7 +30,7 @@ SYNONYMS = {"id": PROMPT, "index": PROMPT, "name": PROMPT, "sample": SEED}
 #: A field with its shift and a format as in Python's f-strings, such as {prompt+1:04d}; or a part that does not count.
 PLACEHOLDER = re.compile(r"\{(?P<name>[^{}:+-]*)(?P<shift>[+-]\d{1,9})?(?P<format>:[^{}]*)?\}|\*+")
 EXTENSION = re.compile(r"\.(?:[a-z][a-z0-9]{1,3}|\*|\{ext\})$", re.IGNORECASE)
-#: The end of a name that a tool counts, with ComfyUI's closing underscore: cat_00001_.
+#: A running number that ends a name and is followed by a separator, as ComfyUI writes it: the "00001_" of cat_00001_.
 CLOSED_COUNTER = re.compile(r"(?<=[-_. ])\d+[-_. ]+$")
 LETTER = re.compile(r"[^\W\d_]")
 #: Each placeholder multiplies the ways in which a name may fit, so their number is limited.
@@ -101,8 +101,8 @@ class NamePattern:
     def _texts(self, name: str) -> list[str] | None:
         """Return the text that each part of the pattern matches in a name, or None if the name does not fit.
 
-        ComfyUI's names need care. "{prompt}_*" fits cat_00001_ in two ways: * may be empty, or may be the counter.
-        The counter is what users mean, so the prompt is "cat".
+        ComfyUI's names need care. With "{prompt}_*", `_split` reads cat_00001_ as the prompt "cat_00001" and an empty
+        star. But users mean the star to be the counter, so such a name is split again, and the prompt is "cat".
         """
         texts = _split(self.parts, name)
         counter = CLOSED_COUNTER.search(name)
@@ -243,8 +243,11 @@ def _with_more_stars(written: str) -> Iterator[NamePattern]:
 def _plausible_matches(pattern: NamePattern, matches: dict[str, PatternMatch]) -> dict[str, PatternMatch]:
     """Match the files of `matches` against another pattern, and return the new matches by file.
 
-    The result is empty if the other pattern is implausible. That is so if a file does not fit, if two files become the
-    same sample, or if a prompt loses letters where no seed marks its end.
+    The result is empty if the other pattern is implausible, which it is in three cases:
+
+    - A file does not fit it.
+    - It has no {seed}, and changes the letters of a prompt. Its new stars may then have taken words of the prompt.
+    - It has a {seed}, and gives two files the same prompt and seed.
     """
     new_matches = {}
     for file, match in matches.items():

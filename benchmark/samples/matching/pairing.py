@@ -4,8 +4,12 @@
 pairs the samples of the two sides of a comparison, the base and the student, and gives partners the same id. For
 example, it pairs the base's a_red_fox-0.png with the student's "A red fox_seed0.png".
 
-The most reliable source for a sample's prompt is a manifest or the user's pattern. Next comes the id or text of a
-prompt in the file's name (prompts.py), and last the name alone (name_rule.py). Pairing takes three steps:
+A sample's prompt is "known" if a manifest lists it, if the user's pattern for the names (--names) gives it, or if the
+file is named after one of the benchmark's prompts (prompts.py). Any other sample is `only_named`. For these,
+`read_names` guesses from the file names, and returns a "reading" with a label for each file: the part of its name that
+stands for the prompt, and its seed. A sample's `why` records which source applied.
+
+Pairing takes three steps:
 
 1. The samples of each side are grouped into units. A unit is one prompt with its samples.
 2. Units are paired. A unit has keys for each of WAYS, such as its prompt's text or its file's name. Two units are
@@ -27,9 +31,9 @@ from .name_rule import NameLabels, read_names
 from .name_sides import DEPTHS
 from .text_index import TextIndex
 
-#: WAYS lists what two units may have in common, the most reliable first. A file's name counts with all its folders,
-#: with the nearest folder, and with none. A short name lacks the words that one side adds to all its names, such as
-#: "student".
+#: WAYS lists what two units may have in common, the most reliable first. The three NAMES are a file's name with all its
+#: folders, with the nearest folder, and with none; they ignore case and punctuation. A "spelling" keeps both, but reads
+#: "_" and "-" as spaces. A short name lacks the words that one side adds to all its names, such as "student".
 NAMES = ("path", "name in its folder", "name")
 SHORT_NAMES = tuple(f"short {way}" for way in NAMES)
 WHOLE_WAYS = ("id and prompt", "prompt", "id", "spelling", *NAMES)
@@ -72,7 +76,8 @@ class JointTable:
     alone           the base's and the student's units that have no partner
     readings        lines that tell the user what was assumed about the names
     doubts          the lines among them that question the pairs
-    is_uncountable  whether there are no pairs because the names only count the files, and one side has fewer files
+    is_uncountable  whether there are no pairs because the names are mere running numbers, and one side has fewer files.
+                    Nothing then says which files it lacks
     """
 
     sides: tuple[Sequence[Sample], Sequence[Sample]]
@@ -107,8 +112,8 @@ def table_from_names(samples: Sequence[Sample], max_samples: int = 1, others: Se
     """Return the samples of one folder, in the same order, with the ids and seeds that their file names give them.
 
     Samples whose prompt is known stay as they are. A folder of up to `max_samples` files whose names differ only in
-    their last number counts as one prompt. `others` are the files of the folder to compare with, which help to tell
-    Unix times from seeds.
+    their last number, such as cat_0 and cat_1, counts as one prompt. `others` are the files of the folder to compare
+    with, which help to tell Unix times from seeds.
     """
     files = [sample.file for sample in samples]
     reading = read_names([files], others=others)
@@ -129,7 +134,11 @@ def table_from_names(samples: Sequence[Sample], max_samples: int = 1, others: Se
 
 
 def joint_table(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable:
-    """Pair the samples of two folders. Each folder has been matched to its prompts separately before."""
+    """Pair the samples of two folders. Each folder has been matched to its prompts separately before.
+
+    Units are usually paired by their keys. If the names are mere running numbers (`reading.by_order`), they are paired
+    in order instead, provided that both sides have equally many.
+    """
     files = [sample.file for sample in base], [sample.file for sample in student]
     known = _known_texts(base), _known_texts(student)
     reading = read_names(files, known, grouped=_has_groups(base) or _has_groups(student))
@@ -159,8 +168,9 @@ def joint_table(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable
 def paired_before(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable | None:
     """Return the joint table of two saved results by their ids alone, or None if their names have to be read again.
 
-    The ids suffice if the results were paired by name before, with each other or with a third result. If both were
-    paired before, most prompts of the smaller result need a partner. If only one was, all of them do.
+    This is for results whose prompts are known only from the file names. An earlier comparison, with each other or with
+    a third result, may have given them matching ids already. The ids are trusted if enough prompts of the smaller
+    result find a partner by them: more than half if both results were paired before, and all if only one was.
     """
     was_paired = [_was_paired(base), _was_paired(student)]
     if not any(was_paired) or not all(sample.only_named for sample in (*base, *student)):
@@ -183,7 +193,8 @@ def _was_paired(samples: Sequence[Sample]) -> bool:
 def without_common_seed(base: Sequence[Sample], student: Sequence[Sample]) -> list[str]:
     """Return the ids of the prompts for which the two sides have no seed in common.
 
-    The list is empty unless that is so for most of the prompts that both sides have.
+    This detects sides that were sampled from different seeds. So the list is empty unless more than half of the prompts
+    that both sides have are affected.
     """
     common_ids = {sample.id for sample in base} & {sample.id for sample in student}
     common_samples = {(sample.id, sample.seed) for sample in base} & {(sample.id, sample.seed) for sample in student}
@@ -220,11 +231,13 @@ def _units(
 ) -> list[Unit]:
     """Group the samples into units: by their id if their prompt is known, and otherwise by the label of their name.
 
-    A unit that has exactly the samples of one id keeps that id. If `keep_ids` is false, only a unit of one sample does.
+    A unit keeps its samples' id if they all have that id, and no other sample has it. Otherwise its id is the text by
+    which they were grouped. With `keep_ids` false, every unit of several samples gets that text as its id.
     """
     label_of = dict(zip(samples, labels, strict=True))
 
     def prompt_of(sample: Sample) -> tuple[bool, str]:
+        """Return whether the prompt is only guessed from the name, and the text by which the sample is grouped."""
         if sample.only_named:
             return True, label_of[sample].prompt or sample.file
         return False, sample.id
@@ -270,7 +283,8 @@ def _keys(id: str, sample: Sample, label: Label, reading: NameLabels) -> dict[st
     prompt = compact(words(sample.prompt))
     keys = {"id and prompt": {f"{id}\n{prompt}" if prompt else ""}, "prompt": {prompt}}
     if sample.only_named:
-        spelling = f"{label.prompt}\n" if label.prompt else sample.file  # with an end, so that it only fits as a whole
+        # The newline, or the file's extension, marks the end, so that this key is not taken for a name that was cut.
+        spelling = f"{label.prompt}\n" if label.prompt else sample.file
         keys["id"] = {spelling}
         keys["spelling"] = {spelling.replace("_", " ").replace("-", " ")}
     else:
@@ -278,7 +292,8 @@ def _keys(id: str, sample: Sample, label: Label, reading: NameLabels) -> dict[st
         keys["spelling"] = set()
     stated = _stated_texts(id, sample)
     for level in range(len(DEPTHS)):
-        # Each way also has the keys with more folders. A pattern rules out all that pdmd reads from the name.
+        # Each of the NAMES also gets the keys of those before it, which have more folders. If the user has given a
+        # pattern, pdmd's own guesses about the name do not count, so the label contributes no keys.
         key_count = 0 if sample.by_pattern else level + 1
         keys[NAMES[level]] = {*label.keys[:key_count], *(compact(words(text)) for text in stated)}
         keys[SHORT_NAMES[level]] = {*label.short_keys[:key_count], *(reading.short_texts[text] for text in stated)}
@@ -289,7 +304,9 @@ def _keys(id: str, sample: Sample, label: Label, reading: NameLabels) -> dict[st
 
 
 def _pair_by_keys(base: Sequence[Unit], student: Sequence[Unit]) -> dict[Pair, str]:
-    """Pair the units that fit only each other: first by whole keys, then by short names, and last by cut keys.
+    """Pair the units that fit only each other, in three rounds: by whole keys, by short names, and by cut keys.
+
+    Some tools cut a long prompt to fit it into a file name. A cut key fits any key that begins with it.
 
     Each pair maps to the phrase that tells the user how it was paired. The phrase is empty if that needs no mention.
     """
@@ -297,7 +314,7 @@ def _pair_by_keys(base: Sequence[Unit], student: Sequence[Unit]) -> dict[Pair, s
     paired: set[Unit] = set()
     rounds = (WHOLE_WAYS, False, ""), (SHORT_NAMES, False, WITHOUT_ADDED), (WAYS, True, CUT)
     for ways, cut, mention in rounds:
-        if cut:  # a short name may be the beginning of many that have their partners already
+        if cut:  # drop the paired units, or a cut key would seem ambiguous because it also begins their keys
             base = [unit for unit in base if unit not in paired]
             student = [unit for unit in student if unit not in paired]
         for way in ways:
@@ -322,8 +339,9 @@ def _exclusive_pairs(base: Sequence[Unit], student: Sequence[Unit], way: str, cu
 def _pair_twins(base: Sequence[Unit], student: Sequence[Unit], pairs: dict[Pair, str]) -> dict[Pair, str]:
     """Pair twins, which are prompts that differ only in case or punctuation, such as "a cat" and "A cat!".
 
-    Twins are missing from the earlier `pairs` if one folder adds words to their names, because their spellings then
-    differ between the folders. If both sides have equally many twins of a name, these are paired in order.
+    Usually their exact spelling has paired them already, and they are in `pairs`. That fails if one side adds words to
+    its names, as in "student_a cat". The short names drop these words, but are the same for all twins. So if both sides
+    have equally many twins of a name, these are paired in order.
     """
     paired = set(chain.from_iterable(pairs))
     twin_pairs: dict[Pair, str] = {}
@@ -412,7 +430,7 @@ def _example_lines(pairs: dict[Pair, str]) -> list[str]:
 
 
 def _why_no_partner(base: Sequence[Unit], student: Sequence[Unit]) -> str:
-    """Return a line about the first unpaired file whose name fits several of the other side's, or else ""."""
+    """Return a line about the first of these unpaired units whose name fits several of the other side's, or else ""."""
     for units, others in (base, student), (student, base):
         for unit, pairs in grouped(_fitting(units, others, "name"), lambda pair: pair[0]).items():
             if len(pairs) > 1:
@@ -453,16 +471,16 @@ def _relabelled(unit: Unit, id: str, partner_seeds: Sequence[int | None] = ()) -
     """Map each sample of a unit to a copy that has the new `id`, and a seed that can be compared with the partner's."""
     seeds = _comparable_seeds(unit.seeds, partner_seeds)
     table = {}
-    for sample, seed, stated_seed in zip(unit.samples, seeds, unit.seeds, strict=False):
+    for sample, seed, stated_seed in zip(unit.samples, seeds, unit.seeds, strict=False):  # spare seeds are dropped
         why = sample.why
         if sample.only_named:
             why = PAIRED + NO_SEED if stated_seed is None else PAIRED
-        table[sample] = replace(sample, id=id, seed=seed or 0, why=why)
+        table[sample] = replace(sample, id=id, seed=seed or 0, why=why)  # `or 0` is only for the type checker
     return table
 
 
 def _comparable_seeds(seeds: Sequence[int | None], partner_seeds: Sequence[int | None]) -> list[int | None]:
-    """Return a seed for each sample of a unit, followed by any spare seeds.
+    """Return a seed for each sample of a unit. The list may be longer than needed, and never contains None.
 
     A unit that states all its seeds keeps them. Otherwise it takes its partner's seeds, and then the smallest unused
     numbers. If the partner lacks a seed too, both units number their samples from 0.

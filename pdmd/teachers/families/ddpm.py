@@ -4,8 +4,9 @@ These models work on pixels, and take no prompts. The class `Ddpm` runs such a U
 methods that have no docstring here. The functions below the class find, check and read the model's files, and `load`
 puts them together.
 
-ddpm_schedule.py converts the U-Net's predictions to velocities, and ../students/ddpm_students.py saves and loads the
-students.
+pdmd treats every teacher as a rectified flow, x_t = (1 - t) x0 + t eps, in which t is the noise level. DDPM's sample is
+the same sample in other units, x_t / radius(t). ddpm_schedule.py converts the U-Net's predictions to the flow's
+velocities, and ../students/ddpm_students.py saves and loads the students.
 """
 
 from __future__ import annotations
@@ -51,7 +52,8 @@ OUT_OF_RANGE = 1.1
 MAX_BURNT = 0.05
 #: That share is measured on two images, which are sampled with this many steps.
 CLIPPING_STEPS = 8
-#: The configuration of google/ddpm-cifar10-32. It is left out of identities, so that its shipped samples still match.
+#: The hash of the options of google/ddpm-cifar10-32. pdmd ships samples of that model, whose record of the model has no
+#: such hash. `Ddpm.identity` leaves it out too, so that these samples still match.
 UNSTATED_CONFIGURATION = "2216937b285c6d65a3edcdeb4aa23fd8b00b65bb92ed65ac9adeac9c341f376b"
 
 
@@ -110,7 +112,10 @@ class Ddpm(Teacher):
         return self.schedule.student_grid(wanted)
 
     def differences(self) -> list[str]:
-        """Return a warning if the pipeline's scheduler clips the pixels, and the teacher's images depend on that."""
+        """Return warnings about where pdmd's sampling differs from that of the diffusers pipeline.
+
+        There is at most one: the pipeline's scheduler clips the pixels, and the teacher's images depend on that.
+        """
         config = scheduler_config(self.folder)
         scheduler_class = getattr(diffusers, config.get("_class_name", "DDPMScheduler"))
         supported_options = signature(scheduler_class).parameters
@@ -183,9 +188,9 @@ class Ddpm(Teacher):
         return json_sha256(options, sort_keys=True)
 
     def earlier_identities(self) -> Iterator[dict[str, Any]]:
-        """Yield the hash that earlier versions recorded.
+        """Yield the hash of the weights as earlier versions of pdmd recorded it, so that their runs still match.
 
-        It also covered the variants of the weights that are not loaded.
+        That hash covered all variants of the weights in the folder, such as fp16, and not only the one that is loaded.
         """
         first = self.folder / self.source.files.unet_weights[0]
         all_variants = sorted(first.parent.glob(f"diffusion_pytorch_model*{first.suffix}"))
@@ -199,7 +204,7 @@ class Ddpm(Teacher):
     def _sha256_of(self, files: Sequence[Path]) -> str:
         """Return one hash over these files and the schedule.
 
-        Levels are rounded, as CPUs differ in their last digits.
+        The schedule's noise levels are rounded, because their last digits differ between CPUs.
         """
         weights = [cached_sha256(file) for file in files]
         return json_sha256([weights, self.schedule.prediction, self.schedule.levels[::100].round(3).tolist()])
@@ -223,8 +228,8 @@ def image_size(config: Any) -> tuple[int, int]:
 def part_folder(folder: Path, part: str) -> Path:
     """Return the folder of a pipeline's "unet" or "scheduler", which is usually the subfolder of that name.
 
-    Early pipelines, such as google/ddpm-cifar10-32, have no subfolders. For a checkpoint of diffusers' training script,
-    the U-Net's EMA is used.
+    Early pipelines, such as google/ddpm-cifar10-32, have no subfolders. A folder without model_index.json may be a
+    checkpoint of diffusers' training script, and then the U-Net's EMA is used.
     """
     if part == "unet" and (folder / "unet_ema").is_dir() and not (folder / "model_index.json").exists():
         return folder / "unet_ema"
@@ -232,7 +237,7 @@ def part_folder(folder: Path, part: str) -> Path:
 
 
 def check_compute(name: str, compute: Compute) -> None:
-    """Raise UserError if the device is not available, and for settings that only transformers have."""
+    """Raise UserError if the device is not available, or if offload or attention is set. Both need a transformer."""
     check_device(compute.device)
     if compute.offload or compute.attention != Compute.attention:
         raise UserError(f"{name} is a U-Net: leave out offload and attention")

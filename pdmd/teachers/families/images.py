@@ -39,15 +39,15 @@ def unpack(tokens: Tensor, shape: Sequence[int]) -> Tensor:
 
 
 class ImageTeacher(PipelineTeacher):
-    """A teacher of single images. Latents are (z, 1, height / 8, width / 8)."""
+    """A teacher of single images. Latents are (z, 1, height / 8, width / 8), with z channels."""
 
-    #: The number of latent pixels that are packed into the channels of one input to the transformer.
+    #: How many latent pixels the transformer's `in_channels` cover: a whole patch, or 1 if it cuts the patches itself.
     packed: ClassVar[int] = PATCH**2
 
     def __init__(self, pipeline: Any, name: str, folder: Path, settings: Settings) -> None:
         """Raises UserError if the image size or the number of latent channels does not fit the transformer."""
         super().__init__(pipeline, name, folder, settings)
-        self.multiple = pipeline.vae_scale_factor * PATCH
+        self.multiple = pipeline.vae_scale_factor * PATCH  # the side of one token in the image, in pixels
         check_size(self)
         channels = self.shape(1)[0]
         expected = pipeline.transformer.config.in_channels / self.packed

@@ -86,7 +86,8 @@ def check_sampled(name: str) -> None:
 def check_planned(name: str) -> None:
     """Check the name of a teacher for a dry run. Raises UserError, with suggestions.
 
-    Besides the usual names, a dry run takes the key of a published model, such as "wan2.1-1.3b".
+    Besides the usual names, a dry run takes the key of a published model, such as "wan2.1-1.3b". It refuses the
+    smallest built-in teachers, unless a local model's folder of the same name takes their place.
     """
     if name in (MIXTURE, *BUILT_IN_MODULES) and is_built_in(name):
         raise UserError(NEEDS_NO_GPU.format(name))

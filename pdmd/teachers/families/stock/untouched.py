@@ -1,12 +1,13 @@
 """Compares the generic teacher with the "untouched" pipeline: the diffusers pipeline as its users would call it.
 
-The teacher calls the pipeline through a `Loop` (loop.py), with pdmd's first-order scheduler and in float32. The check
-in proof.py has that scheduler and precision on both sides, so it cannot see what they change. The untouched pipeline
-has its own scheduler, and runs in the networks' precision.
+The generic teacher serves pipelines for which pdmd has no code of its own. It calls the pipeline through a `Loop`
+(loop.py), with pdmd's first-order scheduler and in float32. proof.py compares the teacher with the pipeline, but gives
+both that scheduler and that precision, so it cannot see what these two change. The untouched pipeline keeps its own
+scheduler, and runs in the networks' precision.
 
 teacher.py runs it once with `sample_untouched`. `check_size` then checks that pdmd's steps do not blow the latents up,
-and `with_same_conditions` that the network gets the same conditions. As in proof.py, random outputs take the place of
-the denoiser.
+and `with_same_conditions` that the denoiser gets the same conditions, such as text embeddings. As in proof.py, random
+outputs stand in for the denoiser.
 """
 
 from __future__ import annotations
@@ -37,7 +38,8 @@ EXPLOSION = 10.0
 class Sampling:
     """What a pipeline did when its denoiser returned random outputs.
 
-    first_step  the arguments of each call of the denoiser in the first step, flattened by `by_place`
+    first_step  the arguments of each call of the denoiser in the first step. They are keyed by their "place" in the
+                call, such as "argument 1" or the name of a keyword
     size        the root mean square of the final latent
     """
 
@@ -53,7 +55,7 @@ def sample_untouched(loop: Loop, condition: Condition, dtype: torch.dtype) -> Sa
 def check_size(loop: Loop, condition: Condition, untouched: Sampling) -> None:
     """Raise ValueError if pdmd's steps amplify the network's errors far more than the pipeline's own scheduler does."""
     size = _sample(loop, condition, loop.levels.scheduler(STEPS)).size
-    if not size < float("inf") or size > EXPLOSION * untouched.size:
+    if not size < float("inf") or size > EXPLOSION * untouched.size:  # the first test also catches NaN
         scheduler = type(loop.pipeline.scheduler).__name__
         factor = size / untouched.size
         raise ValueError(
@@ -90,7 +92,8 @@ def _sample(loop: Loop, condition: Condition, scheduler: Any) -> Sampling:
     network = RandomNetwork(loop)
 
     def denoise(*args: Any, **kwargs: Any) -> Any:
-        del network.calls[len(loop.outputs) :]  # those of later steps would only fill the memory
+        # Keep only the recorded calls of the first step, to save memory. A step has one call for each of loop.outputs.
+        del network.calls[len(loop.outputs) :]
         return network(*args, **kwargs)
 
     latent = loop.run(condition, scheduler, denoise, STEPS, output_type="latent")[0]
