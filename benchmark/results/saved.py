@@ -146,7 +146,8 @@ class SavedResult:
         for new_id, items in items_by_new_id.items():
             old_id = items[0]["id"]
             old_rows = rows_by_old_id.get(old_id, [])
-            if items == self.by_prompt[old_id]:
+            has_same_files = items == self.by_prompt[old_id]
+            if has_same_files:
                 rows += [{**row, "id": new_id} for row in old_rows]
             elif old_rows:
                 rows.append({"id": new_id} | _sample_means(items, old_rows[0]))
@@ -244,7 +245,8 @@ def locate(path: Path) -> Path:
     """
     file = path if path.suffix == ".json" else path / "result.json"
     sets_file = file.with_name(SETS_FILE)
-    if file != sets_file and (file == path or file.exists()):
+    names_result_file = file != sets_file and (file == path or file.exists())
+    if names_result_file:
         return file
 
     folders = _result_folders_in(sets_file)
@@ -300,7 +302,8 @@ def saved_in(folder: Path) -> list[Path]:
 
     The search skips the first baseline that a baseline keeps, and earlier results that pdmd has set aside.
     """
-    if not _result_folders_in(folder / SETS_FILE) and is_result(folder):
+    has_result_folders = bool(_result_folders_in(folder / SETS_FILE))
+    if not has_result_folders and is_result(folder):
         return [locate(folder)]
     candidates = []
     for file in folder.rglob("result.json"):

@@ -127,7 +127,8 @@ def _golden_of_array(batch: Any, samples: list[Any], file: Path) -> Golden:
 
 def _read(sample: Any, side: str, name: str) -> Path | np.ndarray | None:
     """Return a sample as a path or as pixels; None if a batch lacks it. Errors mention `side` and `name`."""
-    if not name:
+    is_in_batch = bool(name)
+    if not is_in_batch:
         return file_or_pixels(sample, side)
     return None if sample is None else file_or_pixels(sample, f"{side} ({name})")
 
@@ -210,7 +211,8 @@ def _reference_files(samples: list[Any], folder: Path) -> list[Path]:
         numbered.append(folder / f"{index:04}{'.mp4' if _is_clip(sample) else '.png'}")
     if len(existing) == len(samples):
         return existing
-    if all(NUMBERED.fullmatch(file.name) for file in existing):
+    has_only_pdmd_names = all(NUMBERED.fullmatch(file.name) for file in existing)
+    if has_only_pdmd_names:
         by_stem = {file.stem: file for file in [*numbered, *existing]}
         return [by_stem[stem] for stem in sorted(by_stem)]
     noun = "samples" if len(samples) > 1 else "sample"

@@ -25,7 +25,8 @@ def absent_metrics(folder: SampleFolder, scorer: Scorer) -> list[Missing]:
     wanted = scorer.wanted_metrics(folder)
     missing = []
     for name in scorer.suite.metrics:
-        if scorer.table[name].of_reading and name not in wanted:
+        needs_reader = bool(scorer.table[name].of_reading)
+        if needs_reader and name not in wanted:
             missing.append(_without_reader(name, folder))
 
     # A later comparison needs DINOv2 for the metric "content". In a test world, DINOv2 runs only on request.
@@ -47,7 +48,8 @@ def _without_reader(metric: str, folder: SampleFolder) -> Missing:
 
 def _without_network(metric: str, network: str, folder: SampleFolder, scorer: Scorer) -> Missing:
     """Explain the absence of a metric whose network is not loaded. Usually the network's weights are missing."""
-    if scorer.table[metric].of_seeds and not folder.has_seeds:
+    compares_seeds = bool(scorer.table[metric].of_seeds)
+    if compares_seeds and not folder.has_seeds:
         return Missing(metric, "a single image has no pair", "none: make several images of each prompt, or see --names")
     if network in scorer.failures:
         return FailedNetwork(metric, provenance.without_folders(str(scorer.failures[network])), MEND_NETWORK)
@@ -57,7 +59,8 @@ def _without_network(metric: str, network: str, folder: SampleFolder, scorer: Sc
     if network == "qwen_vl":  # by default, the vision-language model runs only on a large GPU
         if "--device cuda" not in scorer.command:
             command += " --device cuda"
-        if weights.find(network, {}):
+        has_cached_weights = bool(weights.find(network, {}))
+        if has_cached_weights:
             reason = f"it needs a GPU of {GPU_BYTES / 1e9:.0f} GB, or --weights {network}=FOLDER for another device"
             return Missing(metric, reason, provenance.without_home(command))
     return NoWeights(metric, reason, provenance.without_home(command))

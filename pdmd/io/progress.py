@@ -105,7 +105,9 @@ class TerminalBars(Progress):
 
     def get_renderables(self) -> Iterable[RenderableType]:
         main = [task for task in self.tasks if _metrics(task)]
-        others = [task for task in self.tasks if not _metrics(task) and not (main and task.finished)]
+        others = [task for task in self.tasks if not _metrics(task)]
+        if main:
+            others = [task for task in others if not task.finished]
         yield self.make_tasks_table(others + main)
         for task in main:
             for line in _metrics(task):

@@ -266,7 +266,8 @@ def train_unless_locked(options: ReproduceOptions, student: StudentRun) -> bool:
 
     with closing(run):
         if not has_student(run.student):  # another process may have finished it meanwhile
-            if not student.mixture:  # no command trains on a non-default mixture
+            has_command = not student.mixture  # `pdmd train` knows only the default mixture, whose key is ""
+            if has_command:
                 print(student.command(options), flush=True)
             loop.train(run, student.task(options), resume, Reporter(on_step=print_progress, warn=print))
             shutil.rmtree(run.checkpoints)  # each checkpoint is a copy of all networks

@@ -147,7 +147,8 @@ class Run:
 
         process_count = processes.world_size()
         processes_on_this_machine = int(os.environ.get("LOCAL_WORLD_SIZE", process_count))
-        if process_count > processes_on_this_machine:
+        is_on_several_machines = process_count > processes_on_this_machine
+        if is_on_several_machines:
             return f"torchrun ... -m pdmd {shlex.join(words)}"
         if process_count > 1:
             words += ["--processes", str(process_count)]
@@ -157,12 +158,12 @@ class Run:
         self, settings: Mapping[str, float], trainer: TrainerRecord | None, teacher_is_in_memory: bool
     ) -> str:
         """Return the call of `pdmd.distill` that continues the run."""
-        teacher = "teacher" if teacher_is_in_memory else repr(self.config.teacher)
+        teacher_argument = "teacher" if teacher_is_in_memory else repr(self.config.teacher)
         keywords = "".join(f", {key}={_rounded(value)!r}" for key, value in settings.items())
         if trainer:
             argument = repr(f"{trainer.file}:{trainer.name}") if trainer.file else trainer.name
             keywords += f", trainer={argument}"
-        return f"pdmd.distill({teacher}, out={str(self.folder)!r}{keywords})"
+        return f"pdmd.distill({teacher_argument}, out={str(self.folder)!r}{keywords})"
 
     # config.json: what the run began with, and the settings that changed since
 
@@ -423,17 +424,17 @@ class Run:
             self._lock.close()
 
 
-def _changed_keys(recorded: object, teacher: Mapping[str, Any]) -> list[str]:
+def _changed_keys(recorded: object, identity: Mapping[str, Any]) -> list[str]:
     """Return the keys of a teacher's identity that have another value in the `recorded` identity."""
     if not isinstance(recorded, dict):
         return []
-    current = _as_recorded(teacher)
+    current = _as_recorded(identity)
     return [key for key in current if key in recorded and current[key] != recorded[key]]
 
 
-def _as_recorded(teacher: Mapping[str, Any]) -> dict[str, Any]:
+def _as_recorded(identity: Mapping[str, Any]) -> dict[str, Any]:
     """Return a teacher's identity as config.json holds it: without its path, and with lists for tuples."""
-    return dict(json.loads(json.dumps(identity_without_path(teacher))))
+    return dict(json.loads(json.dumps(identity_without_path(identity))))
 
 
 def _rounded(value: object) -> object:

@@ -47,14 +47,14 @@ def model_rows(results: Mapping[str, SavedResult], verdicts: Mapping[str, Verdic
     return rows
 
 
-def _row(label: str, base: SavedResult, student: SavedResult, verdict: Verdict, has_answer: bool) -> ModelRow:
+def _row(label: str, base: SavedResult, model: SavedResult, verdict: Verdict, has_answer: bool) -> ModelRow:
     """Return a model's row, still without its shares. `has_answer` says whether its headline is above the table."""
     comparison = verdict.comparison
-    details = _details(base, student, verdict, has_answer)
+    details = _details(base, model, verdict, has_answer)
     base_ids = ids_in_base(base, comparison)
     return ModelRow(
         label,
-        student,
+        model,
         word(verdict.status) or ABSENT,
         speedup=comparison.speedup,
         details=details,
@@ -67,22 +67,23 @@ def _row(label: str, base: SavedResult, student: SavedResult, verdict: Verdict, 
     )
 
 
-def _details(base: SavedResult, student: SavedResult, verdict: Verdict, has_answer: bool) -> list[str]:
+def _details(base: SavedResult, model: SavedResult, verdict: Verdict, has_answer: bool) -> list[str]:
     """Return what a reader has to know about a model that neither its cells nor a headline above the table say."""
     comparison, aligned = verdict.comparison, verdict.aligned
+    is_judged = bool(verdict.status)
     details = []
-    if not verdict.status:
+    if not is_judged:
         details += [f"no verdict: {verdict.refusal}", *words.artefacts_in_brief(comparison)]
     elif not has_answer:
         headline = headline_of(comparison)
         details += [str(headline), *(remark.text for remark in headline.remarks)]
     details += beside_the_shares(comparison)
-    said_by_headline = " ".join(comparison.caveats) if verdict.status else ""
+    said_by_headline = " ".join(comparison.caveats) if is_judged else ""
     details += [note for note in aligned.noise_notes if note not in said_by_headline]
     if aligned.results.unpaired_seeds:
         details.append("its shares and its verdict rest on the seeds that both sides have")
-    if not is_undistilled(student.result):  # the name of an undistilled baseline already has its solver
-        details += other_sampling(base.result, student.result)
+    if not is_undistilled(model.result):  # the name of an undistilled baseline already has its solver
+        details += other_sampling(base.result, model.result)
     if comparison.speedup and comparison.speedup.problem:
         details.append(comparison.speedup.problem)
     return details

@@ -23,7 +23,8 @@ BLOCK = 128
 
 def scaled(x: Tensor, scale: Tensor) -> Tensor:
     """Return the stored weight x times its scale, in float32. Raises ValueError for an unsupported dtype or shape."""
-    if scale.dtype == torch.uint8 and x.dtype != torch.uint8:  # exponents, which programs store in different orders
+    is_mxfp8 = scale.dtype == torch.uint8 and x.dtype != torch.uint8
+    if is_mxfp8:  # its scales are exponents, which different programs store in different orders
         raise ValueError("its weights are in MXFP8; give the model in plain FP8, or in 16 or 32 bits")
     missing_dims = [1] * (x.ndim - scale.ndim)
     scale = scale.float().reshape(*scale.shape, *missing_dims)

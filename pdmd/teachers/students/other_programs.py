@@ -80,7 +80,8 @@ def other_programs(teacher: PipelineTeacher, student: StudentFile, on: Sequence[
     base_name = stated_name(student.teacher)
     files: dict[str, Any] = {}
     text = _diffusers_section(teacher, base_name, student, on)
-    if base_name not in SHIPPED and teacher.comfyui:  # other programs do not have the built-in teachers
+    is_built_in = base_name in SHIPPED  # ComfyUI and LightX2V do not have pdmd's built-in teachers
+    if not is_built_in and teacher.comfyui:
         files["comfyui.json"] = workflow(teacher, base_name, student, on)
         text = _comfyui_section(teacher) + text
         if teacher.in_lightx2v and one_expert_each(teacher, on):

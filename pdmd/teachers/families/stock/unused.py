@@ -46,7 +46,8 @@ def unused_settings(survey: Survey) -> list[str]:
     for name in _unsupported_settings(loop, settings, defaults):
         sentences.append(f"{name} has no effect, because {pipeline_class.__name__} does not take it")
     for name in _ignored_arguments(survey, defaults):
-        if loop.passes == 1 and name.startswith("negative_"):
+        is_unguided = loop.passes == 1  # classifier-free guidance takes two passes through the denoiser per step
+        if is_unguided and name.startswith("negative_"):
             sentences.append(f"{name} has no effect without guidance; set guidance above 1")
         else:
             sentences.append(
