@@ -1,7 +1,11 @@
 """The methods without a critic, `trajectory` and `path`, and the warm start that they give to the other methods.
 
-Each of the student's steps is regressed on the guided teacher's mean velocity over that step. The paper's three methods
-need nothing from this file.
+Each of the student's steps is regressed on the guided teacher's mean velocity over that step. `trajectory` takes that
+mean along the student's straight step, and `path` along the teacher's own path. A warm start trains a student in this
+way before another method takes over. DMD, SGTS and Phased DMD themselves need nothing from this file.
+
+A `Plan` describes a method. It splits the student's steps into phases, and a phase's `times` are the noise levels at
+which its steps begin and end. An expert is one of the student's networks, which makes some of the steps.
 """
 
 from __future__ import annotations
@@ -37,8 +41,14 @@ WARM_START_BETA1 = 0.9
 def follow_teacher(
     nets: Nets, plan: Plan, phase: Phase, batch: Batch, parts: int = 1, before_part: BeforePart = nothing
 ) -> Update:
-    """Regress each of the student's steps on the teacher's mean velocity over that step, with one optimiser step for
-    each. The next step starts from the student's own output, without gradient."""
+    """Regress each sampling step of a phase on the teacher's mean velocity over that step.
+
+    Each sampling step gets one optimiser step, and the next starts from the student's own output, without gradient. The
+    batch is split into `parts` micro-batches, and `before_part` is called before each, so that a run can be stopped.
+    A group is a set of micro-batches that all pass through one network before any passes through the next.
+
+    Returns the mean squared error of the velocities, averaged over the steps, and the largest gradient norm.
+    """
     groups = in_groups(nets, batch, parts, before_part, phase.times)
     samples = [group.starts for group in groups]
     errors, norms = [], []
@@ -47,7 +57,7 @@ def follow_teacher(
         nets.student.clear_gradient()
         for i, group in enumerate(groups):
             samples[i], losses = follow_step(step_nets, plan, group, samples[i], t, s)
-            errors += [2 * loss / phase.steps for loss in losses]
+            errors += [2 * loss / phase.steps for loss in losses]  # a loss is half the squared error
         norms.append(nets.student.step("student", plan.unit_gradients))
     return Update(torch.stack(errors).sum(), torch.stack(norms).max(), None)
 
@@ -57,6 +67,8 @@ def follow_step(
 ) -> tuple[list[Tensor], list[Tensor]]:
     """Accumulate the gradient of the step from noise level t to s. `xs` has the samples at t for each micro-batch of
     the group. Returns the samples at s and the loss of each micro-batch."""
+    # With several micro-batches, their graphs would fill the memory. So their velocities are computed without a graph
+    # here, and again with one just before each backward pass.
     with group.graph_if_it_fits():
         vs = [nets.student_velocity(x, t, micro_batch.cond) for micro_batch, x in zip(group, xs, strict=True)]
     targets = []
@@ -110,7 +122,7 @@ def predict_and_correct(
 
     The solver is of second order and calls the teacher once per step. The Adams-Bashforth rule predicts a step. The
     velocity at the predicted point first corrects that step by the trapezoidal rule, and then predicts the next step.
-    Nothing corrects the last step. If that step is long, `euler_last` keeps it from overshooting.
+    Nothing corrects the last step, so it may overshoot if it is long. `euler_last` makes it a plain Euler step instead.
     """
     x_u, v_u = x, teacher.guided(x, x.new_full((len(x),), levels[0]), cond)
     predicted = euler(x_u, v_u, levels[0], levels[1])
@@ -134,8 +146,10 @@ MEAN_VELOCITY = {"line": along_line, "path": along_path}
 def warm_start_plan(plan: Plan, bounds: Sequence[float] = ()) -> Plan:
     """The plan of a warm start, in which one network learns all steps. The plan's experts are then initialised from it.
 
-    A teacher with several networks has their boundaries in `bounds`. The warm start then trains one network for each of
-    the teacher's networks that an expert starts from. A phase's `expert` is the first of the experts that it covers.
+    A teacher may have several networks, with the noise levels between them in `bounds`. Then the experts that start as
+    copies of the same teacher network share one phase of the warm start, and the first of them learns all their steps.
+    For example, if experts 0 and 1 start from the teacher's first network and expert 2 from its second, the warm start
+    trains experts 0 and 2.
     """
     assert plan.warm_start
 

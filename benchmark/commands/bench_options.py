@@ -206,6 +206,6 @@ class Options:
 
     @property
     def last_steps(self) -> int | None:
-        """Return the last --steps, or None without that option. A benchmark without prompts makes no sweep, and uses
-        only this value."""
+        """Return the last value of --steps, or None without that option. Benchmarks of models that take no prompts
+        cannot sweep over steps, so they use only this value."""
         return self.steps[-1] if self.steps else None

@@ -4,8 +4,9 @@ MUSIQ cuts an image into patches at three sizes. A small ResNet turns each patch
 all tokens into one score. The weights are google-research's, and were saved by flax. This file runs them with torch's
 functions, and looks them up by their flax names.
 
-The authors resize with a Gaussian filter, approximate GELU by tanh, and standardise kernels by the deviation of a
-population. VBench 0.1.5 uses bicubic resizing, exact GELU and the standard deviation of a sample. We follow VBench.
+We follow the video benchmark VBench 0.1.5, which differs from the authors in three details. It resizes bicubically, not
+with a Gaussian filter. It uses the exact GELU, not the tanh approximation. And when it standardises a kernel, the
+variance is divided by n - 1, not by n.
 """
 
 from __future__ import annotations
@@ -81,6 +82,7 @@ def from_flax(tensors: Mapping[str, Tensor]) -> dict[str, Tensor]:
         if name.startswith(("gn_root", "block1/unit1/gn")):  # flax stores a group norm's vectors as (1, 1, 1, C)
             state[name] = state[name].flatten()
     with torch.device("meta"):
+        # This compares only names and shapes, so the expected tensors need no memory.
         check(state, {name: torch.empty(shape) for name, shape in SHAPES.items()})
     convolutions = [name for name in state if "conv" in name]
     for name in convolutions:
@@ -150,6 +152,7 @@ class Musiq(Network):
         return self.record("musiq")
 
     def try_on(self, frames: np.ndarray) -> None:
+        """Run once and discard the score, so that a fault shows before hours of sampling."""
         self.quality(frames)
 
     @torch.no_grad()

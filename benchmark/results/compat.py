@@ -3,8 +3,9 @@
 Users keep results for a long time, so every earlier format must still open. Each function here handles one change of
 format, and the readers (mostly schema.py and saved.py) call it while they load a result.
 
-A parameter `result` is a `schema.Result`. Its type is given as Any because schema.py imports this module. A parameter
-`model` is the result's record of the model, `result.generation["model"]`.
+A parameter `result` is a `schema.Result`, one model's measurements. Its type is given as Any because schema.py imports
+this module. Its `provenance` records what made it: the command, the packages, and the networks that the metrics use. A
+parameter `model` is the result's record of the measured model, `result.generation["model"]`.
 """
 
 from __future__ import annotations
@@ -24,8 +25,8 @@ from ..metrics.table import spec
 from ..stats import LEVEL
 from ..suites import NO_PROMPTS, UNCONDITIONAL
 
-#: Versions up to 0.9.0 recorded why a metric or file is missing only in these words. They must never change, whatever
-#: today's sentences say.
+#: Versions up to 0.9.0 recorded why a metric or file is missing only in sentences for the user. These are their words,
+#: so they must never change, even if today's messages do. "none: ..." stood in place of a command that would help.
 NO_WEIGHTS = re.compile("no .* weights in the caches")
 FAILED_NETWORK = "none: remove that cause, and repeat the command"
 UNUSABLE_FILES = "none: correct the files that Problems lists"
@@ -71,9 +72,11 @@ def counted_in_prompts(result: Any) -> Any:
 def with_corrected_digests(result: Any, other: Any) -> Any:
     """Return the result with the true checksums of its networks, as far as the `other` result of a comparison has them.
 
-    Versions up to 0.10.0 took the name of a file in the Hugging Face hub's shared store for its sha256. A newer result
-    records that wrong value as "earlier_sha256". If it matches, both results used the same weights, so the wrong
-    checksum is replaced, both in the provenance and in the names of the metrics' estimators.
+    Versions up to 0.10.0 recorded a wrong sha256 for weights in the Hugging Face hub's shared store: they took the
+    file's name for its checksum. A newer result has the true "sha256", and also that wrong value as "earlier_sha256".
+
+    If the checksum in `result` equals the "earlier_sha256" in `other`, both used the same weights. The true checksum
+    then replaces the wrong one in the provenance, and in each metric's `estimator`, a name with its first 8 digits.
     """
     for name, record in result.provenance.items():
         corrected = other.provenance.get(name)
@@ -125,6 +128,7 @@ def from_sets_file(content: Mapping[str, Any], path: Path) -> list[dict[str, Any
     if "teacher" not in content:
         raise UserError(f"{path} is a comparison of two sets, and not a model's result")
     try:
+        # A benchmark without other models has only measured a second set of the teacher's own samples.
         models = content["models"] or {"teacher, second draw": content["teacher"]}
         return [_set_result(content, name, identity) for name, identity in models.items()]
     except (KeyError, TypeError, AttributeError, ValueError) as error:
@@ -134,7 +138,8 @@ def from_sets_file(content: Mapping[str, Any], path: Path) -> list[dict[str, Any
 def _set_result(content: Mapping[str, Any], name: str, identity: Mapping[str, Any]) -> dict[str, Any]:
     """Return the content of a result.json for the model `name` of a sets.json. `identity` is its record of the model.
 
-    Samples without prompts are split into GROUPS groups, which a result counts in place of prompts.
+    A result's `expected` and a metric's `n` usually count prompts. Samples without prompts are split into GROUPS groups
+    for the jackknife, so here these fields count the groups.
     """
     estimates = dict(content["sets"][name])
     estimator = f"DINOv2, {estimates.pop('n')} images against the {content['reference']['name']}"

@@ -1,7 +1,7 @@
 """Finds results on disk, and reads a result together with the CSV files beside it.
 
-A result is one model's measurements on one suite. Comparisons and reports get it as a `SavedResult`, from `read_saved`.
-Its folder holds:
+A result is one model's measurements on one suite, which is a set of prompts and metrics. Comparisons and reports get it
+as a `SavedResult`, from `read_saved`. Its folder holds:
 
     result.json   the mean of each metric, and how the samples were made (schema.py)
     items.csv     a row for each sample: its prompt's id, its seed, its file and its values
@@ -10,7 +10,8 @@ Its folder holds:
 A benchmark of unconditional models also writes a sets.json, which lists the folders of its models' results. Earlier
 versions wrote only that file, so an older sets.json stands for the results themselves.
 
-A baseline is a result that the user has accepted as the reference for later comparisons.
+A baseline is a result that the user has accepted as the reference for later comparisons. A result's `problems` say what
+was wrong with a sample, a prompt or a file. They map its name to a dict of reasons.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ COMPANION_FILES = ("items.csv", "prompts.csv", embeddings.DINOV3, embeddings.DIN
 ITEM_COLUMNS = ("id", "seed", "prompt", "file", "frames", "height", "width", "fps")  # items.csv always has these
 LEADING_COLUMNS = ("id", "prompt", "seed", "file")  # the first columns of a data frame
 SETS_FILE = "sets.json"  # the overview of a benchmark of unconditional models, above the folders of their results
-FIRST_BASELINE = "first"  # the subfolder in which a baseline keeps the first baseline that was accepted
+FIRST_BASELINE = "first"  # a baseline's subfolder with an older baseline, against which small losses add up
 
 #: Identifies a row: the id of its prompt, and its seed. The seed is "" in a row of prompts.csv.
 Key = tuple[str, str]
@@ -105,7 +106,7 @@ class SavedResult:
 
     @cached_property
     def samples(self) -> list[Sample]:
-        """The prompt, seed and file of each sample, in the order of `items`."""
+        """The samples, in the order of `items`. A sample's `why` says how its file was matched to its prompt."""
         return [
             Sample(row["id"], row["prompt"], seed_of(row), row["file"], why=row.get("why", MANIFEST))
             for row in self.items
@@ -134,8 +135,9 @@ class SavedResult:
     def _regrouped_prompts(self, samples: Sequence[Sample]) -> list[Mapping[str, str]]:
         """Return the rows of prompts.csv under the ids of `samples`.
 
-        A prompt that still has the same files keeps its row. But a stored row holds only for the files that it was
-        measured on, so a prompt with other files gets the means of its samples' values instead.
+        New ids may group the files differently, for example by splitting one prompt's files into two prompts. A stored
+        row is true only of the files that it was measured on. So a prompt that has the same files as before keeps its
+        row, and any other prompt gets a new row with the means of its samples' values.
         """
         items_by_new_id: dict[str, list[Mapping[str, str]]] = {}
         for item, sample in zip(self.items, samples, strict=True):
@@ -169,7 +171,11 @@ class SavedResult:
         return self.items
 
     def averaged(self, row: Mapping[str, str]) -> bool:
-        """Return whether a row's values are part of the result's means. Other sizes and frame rates are not."""
+        """Return whether a row's values are part of the result's means.
+
+        A sample is left out of the means if it has another size or frame rate than the rest. The result's `problems`
+        record that under the prompt's name "ID", or under the sample's name "ID-SEED".
+        """
         names = row["id"], f"{row['id']}-{row.get('seed')}"
         return not any(NOT_AVERAGED in self.result.problems.get(name, {}) for name in names)
 
@@ -189,7 +195,7 @@ class SavedResult:
 
     @cached_property
     def black_images(self) -> Sequence[Mapping[str, str]]:
-        """The rows of the black images, such as a safety checker saves, that their prompts' metrics should skip."""
+        """The rows of the all-black images that the metrics in prompts.csv should skip. Safety checkers save them."""
         if not self.prompts:
             return []
         black: list[Mapping[str, str]] = []
@@ -213,8 +219,9 @@ def _with_renamed_problems(result: Result, new_keys: Mapping[Key, Key]) -> Resul
 def _sample_means(items: Sequence[Mapping[str, str]], prompt_row: Mapping[str, str]) -> dict[str, str]:
     """Return the cells of prompts.csv for a prompt with these samples: the mean of each column that both files have.
 
-    `prompt_row` is a row of prompts.csv, which supplies the columns. A metric that compares several seeds gets no cell.
-    The cell of `pictures_alike` is only a placeholder, since every comparison computes it from the thumbnails.
+    `prompt_row` is a row of prompts.csv, which supplies the columns. A metric that compares several seeds is not in
+    items.csv, and so gets no cell. The exception is the metric `pictures_alike`, whose old cell is copied as a
+    placeholder: every comparison computes that metric anew from the thumbnails.
     """
     cells = {name: text for name, text in prompt_row.items() if name == PICTURES_ALIKE}
     for name in (prompt_row.keys() & items[0].keys()) - {"id"}:
@@ -241,7 +248,8 @@ def seed_of(row: Mapping[str, str]) -> int:
 def locate(path: Path) -> Path:
     """Return the file of the result that `path` names, which may be that file or its folder. The file need not exist.
 
-    A benchmark of unconditional models stands for the result of its one model. Raises UserError if it has several.
+    `path` may also be a benchmark of unconditional models: its sets.json, or the folder with that file. Then return the
+    result of the benchmark's only model, and raise UserError if it has several models.
     """
     file = path if path.suffix == ".json" else path / "result.json"
     sets_file = file.with_name(SETS_FILE)
@@ -250,9 +258,9 @@ def locate(path: Path) -> Path:
         return file
 
     folders = _result_folders_in(sets_file)
-    if folders is None:
+    if folders is None:  # there is no benchmark's sets.json either
         return file
-    if not folders:  # an earlier version wrote it
+    if not folders:  # an older sets.json, which holds the results itself
         return sets_file
     if len(folders) > 1:
         example = sets_file.with_name(folders[0])
@@ -268,7 +276,7 @@ def _result_folders_in(sets_file: Path) -> list[str] | None:
     """
     try:
         content = parse_json(sets_file.read_bytes())
-        if "teacher" not in content:
+        if "teacher" not in content:  # a comparison of two folders writes a sets.json too, but without this key
             return None
         return [Path(name).name for name in content.get("results", [])]
     except (OSError, ValueError, TypeError, AttributeError):
@@ -300,7 +308,8 @@ def has_own_items(folder: Path) -> bool:
 def saved_in(folder: Path) -> list[Path]:
     """Return the files of all results in a folder, at any depth. If `folder` is a result itself, return only its file.
 
-    The search skips the first baseline that a baseline keeps, and earlier results that pdmd has set aside.
+    The search skips two kinds of superseded results: the older baseline in a baseline's subfolder first/, and the
+    results that pdmd has moved into a subfolder earlier/.
     """
     has_result_folders = bool(_result_folders_in(folder / SETS_FILE))
     if not has_result_folders and is_result(folder):
@@ -309,7 +318,7 @@ def saved_in(folder: Path) -> list[Path]:
     for file in folder.rglob("result.json"):
         if file.parent.name == FIRST_BASELINE:
             continue
-        if folder in file.parents[2:] and is_set_aside(file.parents[1]):  # folder/.../SET_ASIDE/MODEL/result.json
+        if folder in file.parents[2:] and is_set_aside(file.parents[1]):  # folder/.../earlier/MODEL/result.json
             continue
         candidates.append(file)
     older_sets_files = [file for file in folder.rglob(SETS_FILE) if _result_folders_in(file) == []]
@@ -360,7 +369,7 @@ def with_rows(file: Path, loaded: Result) -> SavedResult:
         return SavedResult(file, loaded, (), ())
     needed = [file.with_name(name) for name in COMPANION_FILES if name != signatures.FILE]
     refuse_pointers(filter(Path.is_file, needed))  # Git LFS leaves pointers in place of files that it has not fetched
-    unescaped = compat.has_unescaped_cells(loaded.provenance)
+    unescaped = compat.has_unescaped_cells(loaded.provenance)  # version 0.1 did not escape cells like "=1+1"
     items = read_csv(file.with_name("items.csv"), ITEM_COLUMNS, unescaped)
     prompts_file = file.with_name("prompts.csv")
     prompts = read_csv(prompts_file, ("id",), unescaped) if prompts_file.is_file() else ()

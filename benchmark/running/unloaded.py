@@ -2,7 +2,7 @@
 
 `pdmd bench` makes one Memory, and a Group for each set of models that are loaded together. `Memory.lazy_models_of`
 loads a group once, and returns a LazyModel for each of its models. A LazyModel stands in for the real model: it knows
-the model's name, size and identity, and loads the model again when a sample is needed.
+facts such as the model's name and size, and loads the model again when a sample is needed.
 
 The functions at the end take any model. A model that is not a LazyModel is always in memory.
 """
@@ -76,7 +76,11 @@ class Memory:
         return lazy_models
 
     def free(self) -> None:
-        """Give back the memory of the models, and of the metrics' networks of an earlier suite."""
+        """Drop the loaded models, and give back their memory.
+
+        On a GPU, memory is given back even if no model is loaded, since the networks that measured an earlier suite of
+        the benchmark may still occupy it.
+        """
         import torch
 
         had_models = bool(self.models)
@@ -93,7 +97,9 @@ class LazyModel:
     The other fields are copied from that model. The `name`, `domain` and `fps` may be changed here, and `load` passes
     them on to the real model.
 
+    domain         the kind of prompts that the model understands, such as "open" for any prompt
     first_frames   whether the model starts from an input image
+    identity       a record by which pdmd recognises the model, such as the checksum of its weights
     sampling       how it is sampled, in words
     size           the height and width of its samples, with 0 where they are not known
     one_at_a_time  whether it takes no batches

@@ -1,7 +1,8 @@
 """Works out which new sample belongs to which reference, from the two arguments of `assert_same_sample`.
 
-Either argument may be a file, a folder, an array, a tensor, a list, or the output of a diffusers pipeline. assertion.py
-calls `goldens_of` to turn them into Goldens. A Golden, as in "golden file", is one reference with its new sample.
+That assertion compares a test's new sample with a stored reference. Either argument may be a file, a folder, an array,
+a tensor, a list, or the output of a diffusers pipeline. assertion.py calls `goldens_of` to turn them into Goldens. A
+Golden, as in "golden file", is one reference with its new sample.
 
 The difficulty is that several images may be either the frames of one clip, or a batch of separate samples. Their form
 decides where it can: for example, a reference that is an .mp4 means a clip. Otherwise their content decides, because
@@ -41,13 +42,14 @@ NEIGHBOURS = 5  # this many pairs of neighbouring images are compared to tell a 
 
 @dataclass(frozen=True)
 class Golden:
-    """A reference that is replaced as a whole, together with the new sample that would replace it.
+    """A reference, together with the new sample that would be stored in its place if the reference were rewritten.
 
     files  where the reference is stored: one file or folder, or a file for each frame. Empty if it is in memory
     new    the new sample: a path, uint8 (frames, H, W, 3), or any array if the reference is an .npy. None if a batch
            has more references than samples
-    pairs  what has to be checked, usually one pair. A batch in an .npy has several pairs, and a reference that does not
-           exist yet has none. The pairs of a batch have names, and may lack either side
+    pairs  the comparisons to make, each of a name, a reference and a new sample. Usually there is one. A batch in one
+           .npy has several, and a reference that does not exist yet has none. Within a batch, the name is like
+           "sample 3", and a side is None if it has too few samples
     """
 
     files: Sequence[Path]
@@ -99,7 +101,11 @@ def _made_rereadable(sample: Any) -> Any:
 
 
 def _golden(name: str, new: Any, reference: Any) -> Golden:
-    """Return the Golden of one image or clip. Only in a batch does it have a `name`, and may either side be None."""
+    """Return the Golden of one image or clip.
+
+    Outside a batch, `name` is "". In a batch it is like "sample 3", and `new` or `reference` is None if that side has
+    too few samples.
+    """
     files = _files_in(reference)
     sample = _read(new, NEW, name)
     is_stored_as_array = len(files) == 1 and holds_array(files[0])
@@ -168,7 +174,8 @@ def _samples_in(batch: Any) -> list[Any]:
         check_file(batch)
         batch = read_array(batch)
     batch = samples_of(batch)
-    if getattr(batch, "ndim", 0) == 5:  # the axis of the batch stays, so that advice names the caller's axes
+    if getattr(batch, "ndim", 0) == 5:
+        # Each clip keeps a batch axis of length 1, so that an error about its axes counts them as the caller does.
         return [batch[index : index + 1] for index in range(len(batch))] or [batch]
     if getattr(batch, "ndim", 0) == 4 or isinstance(batch, list | tuple):
         return list(batch) or [batch]
@@ -193,13 +200,16 @@ def _media_in(folder: Path) -> list[Path]:
 def _reference_files(samples: list[Any], folder: Path) -> list[Path]:
     """Return the file of each reference of a batch, in a folder of references.
 
-    pdmd numbers the references that it writes, as 0000.png, 0001.png and so on. If the folder has no other samples,
-    some of the returned files may be missing. Otherwise the folder needs exactly one file for each sample.
+    If the folder has as many files as there are samples, they are paired in sorted order, whatever their names. With
+    any other number, the files must be named as pdmd names them: 0000.png, 0001.png and so on. They are then paired by
+    number, and the list includes the files that do not exist yet.
 
-    Raises UserError if the path is not a folder, or has the wrong number of files.
+    Raises UserError if the path is not a folder, or if it has the wrong number of files under other names.
     """
     if folder.is_file() and holds_tensors(folder):
-        read_video(folder)  # raises the advice to load the file, which may well hold a batch
+        # The path is a file of tensors, which may well hold a batch. Reading it raises an error that advises the user
+        # to load the file, and that is more use than the error below.
+        read_video(folder)
     if not is_folder(folder):
         raise UserError(
             f"{folder} is one reference, but the new sample is a batch of {len(samples)}; name a folder, an .npy or a "
@@ -216,7 +226,7 @@ def _reference_files(samples: list[Any], folder: Path) -> list[Path]:
         by_stem = {file.stem: file for file in [*numbered, *existing]}
         return [by_stem[stem] for stem in sorted(by_stem)]
     noun = "samples" if len(samples) > 1 else "sample"
-    raise UserError(  # the order of these files would pair the wrong ones
+    raise UserError(  # with a file too many or too few, pairing by order could compare the wrong samples
         f"{folder} has {len(existing)} references for {len(samples)} new {noun}; name "
         "the file of each, or a folder that only this assertion uses"
     )
@@ -229,11 +239,13 @@ def _is_batch(new: Any, reference: Any, allows_length: bool) -> bool:
     """Guess whether `new` is a batch of samples, rather than one image or clip."""
     samples = _samples_in(new)
     if isinstance(new, Path) and new.is_dir():
-        if not frame_files(new):
-            return False  # two folders are paired by their names, which is `pdmd.compare`'s job
-        if not _may_hold_clips(reference):  # then seed42.mp4 beside frame_0.png does not make a batch
+        if not frame_files(new):  # the folder has no numbered images
+            return False  # its files would have to be paired by name, which is `pdmd.compare`'s job
+        if not _may_hold_clips(reference):
+            # Count only the numbered images, so that a clip such as seed42.mp4 beside frame_0.png and frame_1.png does
+            # not turn the frames into a batch.
             samples = frame_files(new)
-    if len(samples) == 1:  # one image is only a batch if its reference is a folder for a batch
+    if len(samples) == 1:  # a single image is a batch of one if its reference is a folder of separate samples
         is_folder_for_batch = isinstance(reference, Path) and is_folder(reference) and _holds_batch(reference)
         return is_folder_for_batch and not _is_clip(samples[0])
     is_image_pipeline_output = getattr(new, "images", None) is not None
@@ -298,11 +310,12 @@ def _are_unrelated(images: Sequence[Any]) -> bool:
     for index in evenly(range(len(images) - 1), NEIGHBOURS):
         try:
             first, second = (_first_frame(image) for image in images[index : index + 2])
-        except ValueError:  # reading the whole sample gives the better advice
+        except ValueError:  # the images are then read as one clip, which fails with a more helpful message
             return False
         if first.shape != second.shape:
             return True
         alignments.append(align(cells_of(first)[..., LUMA], cells_of(second)[..., LUMA]))
+    # `redrawn` is the share of a scene that differs between neighbours in a way that movement does not explain.
     return bool(alignments) and redrawn(alignments) > MAX_REDRAWN
 
 

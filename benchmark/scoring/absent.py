@@ -20,7 +20,8 @@ from .scorer import GPU_BYTES, Scorer
 def absent_metrics(folder: SampleFolder, scorer: Scorer) -> list[Missing]:
     """Return an explanation for each metric that cannot be measured on this folder at all.
 
-    Such a metric needs either a reader, which only the built-in test worlds have, or a network that is not loaded.
+    Such a metric needs either a network that is not loaded, or a reader. A reader tells from the pixels what a sample
+    shows, and only pdmd's synthetic test worlds, such as `sprites`, have one.
     """
     wanted = scorer.wanted_metrics(folder)
     missing = []
@@ -29,7 +30,8 @@ def absent_metrics(folder: SampleFolder, scorer: Scorer) -> list[Missing]:
         if needs_reader and name not in wanted:
             missing.append(_without_reader(name, folder))
 
-    # A later comparison needs DINOv2 for the metric "content". In a test world, DINOv2 runs only on request.
+    # A later comparison computes the metric "content" (CONTENT[0]) from DINOv2's embeddings, so the user should learn
+    # now if DINOv2 is absent. In a test world it runs only on request, so there its absence counts only if it failed.
     if not domain_of(folder.domain).is_world or "dinov2" in scorer.failures:
         wanted.append(CONTENT[0])
     for name in wanted:

@@ -1,10 +1,11 @@
 """Writes reports and samples without destroying a file that is already at their path.
 
-markers.py recognises the files that pdmd has written. What happens to the existing file depends on what it is:
+pdmd puts a marker into the reports and samples that it writes. The marker states the file's `kind`, such as REPORT.
+`ownership_of` (markers.py) tells whether a file is pdmd's, and whether it was edited. That decides what happens to it:
 
     an unchanged report of pdmd's    It is "disposable", since pdmd can write it again cheaply, and is replaced.
     a sample, or an edited report    It moves to NAME.earlier, and replaces an older copy of the same kind there.
-    any other file                   It moves to NAME.earlier, NAME.earlier-2 and so on, and is never replaced.
+    any other file                   It moves to the first free name of NAME.earlier, NAME.earlier-2 and so on.
 
 Whole benchmark results move into a folder earlier/ instead (benchmark/generating/earlier.py). The benchmark's readers
 use `is_set_aside` to skip both, so that nothing which was moved aside is taken for a sample.
@@ -82,7 +83,7 @@ def is_set_aside(path: Path) -> bool:
 def free_place(path: Path, ending: str = "", may_go: Callable[[Path], bool] = lambda place: False) -> Path:
     """Return an unused path: the first of NAME+ending, NAME+ending-2, NAME+ending-3 and so on that does not exist.
 
-    A path that exists is taken too if `may_go` says that its content may be replaced.
+    An existing path counts as unused if `may_go(that path)` is true, which means that its content may be replaced.
     """
     place = path.with_name(_with_ending(path.name, ending))
     number = 1
@@ -107,6 +108,7 @@ def _keep_as_earlier(path: Path) -> None:
     ownership = ownership_of(path)
 
     def is_older_copy(place: Path) -> bool:
+        """Return whether both files are pdmd's work, of the same kind, and either both edited or both unedited."""
         return ownership.is_marked and ownership_of(place) == ownership
 
     earlier = free_place(path, f".{EARLIER}", may_go=is_older_copy)
@@ -123,8 +125,8 @@ def keeping_earlier(path: Path, kind: str = "") -> Iterator[Path]:
     """Yield a temporary path to write to. At the end of the block, that file is renamed to `path`.
 
     An existing file at `path` is first moved aside, with a warning. That is not needed if the existing file is empty,
-    is disposable, or equals the new file. With a `kind`, the new file gets the binary marker of that kind. A pipe or a
-    device is written to directly.
+    is disposable, or equals the new file. A `kind` is for binary files such as a PNG, and adds the marker of that kind
+    to the new file. A pipe or a device is written to directly.
 
     Raises UserError if a file cannot be moved or written.
     """

@@ -79,11 +79,14 @@ class Description(ProgressColumn):
 
 
 class TimeLeft(TimeRemainingColumn):
-    """The column with the time left. For the bars of `add_bar` and `add_joint_bar`, it uses the mean speed since the
-    bar's clock started, because one step may take minutes and several steps may end together."""
+    """The column with the time left.
+
+    For the bars of `add_bar` and `add_joint_bar`, it uses the mean speed since the bar's clock started. rich's own
+    estimate uses only the recent speed, which misleads if one step takes minutes or several steps end together.
+    """
 
     def render(self, task: Task) -> Text:
-        done_before = task.fields.get("done_before")  # the items that took none of the bar's time; see _BarPart
+        done_before = task.fields.get("done_before")  # items that were done already, as in a resumed run; see _BarPart
         if done_before is None or task.total is None or task.finished:
             return super().render(task)
         if task.completed <= done_before or not task.elapsed:
@@ -93,14 +96,14 @@ class TimeLeft(TimeRemainingColumn):
 
 
 def _metrics(task: Task) -> Sequence[str]:
-    """Return the lines of text that `update(task, metrics=...)` gave a bar, such as its losses. Most bars have none."""
+    """Return a bar's extra lines, such as its losses. Most have none; `Progress.update(id, metrics=...)` sets them."""
     return task.fields.get("metrics", ())
 
 
 class TerminalBars(Progress):
     """Progress bars for a terminal. A bar's metrics stand below it, because 80 columns have no room for both.
 
-    The bar with metrics is the main one, so it comes last, and other bars disappear once they are finished.
+    A bar with metrics is the main bar, and comes last. If there is one, other bars disappear once they are finished.
     """
 
     def get_renderables(self) -> Iterable[RenderableType]:
@@ -126,7 +129,7 @@ class LogBars(Progress):
         self.last_lines: dict[TaskID, tuple[float, str]] = {}  # the time and the count of each bar's last line
 
     def stop(self) -> None:
-        """There is no live display to stop. rich 13 would write an empty line."""
+        """Do nothing, since there is no live display to stop. In rich 13, the inherited method writes an empty line."""
 
     def update(self, task_id: TaskID, **changes: Any) -> None:
         super().update(task_id, **changes)
@@ -154,7 +157,8 @@ def progress_bars(quiet: bool = False) -> Progress:
     """Return an empty set of bars that suits standard error: for a terminal or for a log. `quiet` bars show nothing."""
     no_wrap = Column(no_wrap=True)
     columns = (Description(), BarColumn(24), MofNCompleteColumn(table_column=no_wrap), TimeLeft(table_column=no_wrap))
-    if not (quiet or sys.stderr.isatty()):  # whatever FORCE_COLOR says: a log has no use for control characters
+    if not (quiet or sys.stderr.isatty()):
+        # force_terminal=False overrides the variable FORCE_COLOR, since a log has no use for control characters.
         return LogBars(*columns, console=Console(stderr=True, force_terminal=False))
     return TerminalBars(*columns, console=Console(stderr=True, quiet=quiet), disable=quiet)
 
@@ -176,8 +180,11 @@ def add_joint_bar(bars: Progress, text: str, sizes: Sequence[int]) -> list[Updat
 class _BarPart:
     """The `Update` of one part of a bar. It moves the bar from `offset` to `offset + size`, out of `bar_total`.
 
-    Without a size, the part is the whole bar. What a part reports in its first call counts as done earlier, for example
-    by a run that is resumed. The bar adds these items up in its field "done_before", for TimeLeft to leave them out.
+    Without a size, the part is the whole bar.
+
+    A resumed run may report 300 of 400 items in its first call. Those 300 took none of the bar's time, and must not
+    count towards its speed. So whatever a part reports in its first call is added to the bar's field "done_before",
+    which TimeLeft subtracts.
     """
 
     def __init__(self, bars: Progress, task_id: TaskID, offset: int = 0, size: int = 0, bar_total: int = 0) -> None:

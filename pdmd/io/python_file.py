@@ -1,8 +1,9 @@
 """Runs a Python file that the user has named as FILE.py:FUNCTION, such as their own model, trainer or metric.
 
 `function_in` returns the named function, and `run_file` the file's whole module. The file runs much as a script would,
-so it can import its neighbours. Several such files may run in one process, so module_clash.py checks that each gets the
-modules that it needs.
+so it can import its neighbours. Several such files may run in one process, where they share sys.modules. If each has
+its own neighbour net.py, the second file would silently get the first file's. module_clash.py refuses such a "clash",
+using a `UserFile`, which records the modules that a file needs.
 
 This executes arbitrary code. The name must therefore come from the user, and never from a model's files.
 """
@@ -29,18 +30,20 @@ class _WeakModule(ModuleType):
     """A stand-in for a file's module in sys.modules. It forwards attributes to the module through a weak reference.
 
     The module needs an entry in sys.modules, because torch.compile looks there for the globals of a function. But the
-    module itself would keep the file's networks in memory after its model is gone. The stand-in also holds the file's
-    UserFile, as `_pdmd_file`.
+    entry must not be the module itself, or the networks in its globals would stay in memory after pdmd is done with
+    them. The stand-in also holds the file's UserFile, as `_pdmd_file`.
     """
 
     def __init__(self, module: ModuleType) -> None:
         super().__init__(module.__name__)
         vars(self)["_pdmd_module"] = weakref.ref(module)
-        vars(module)["_pdmd_module"] = module  # so it lives as long as any function that has its globals
+        # A function keeps its globals alive, but not their module. With the module among its own globals, the weak
+        # reference stays valid for as long as any of the file's functions exists.
+        vars(module)["_pdmd_module"] = module
 
     def __getattr__(self, name: str) -> Any:
-        # If cloudpickle finds a function here, it sends only its name, which no worker can import. Otherwise it sends
-        # the function's code.
+        # Hide the file's functions from cloudpickle. If it found a function in this module, it would send a worker
+        # process only the function's name, and the worker cannot import the module. As it is, it sends the code.
         if _is_called_by_cloudpickle():
             raise AttributeError(name)
         return getattr(self._pdmd_module(), name)
@@ -55,7 +58,8 @@ def _is_called_by_cloudpickle() -> bool:
     It is recognised by name on the stack. joblib, Ray and others have their own copies of cloudpickle, which may not be
     imported before the user's function runs.
     """
-    callers = islice(traceback.walk_stack(sys._getframe(2)), 2)  # it may look a name up through pickle's helper
+    # Look at the caller of `__getattr__` and at its caller, since cloudpickle may go through a helper in pickle.
+    callers = islice(traceback.walk_stack(sys._getframe(2)), 2)
     return any("cloudpickle" in frame.f_globals.get("__name__", "") for frame, _ in callers)
 
 
@@ -85,7 +89,7 @@ def run_file(file: Path, called: Sequence[str] = ()) -> ModuleType:
     sys_path_before, own_folders = list(sys.path), [path.parent]
     if str(path.parent) not in sys.path:  # as for a script, so that it can import its neighbours
         sys.path.insert(0, str(path.parent))
-    # A file with relative imports becomes a part of the package around it, if there is one.
+    # A file with relative imports (whose level is above 0) becomes a part of the package around it, if there is one.
     if any(level for _, level in imports_of(path)) and package_root(path) != path.parent:
         own_folders.append(_join_package(module, path))
 
@@ -94,8 +98,8 @@ def run_file(file: Path, called: Sequence[str] = ()) -> ModuleType:
     try:
         _execute(file, module)
     finally:
-        # 3. Check for a clash with the earlier files, also after an error, which a wrong module may have caused. Then
-        # remember this file for the checks of later files.
+        # 3. Check for a clash with the earlier files. This is done even if the file failed, since a clash may be the
+        # reason. Then remember this file for the checks of later files.
         stand_in = sys.modules[module.__name__] = _WeakModule(module)
         added = _added_since(sys_path_before)
         described = user_file(path, [*added, *own_folders], added, earlier, called)
@@ -106,8 +110,11 @@ def run_file(file: Path, called: Sequence[str] = ()) -> ModuleType:
 
 @contextmanager
 def checking_imports(file: Path | None) -> Iterator[None]:
-    """Wrap a call of a file's function. If the call extends `sys.path`, check afterwards that the file gets the modules
-    in the new folders, and raise UserError as `run_file` does if not."""
+    """Wrap a call of a file's function, which may add folders to `sys.path` in order to import from them.
+
+    Afterwards, raises UserError for a clash: the file imports a module from such a folder, but gets another module of
+    the same name.
+    """
     sys_path_before = list(sys.path)
     yield
     if (added := _added_since(sys_path_before)) and file and file.is_file():
@@ -125,14 +132,15 @@ def keeping_directory(file: Path) -> AbstractContextManager[None]:
     Relative paths on the command line would otherwise lose their meaning. The change is kept if the file was named by
     an absolute path, because such a file may rely on its change.
     """
-    return nullcontext() if file.is_absolute() else chdir(Path.cwd())
+    return nullcontext() if file.is_absolute() else chdir(Path.cwd())  # `chdir` changes back when its block ends
 
 
 def directory_of_calls(file: Path, chosen: Path) -> Path | None:
     """Return the working directory in which a file's functions must be called, or None for the current directory.
 
-    `chosen` is the directory that the file was in when it finished running, before `keeping_directory` changed back. It
-    is used only if the file's name is valid there too, as `../engine/model.py` is in the folder engine/.
+    A file may change the working directory while it runs. `chosen` is the directory that it changed to, which
+    `keeping_directory` has left again. That directory is returned only if the path `file` is valid from there too. For
+    example, `../engine/model.py` is still valid after the file has changed to its own folder, engine/.
     """
     return chosen if chosen != Path.cwd() and (chosen / file).is_file() else None
 

@@ -5,8 +5,9 @@ There are two kinds. A DESCRIBED column, such as `image`, names the image or cli
 SOURCES, such as `edit_image`, names an image that is to be edited.
 
 Data sets for editing have both kinds, and their `image` is the result of the edit. A student learns from its teacher
-and not from that result, so it needs only the source. The rows are those of prompt_file.py: pairs of a place in the
-file and a dict of the values there.
+and not from that result, so it needs only the source.
+
+A `Row` is a pair: a place in the file, for error messages, and a dict of the values there by column.
 """
 
 from __future__ import annotations
@@ -31,8 +32,10 @@ QUOTED = re.compile(r"\"([^\"]+)\"|'([^']+)'")
 def image_columns(rows: Sequence[Row], edits: bool) -> list[list[str]]:
     """Return, for each row, the columns that name its images. `edits` is True for a model that edits images.
 
-    For such a model, a column in SOURCES comes first. If any row has one, every row needs one, because a row's `image`
-    would be the result of the edit. Raises UserError with the line if a row names no image.
+    An editing model takes its images from a column in SOURCES, if any row has such a column. A row that lacks it cannot
+    fall back on `image`, which would be the result of the edit. In all other cases, a column in DESCRIBED is used.
+
+    Raises UserError, with the place in the file, if a row names no image.
     """
     source = _source_name(rows) if edits else None
     columns_by_row = []
@@ -80,7 +83,7 @@ def file_names(cell: Any) -> list[str]:
 
 
 def unused_columns(rows: Sequence[Row], used: Collection[str]) -> list[str]:
-    """Return the columns that name images or clips, apart from those that are `used`."""
+    """Return the columns that name images or clips, apart from those that are `used` and those that hold prompts."""
     unused: list[str] = []
     for _, row in rows:
         for column, cell in row.items():

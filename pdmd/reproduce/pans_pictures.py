@@ -55,7 +55,8 @@ def plot_blur(
 ) -> None:
     """Plot motion against blur, with a curve for each method and a star for each of the `references`.
 
-    A method's curve runs through its learning rates, with a larger dot for a higher rate.
+    A method's curve runs through its learning rates, with a larger dot for a higher rate. The references are models to
+    compare with, such as the teacher.
     """
     figure, axes = _motion_figure("blur (larger dots: higher learning rates)")
     for label, outcomes in curves.items():

@@ -4,6 +4,9 @@ reports/paper/protocol-diversity.md defines the measures, and pans_trials.py cal
 `pans` shows a camera that pans round a landscape. Its latents give the camera's true path, a position on a ring of
 cells for each frame, so the true diversity is known. The paper's measures, LPIPS and DINOv2's similarity, look at the
 middle frames of the decoded clips instead.
+
+A latent has a row for each frame, and a last row that encodes the scene. In a "perfect" frame, the row is one clean
+spot at the camera's position. A clip's blur is the distance of its rows from perfect rows.
 """
 
 from __future__ import annotations
@@ -36,7 +39,7 @@ STUDENT_CLIPS, TEACHER_CLIPS = 8, 32
 #: A student's noise seeds begin at its training seed times this number. The teacher's begin at 0.
 NOISES = 100_000
 MIDDLE = FRAMES // 2
-#: The width of a mode in velocity, in cells a frame.
+#: To count modes, velocities are rounded to multiples of this, in cells a frame.
 VELOCITY_STEP = 0.5
 
 
@@ -71,7 +74,8 @@ def as_clips(latents: Tensor) -> np.ndarray:
 def without_blur(latents: Tensor) -> Tensor:
     """Return the latents with each frame replaced by the nearest perfect frame.
 
-    The last row of a latent is the code of its scene. It is scaled up until the decoder mixes no scenes.
+    The decoder would also mix several scenes if the last row were unclear. That row goes through a softmax, so it is
+    scaled up here until only one scene is left.
     """
     path, _ = path_and_blur(latents)
     return torch.cat([spot(path), 1e4 * latents[:, FRAMES:]], dim=1)
@@ -83,7 +87,7 @@ def effective_modes(path: Tensor) -> float:
     A path's mode is the quarter of the ring in which it starts, together with its rounded velocity. For example, paths
     that fall evenly into four modes give 4.
     """
-    quarter = (path[:, 0] * HEADINGS / CELLS).floor()
+    quarter = (path[:, 0] * HEADINGS / CELLS).floor()  # HEADINGS is 4, and the ring has CELLS cells
     velocity = (velocity_of(path).clamp(-TOP_SPEED, TOP_SPEED) / VELOCITY_STEP).round()
     _, counts = torch.stack([quarter, velocity], dim=1).long().unique(dim=0, return_counts=True)
     return float(torch.special.entr(counts / len(path)).sum().exp())

@@ -4,7 +4,9 @@ A `StudentRun` names one training run: a variant (a method with settings), a tea
 decide the run's folder, so a student is trained once, however many tables it is in. `train` skips finished students,
 resumes stopped students, and lets several processes share the work.
 
-The teacher is usually `sprites`. For the table `modes` it is `mixture`, a Gaussian mixture with an exact score.
+The teacher is usually `sprites`, pdmd's small built-in model of moving shapes. For the table `modes` it is `mixture`, a
+Gaussian mixture with an exact score. A recipe is a file of training settings. The tables have their own recipes, but a
+variant may ask for the default recipe that users get.
 """
 
 from __future__ import annotations
@@ -39,16 +41,18 @@ from pdmd.train.task import Task
 
 from .tables import Variant
 
-#: Settings that override the recipe of `sprites`. The student updates are doubled, because the cost of SGTS shows late
-#: in training. `pool=0` samples new starts for the second phase in each step. Validation is off, because it would take
-#: a tenth of the time.
+#: Settings that override the recipe of `sprites`:
+#:   keep=1               keeps only one checkpoint
+#:   probe_every=0        turns validation off, because it would take a tenth of the time
+#:   generator_steps=480  doubles the student updates, because the drawback of the method SGTS shows late in training
+#:   pool=0               samples new starts for the second phase in each step, instead of caching them
 SPRITES_SETTINGS = ("keep=1", "probe_every=0", "generator_steps=480", "pool=0")
-DEFAULT_RECIPE_SETTINGS = ("keep=1", "probe_every=0")  # these change no weight
+DEFAULT_RECIPE_SETTINGS = ("keep=1", "probe_every=0")  # for the default recipe; they do not affect the student
 MIXTURE_SETTINGS = ("keep=1", "probe_every=180")
 #: The critic's learning rate divided by the student's, as in the built-in teacher's recipe.
 CRITIC_LR_FACTOR = 2.0
-#: The settings that may differ in a saved student or result. They are for speed, and change only the rounding, as
-#: another CPU does.
+#: A saved student or result is reused even if these settings differ. They are for speed, and change only the rounding,
+#: as another CPU does.
 SPEED_ONLY = ("compile", "tune")
 POLL_SECONDS = 20.0  # how often to check on a student that another process trains
 
@@ -60,9 +64,8 @@ def unequal_weights(count: int) -> tuple[float, ...]:
 
 RING = tuple((1.4 * math.cos(k * math.pi / 4), 1.4 * math.sin(k * math.pi / 4)) for k in range(8))
 POINTS = zscore(np.random.default_rng(0).standard_normal((12, 10)))
-#: The default mixture, whose name is "", and other mixtures that no setting was chosen on. Each has about unit
-#: variance, as the students'
-#: networks expect.
+#: The default mixture, whose name is "", and held-out mixtures, on which no setting was tuned. Each has about unit
+#: variance, as the students' networks expect.
 MIXTURES = {
     "": Mixture(),
     "ring-of-8": Mixture(RING, unequal_weights(8)),
@@ -92,6 +95,7 @@ class ReproduceOptions:
         lr_overrides = [text for text in self.overrides if text.partition("=")[0].strip() == "lr"]
         if not lr_overrides:
             return None
+        # The config is made only to parse and check the value.
         return make_config("phased", self.teacher, recipe(self.teacher), lr_overrides).lr
 
     def default_lr(self, method: str) -> float:
@@ -130,7 +134,7 @@ class StudentRun:
             f"fake_lr={CRITIC_LR_FACTOR * self.lr:g}",
             *(text for text in options.overrides if text.partition("=")[0] != "lr"),
         ]
-        if self.variant.last_phase > 1:  # lengthen the second phase, and keep the first
+        if self.variant.last_phase > 1:  # a factor for the second phase's updates; the first phase keeps its length
             usual_steps = make_config(self.variant.method, self.teacher, self.recipe, settings).generator_steps
             first_phase = usual_steps // 2
             second_phase = self.variant.last_phase * (usual_steps - first_phase)
@@ -240,6 +244,7 @@ def check_folder(options: ReproduceOptions, student: StudentRun) -> None:
     before = dataclasses.asdict(from_dict(dict(content["config"]), str(path)))
     wanted = dataclasses.asdict(student.config(options))
     changed = [key for key in wanted if key not in SPEED_ONLY and before[key] != wanted[key]]
+    # "made_of" records the teacher that the run began with. A run that has not begun lacks the key.
     if "made_of" in content and content["made_of"]["teacher"].get("sha256") != teacher_sha256(student.teacher):
         changed.append("teacher")
     if changed:

@@ -1,7 +1,8 @@
 """Reads from pixels what a clip of the test world `sprites` shows: one or two equal shapes that move over a ground.
 
-The result is a value for each of the world's factors: count, size, colour, shape, motion, speed and ground. The
-benchmark compares these values with the prompt, and between seeds. `read` uses plain image processing, and no network:
+The result is a value for each "factor", a property that a prompt can state: count, size, colour, shape, motion, speed
+and ground, which is the background. The benchmark compares these values with the prompt, and between seeds. `read` uses
+plain image processing, and no network:
 
 1. The ground is the nearest of the four grounds. The colour is the object colour that is nearest to the other pixels.
 2. A pixel's place between these two colours says what share of the pixel an object covers.
@@ -29,8 +30,8 @@ NEAR_GROUND = 21.0
 MIN_OVERLAP = 0.6
 #: The share of the frames that must show the objects.
 MIN_FRAMES = 0.75
-#: Objects stand still if their RMS distance from their mean position is below this many pixels. The slowest motion has
-#: 1.0.
+#: Objects stand still if their RMS distance from their mean position is below this many pixels. In the slowest motion
+#: of the world, that distance is 1.0.
 STILL_SPREAD = 0.6
 #: The motion is None if the cosine between the objects' path and the motion's axis is below this.
 MIN_COSINE = np.cos(np.deg2rad(30))
@@ -59,7 +60,7 @@ class Reading:
 class _Object:
     centre: np.ndarray
     radius: float
-    overlaps: np.ndarray  # with each shape's template
+    overlaps: np.ndarray  # intersection over union with each shape's template
 
 
 def fidelity(stated: Mapping[str, str], reading: Reading) -> float:
@@ -171,7 +172,8 @@ def _nearest_ground(pixels: np.ndarray) -> str:
 def _nearest_colour(pixels: np.ndarray, ground: str) -> str | None:
     """Return the name of the object colour that most pixels are nearest to, or None if too few pixels have it.
 
-    Pixels that are nearer to the ground than to any object colour do not count.
+    Pixels that are nearer to the ground than to any object colour do not count. Objects have a texture that darkens
+    them, so each pixel is compared with the nearest shade of a colour that the texture can produce.
     """
     from_ground = _colour_distance(pixels, world.ground(ground))
     differs_from_ground = from_ground > NEAR_GROUND
@@ -183,7 +185,7 @@ def _nearest_colour(pixels: np.ndarray, ground: str) -> str | None:
         brightness = np.clip(candidates @ colour / (colour @ colour), darkest, 1)
         distances.append(_colour_distance(candidates, brightness[..., None] * colour))
     pixel_counts = np.bincount(np.argmin(distances, axis=0), minlength=len(distances))[1:]  # without the ground
-    if pixel_counts.max() < MIN_AREA * len(pixels) / 2:
+    if pixel_counts.max() < MIN_AREA * len(pixels) / 2:  # on average, less than half of MIN_AREA per frame
         return None
     return list(world.COLOURS)[int(pixel_counts.argmax())]
 
@@ -208,12 +210,14 @@ def _objects(cover: np.ndarray) -> list[_Object]:
         inside = labels == i
         if inside.sum() < MIN_AREA:
             continue
-        padded = np.pad(inside, 1)  # SciPy's dilation and erosion are slow on small pictures
+        # Find the object's rim and interior from each pixel's four neighbours. SciPy's dilation and erosion would do
+        # the same, but are slow on small pictures.
+        padded = np.pad(inside, 1)
         neighbours = padded[:-2, 1:-1], padded[2:, 1:-1], padded[1:-1, :-2], padded[1:-1, 2:]
         rim = np.any(neighbours, axis=0) & (labels == 0)  # the partly covered pixels around the area
         interior = inside & np.all(neighbours, axis=0)
         weight = np.where(inside | rim, cover, 0)
-        weight[interior] = 1.0  # the texture lowers the coverage inside
+        weight[interior] = 1.0  # these pixels are fully covered, but the texture makes their `cover` lower
         area = weight.sum()
         y, x = ndimage.center_of_mass(weight)
         centre, radius = np.array([x, y]) + 0.5, float(np.sqrt(area / np.pi))
@@ -229,7 +233,8 @@ def _motion(track: np.ndarray) -> tuple[str | None, float]:
     """Return the motion of a track (frames, 2), or None if it cannot be read, and its speed in pixels per frame.
 
     Positions are complex numbers, z = x + iy. A track that moves is fitted with two models: straight, z = a + b t, and
-    bouncing, z = a + b |t - TURN|. The better fit decides the motion, and its b is the velocity.
+    bouncing, z = a + b |t - TURN|, where TURN is the frame at which a bouncing object turns back. The better fit
+    decides the motion, and its b is the velocity.
     """
     seen = ~np.isnan(track[:, 0])
     if seen.sum() < max(4, MIN_FRAMES * len(track)):

@@ -21,7 +21,7 @@ from pdmd.distributed import sharding
 from pdmd.draw import Stream, random_stream
 from pdmd.train.run_trainer import RunTrainer
 
-#: The layers whose parameters autocast rounds. Norms and tables compute with their float32 values.
+#: The layers whose parameters autocast rounds. Norms and lookup tables compute with their float32 values.
 ROUNDED_LAYERS = (nn.Linear, nn.Conv1d, nn.Conv2d, nn.Conv3d, nn.ConvTranspose2d, nn.MultiheadAttention)
 #: This many numbers of float32 lie between two neighbours in bfloat16.
 BFLOAT16_SPACING = 2**16
@@ -31,7 +31,9 @@ PERIOD = 65537
 
 
 def keep_small_updates(trainer: RunTrainer) -> None:
-    """Dither the fully fine-tuned networks of a stage that is about to begin, and fuse its LoRA adapters.
+    """Dither the student and the critic (`config.fake`) of a stage that is about to begin, if fully fine-tuned.
+
+    If either is a LoRA, the adapters are fused with their layers, which serves the same purpose (see fused_lora.py).
 
     This does nothing in float32, or in a run that an earlier version began without it.
     """
@@ -65,6 +67,8 @@ def dither(net: nn.Module, rng: torch.Generator) -> None:
         for parameter in layer.parameters(recurse=False):
             if parameter.requires_grad:
                 shard, shard_start = sharding.own_shard(parameter.data)
+                # Each parameter begins at a random place in the cycle of offsets. Adding the index of the shard's
+                # first weight gives every weight the offset that it would get without sharding.
                 start = int(torch.randint(PERIOD, (), generator=rng)) + shard_start
                 _add_offsets(shard, offsets.roll(-start % PERIOD).to(shard.device))
 

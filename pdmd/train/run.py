@@ -2,11 +2,10 @@
 
 A run is one job of `pdmd train` or `pdmd.distill`, which may be stopped and resumed many times. Its folder holds:
 
-config.json      all settings, the folder that their paths start from, the versions of libraries, and the checksums of
-                 teacher and prompts, the teacher's commit on the hub, which learning rates changed at which step, and
-                 the values that other settings had before; with --trainer, the name and checksum of that class
+config.json      the settings, and the folder that their paths start from; what the run began with (teacher, prompts,
+                 library versions, and any class given as --trainer); and the settings that changed since
 metrics.jsonl    the log: a row per step, with validation metrics at some steps; its key `stage` is the phase's index
-pending.json     the row of a step that is saved, until its validation has ended
+pending.json     the log's row for a step whose checkpoint is saved, but whose validation has not ended yet
 tensorboard/     the log as curves
 checkpoints/     the newest few checkpoints, each a folder step-N
 previews/        contact sheets of the validation samples
@@ -17,9 +16,10 @@ NAME.earlier     a log, an incomplete checkpoint or a best student from before t
 samples.png      points of a student of the teacher `mixture`
 .lock            held while a process works in the folder
 
-A teacher's "identity" is a dict with the checksum of its weights, by which a resumed run recognises its teacher.
-Earlier versions hashed the same files in other ways. The teacher's `earlier_identities` give the keys that differ for
-each such way, and the functions here take them as `earlier`.
+A teacher's "identity" is a dict with the checksum of its weights, by which a resumed run recognises its teacher. A
+parameter `teacher` that is a dict is such an identity. Earlier versions of pdmd computed other checksums from the same
+files, and their runs must still resume. So a parameter `earlier` has a dict for each old way of hashing, with the
+entries of the identity that were different then, such as {"sha256": OLD_CHECKSUM}.
 """
 
 from __future__ import annotations
@@ -60,8 +60,8 @@ PROBE_FILE = "probe.json"
 LOG_NAME = re.compile(r"metrics(-\d+)?\.jsonl")
 #: The name of the folder of a best student.
 BEST_NAME = re.compile(r"best-\d{6,}")
-#: config.json has this as "rules" if the run began after version 0.5.0. Such runs keep small updates from being rounded
-#: away in bfloat16, and Wan's time shift follows the size of the samples.
+#: Training changed in two ways after version 0.5.0: small updates are kept from being rounded away in bfloat16, and
+#: Wan's time shift follows the size of the samples. A run that began with these changes has "rules": 2 in config.json.
 RULES = 2
 
 
@@ -91,7 +91,7 @@ class Run:
             return cls(folder, config)
         check_new(folder)
         run = cls(folder, config)
-        check_new(folder)  # another process may have been faster
+        check_new(folder)  # again, now with the lock: another process may have made a run here since the first check
         if trainer:
             run.content["trainer"] = dataclasses.asdict(trainer)
         run._write_content()
@@ -137,7 +137,8 @@ class Run:
         On several machines it is a torchrun command, whose options are left to the user.
         """
         words = ["train", "--resume", "--out", str(self.folder)]
-        if FUNCTION_NAME.fullmatch(self.config.teacher):  # FILE.py:FUNCTION; a run's folder alone never runs code
+        # A teacher FILE.py:FUNCTION has to be named again, since pdmd never runs code that only a run's folder names.
+        if FUNCTION_NAME.fullmatch(self.config.teacher):
             words += ["--teacher", self.config.teacher]
         if trainer:
             words += shlex.split(trainer.option)
@@ -157,7 +158,7 @@ class Run:
     def _python_call(
         self, settings: Mapping[str, float], trainer: TrainerRecord | None, teacher_is_in_memory: bool
     ) -> str:
-        """Return the call of `pdmd.distill` that continues the run."""
+        """Return the call of `pdmd.distill` that continues the run. A teacher in memory is written as a variable."""
         teacher_argument = "teacher" if teacher_is_in_memory else repr(self.config.teacher)
         keywords = "".join(f", {key}={_rounded(value)!r}" for key, value in settings.items())
         if trainer:
@@ -249,7 +250,8 @@ class Run:
 
         If a finished run is given more updates, its student is kept as student-STEP.
         """
-        # If later checkpoints were deleted, the settings that changed after them now hold from this one on.
+        # If the newest checkpoints were deleted, a recorded change may lie after `last_checkpoint`. For example, lr
+        # changed at step 300, but the run resumes at step 200. The new lr then holds from step 200 on.
         changes = [dataclasses.replace(change, step=min(change.step, last_checkpoint)) for change in self.changes]
         if config == self.config and changes == self.changes:
             return
@@ -269,8 +271,11 @@ class Run:
     def _record_changes(self, config: Config, earlier_changes: list[SettingChange], step: int) -> None:
         """Note in `content` how `config` differs from the run's settings, from this step on.
 
-        The key "changes" lists the settings that change what the run learns. The key "replaced" lists the old values of
-        the settings that pdmd's advice changes, so that a requeued job does not undo the change with its first command.
+        The key "changes" lists the changes that affect what the run learns, such as a new learning rate.
+
+        The key "replaced" lists the old values of settings that pdmd's messages advise changing, such as `accumulate`.
+        A cluster that requeues the job repeats its original command, which still has the old value. The list lets pdmd
+        recognise that value, so that it does not undo the change.
         """
         changes = list(earlier_changes)
         for setting in RECORDED_CHANGES:
@@ -350,7 +355,7 @@ class Run:
             raise UserError(f"{self._pending} is damaged; delete it to resume without its values") from error
 
     def add_to_log(self, step: int, **values: float) -> None:
-        """Log further values for the step that the log was rewound to. They join its row, since a step has one line."""
+        """Add values to the row of `step`, the step that the log was rewound to. If it has no row, append a row."""
         if not self._is_writer:
             return
         lines = self.metrics.read_bytes().splitlines(keepends=True) if self.metrics.exists() else []
@@ -361,6 +366,7 @@ class Run:
         self._plot(step, values)
 
     def _plot(self, step: int, row: Mapping[str, float]) -> None:
+        """Add a row to TensorBoard's curves, if TensorBoard can be used."""
         if self._tensorboard is None:
             self._open_tensorboard()
         if self._tensorboard:
@@ -449,7 +455,7 @@ def is_same_teacher(
     current = _as_recorded(teacher)
     for earlier_keys in chain([{}], earlier):  # today's identity first, then that of each earlier version
         identity = current | earlier_keys
-        if not begun_with.get("with_configuration"):  # earlier versions did not identify a teacher's configuration
+        if not begun_with.get("with_configuration"):  # an older run, which has no checksum of the configuration
             identity.pop(CONFIGURATION, None)
         if _without_lora_names(identity) == _without_lora_names(begun_with.get("teacher")):
             return True

@@ -64,6 +64,7 @@ def _model_downloads(model: PlannedModel) -> list[Download]:
     """Return the downloads for a model and its LoRAs. A student that is a LoRA also needs the pipeline that it was
     trained on."""
     needed = []
+    # An alias only names another model and changes its settings, so it is that other model which is downloaded.
     source: ModelSource = model.source.alias_of or model.source
     if source.student and source.student.lora:
         if source.needs_download:
@@ -77,8 +78,8 @@ def _model_downloads(model: PlannedModel) -> list[Download]:
 def _metric_downloads(request: Request, device: str) -> list[Download]:
     """Return the downloads for the networks that a request's metrics need, and whose weights are not on this machine.
 
-    By default, the network qwen_vl is used only on a large GPU. If the dry run is for another machine's GPU, whose size
-    is not known, qwen_vl is listed with a remark.
+    By default, the vision-language model qwen_vl is used only on a large GPU, so it is not listed for other devices. A
+    dry run for "cuda" on a machine without a GPU cannot know the GPU's size, and lists qwen_vl with a remark.
     """
     needed = networks_of_metrics(request, request.match_media())
     missing = {}

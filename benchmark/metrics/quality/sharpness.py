@@ -2,8 +2,10 @@
 
 It differs so much between scenes that it only means something when a student is compared with its base model.
 
-A frame's value is how much the mean squared difference of grey pixels grows from a distance of 1 pixel to a distance of
-2. Grain adds the same at both distances, so it neither hides blur nor counts as detail. Lower contrast does lower the
+Take the mean squared difference between grey pixels that are 2 apart, and subtract that of pixels that are 1 apart.
+This growth is a frame's value.
+
+Grain adds the same at both distances, so it neither hides blur nor counts as detail. Lower contrast does lower the
 value, which is how fog shows in small or enlarged images.
 """
 
@@ -55,5 +57,7 @@ SPEC = MetricSpec(
     of_sample=sharpness,
     key_frames=True,
     diagnosis=UNFINISHED,
-    max_sound_rise=3.5,  # the clear rises of sound models in reports/real reach 3.2
+    # A model that is clearly more than 3.5 times as sharp as its base may owe that to artefacts, so the comparison is
+    # undecided. Models without such faults reach a factor of 3.2 in reports/real.
+    max_sound_rise=3.5,
 )

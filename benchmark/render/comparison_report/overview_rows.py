@@ -1,8 +1,13 @@
 """Fills the overview, which is the table of several models that `pdmd bench` and `pdmd report` show.
 
-The first result is the base. Every other model has a Verdict against it, and a row with the shares of the base's
-metrics that it keeps. A Verdict's `status` is empty if the gates, which set the allowed losses, do not fit the model.
-An undistilled baseline is a teacher that was sampled with fewer steps, to show what a student has to beat.
+The first result is the base, with which the other models are compared. Each of them is a student or an undistilled
+baseline, which is a teacher that was sampled with fewer steps, to show what a student has to beat.
+
+- A model's row shows its "shares": its metrics as fractions of the base's.
+- A gate is a limit on the loss in one metric. A model's Verdict has a `status`, such as passed or failed. The status is
+  empty if the gates cannot be applied to the model's result, so `if row.status` means that the model was judged.
+- A headline is a sentence that gives the reason for a verdict. A student's headline stands above the table, where it
+  is called an `Answer`. The headline of any other model goes into the details of its row.
 
 report.py first calls `model_rows`, and then `overview_with_sentences`, which adds the text around the table.
 """
@@ -133,7 +138,11 @@ def _answer(row: ModelRow, base_label: str, comparison: Comparison) -> Answer:
 
 
 def _script_lines(students: Sequence[ModelRow], base_label: str, comparisons: Mapping[str, Comparison]) -> list[str]:
-    """Return the lines that scripts look for: each student's failed gates, and the saving in NFE of a sole student."""
+    """Return the lines that users' scripts search the output for.
+
+    Each student that failed a gate gets a line with those gates. If there is only one student and it was judged, a
+    further line compares its NFE with the base's, or gives its verdict if there is no such comparison.
+    """
     lines = []
     for row in students:
         comparison = comparisons[row.label]

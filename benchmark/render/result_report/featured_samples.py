@@ -16,7 +16,8 @@ from ...results.saved import SavedResult
 from ...results.schema import is_undistilled
 from ..formats.embedded_media import Shown
 
-ORDINARY = "Near the median"  # the heading of ordinary samples. Not "typical", which names a mean of the flow
+#: The heading of ordinary samples. It avoids the word "typical", which reports use for a mean of the optical flow.
+ORDINARY = "Near the median"
 ROW_ASPECT = 7.4  # the greatest width of the row's samples together, over their height
 MAX_PROMPTS = 4
 MAX_MODELS = 6
@@ -50,9 +51,9 @@ def choose_opening(
 ) -> Opening:
     """Choose the models and the prompts of the row. `saved` has the results by label, with the base first.
 
-    The row begins with the `evidence`, which maps the id of a prompt that shows a fault of the model labelled `failed`
-    to a description of that fault. The `ordinary` prompt ids fill the row up to MAX_PROMPTS. If there are no ordinary
-    prompts, the base's first prompts fill it.
+    `failed` is the label of a model with faults. `evidence` has the prompts that show these faults, as prompt id -> a
+    description of the fault, and the row begins with them. `ordinary` has the ids of prompts with values near the
+    median, which fill the row up to MAX_PROMPTS. If there are none, the base's first prompts fill it.
     """
     labels = _labels_to_show(saved, failed)
     has_several_students = len(labels) > 2
@@ -71,8 +72,8 @@ def opening_scenes(
 ) -> list[Scene]:
     """Return a scene for each prompt of the `opening`, as far as they fit into the row.
 
-    `show(label, prompt id)` loads a model's samples of a prompt. A model whose files are gone, as those of a stored
-    baseline are, is left out.
+    `show(label, prompt id)` loads a model's samples of a prompt. A model is left out if its files cannot be read,
+    as when a result was stored without its samples.
     """
     scenes: list[Scene] = []
     for prompt_id, reason in opening.reasons.items():

@@ -27,7 +27,9 @@ def empty_pipeline(files: PipelineFolder) -> Any:
     pipeline_type = _diffusers_class(files, files.class_name, diffusers.ModularPipeline)
     blocks_name = files.index.get("_blocks_class_name") or pipeline_type.default_blocks_name
     blocks = _diffusers_class(files, blocks_name, diffusers.ModularPipelineBlocks)
-    if not getattr(blocks, "block_classes", None):  # a part of the default blocks is saved under a general name
+    if not getattr(blocks, "block_classes", None):
+        # A pipeline that was saved with only some of the default blocks names a generic class, which lists no blocks.
+        # Use all the default blocks instead.
         blocks = _diffusers_class(files, pipeline_type.default_blocks_name, diffusers.ModularPipelineBlocks)
     pipeline = pipeline_type(blocks=blocks())
     _give_ordinary_call(pipeline, pipeline_type)
@@ -49,6 +51,7 @@ def _give_ordinary_call(pipeline: Any, pipeline_type: Any) -> None:
     keyword = inspect.Parameter.KEYWORD_ONLY
     parameters = [inspect.Parameter(name, keyword, default=default) for name, default in inputs.items()]
     call.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
+    # Python looks `__call__` up on the class, so this one pipeline gets a subclass of its own, with the same name.
     pipeline.__class__ = type(pipeline_type.__name__, (pipeline_type,), {"__call__": call})
 
 

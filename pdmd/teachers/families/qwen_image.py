@@ -1,5 +1,6 @@
-"""The model family of Qwen-Image, a text-to-image model. pipeline.py and images.py explain the members that it
-overrides.
+"""Lets pdmd use Qwen-Image, a text-to-image model, as a teacher: how to embed prompts and call its transformer.
+
+The base classes in pipeline.py and images.py do the rest, and explain the members that are overridden here.
 
 Its guidance differs from the usual formula: the guided velocity is rescaled to the norm of the conditional prediction.
 """
@@ -36,13 +37,14 @@ class QwenImage(ImageTeacher):
 
     family = "qwen-image"
     pipeline_class = QwenImagePipeline
-    template_tokens = 5  # the tokens after the prompt
-    unstated_prompt = " "
-    prompts_at_once = 64
-    text_width = "joint_attention_dim"
+    template_tokens = 5  # the tokens that the prompt template adds after the prompt
+    unstated_prompt = " "  # the default negative prompt of early versions, which the teacher's record leaves out
+    prompts_at_once = 64  # the text encoder's batch size
+    text_width = "joint_attention_dim"  # the key of the embeddings' width in the transformer's config
     comfyui = ComfyUI(
         "qwen_2.5_vl_7b_fp8_scaled.safetensors", "qwen_image", "qwen_image_vae.safetensors", "EmptySD3LatentImage"
     )
+    #: The layers that get LoRA adapters.
     adapted_layers = (
         r"transformer_blocks\.\d+\."
         r"(attn\.(to_(q|k|v|out\.0)|add_(q|k|v)_proj|to_add_out)|(img|txt)_mlp\.net\.(0\.proj|2))"
@@ -65,6 +67,7 @@ class QwenImage(ImageTeacher):
 
     @property
     def stock_arguments(self) -> dict[str, Any]:
+        """The arguments with which diffusers' own pipeline samples a student, which needs no guidance."""
         return {"height": self.size[0], "width": self.size[1], "true_cfg_scale": 1.0}
 
     def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: Text) -> Tensor:
@@ -85,7 +88,7 @@ class QwenImage(ImageTeacher):
         )
 
     def guided_by(self, net: nn.Module, w: float, x: Tensor, t: Tensor, cond: Text) -> Tensor:
-        """Return one network's guided velocity. The norm is taken per token, so guidance comes before unpacking."""
+        """Return the velocity at guidance scale w. The norm is taken per token, so guidance comes before unpacking."""
         if w == 1:
             return self.velocity(net, x, t, cond)
         v_uncond = self._tokens(net, x, t, self.unprompted(len(x)))
@@ -93,6 +96,7 @@ class QwenImage(ImageTeacher):
         return unpack(v, x.shape)
 
     def embed(self, prompts: list[str]) -> list[Rows]:
+        """Return each prompt's embedding (tokens, width), without padding, and cut to at most `self.length` tokens."""
         padded, masks = self.pipeline._get_qwen_prompt_embeds(prompts, device=self.pipeline.text_encoder.device)
         rows = []
         for embeds, mask in zip(padded, masks.bool(), strict=True):

@@ -2,7 +2,7 @@
 
 Each entry has a `Blueprint`, which is the model's architecture. With it, a dry run can estimate memory and time without
 any download. Each entry also has the makers' official sampling settings, which are pdmd's defaults for every model of
-that architecture.
+that architecture. A file pdmd.json in a model's folder can override them.
 
 docs/teachers.md gives the sources of the settings, and says where pdmd differs.
 """
@@ -15,7 +15,8 @@ from typing import Any
 
 from pdmd.teachers.sources.model_files import Settings
 
-#: Advice to append to the message that a video model takes no image. As published, TI2V-5B's pipeline takes none.
+#: Advice to append to the message that a video model takes no input image. Wan2.2 TI2V-5B can start from an image, but
+#: it is published with a text-to-video pipeline, so its users get that message.
 TI2V_ADVICE = "; to start Wan2.2 TI2V-5B from an image, see docs/train.md#images"
 
 
@@ -77,8 +78,7 @@ class Published:
 #: The number of attention heads in Wan2.1-14B, which is the default of the diffusers class.
 WAN_HEADS = 40
 
-#: The text encoders, in order: Wan; Z-Image and FLUX.2-klein-4B; FLUX.2-klein-9B; Qwen-Image. `_class_name` is the
-#: transformers class that model_index.json names.
+#: The configurations of the text encoders. `_class_name` is the transformers class that model_index.json names.
 UMT5_XXL = {
     "_class_name": "UMT5EncoderModel", "vocab_size": 256384, "d_model": 4096, "d_ff": 10240,
     "num_layers": 24, "num_heads": 64,
@@ -100,8 +100,8 @@ QWEN25_VL_7B = {
 
 
 def _wan(pipeline: str = "WanPipeline", boundary: float | None = None, **transformer: int) -> Blueprint:
-    """Return the blueprint of a Wan pipeline. `transformer` has the options that differ from Wan2.1-14B's, which are
-    the defaults of diffusers' classes."""
+    """Return the blueprint of a Wan pipeline. By default it is Wan2.1-14B, whose sizes are also diffusers' defaults.
+    `transformer` has the keys of the transformer's config that differ from that model's."""
     scheduler = {"_class_name": "UniPCMultistepScheduler", "flow_shift": 3.0, "use_flow_sigmas": True}
     net = {"_class_name": "WanTransformer3DModel", "num_layers": 40, **transformer}
     vae = {"_class_name": "AutoencoderKLWan", "z_dim": 16, "scale_factor_temporal": 4, "scale_factor_spatial": 8}
@@ -147,8 +147,8 @@ WAN_NEGATIVE = (
 CLIP = Settings("open", frames=81, fps=16, height=480, width=832, guidance=5.0, steps=50, negative_prompt=WAN_NEGATIVE)
 IMAGE = Settings(domain="open", frames=1, fps=1, height=1024, width=1024, guidance=4.0, steps=50)
 TI2V = replace(CLIP, frames=121, fps=24, height=704, width=1280, shift=5.0)
-#: Wan2.1 for image to video, whose makers also guide away from a shaking camera (`wan/configs/wan_i2v_14B.py`). Its
-#: folders for 480P and 720P have their own shifts.
+#: Wan2.1 for image to video. Its makers add "shaking camera" to the negative prompt (`wan/configs/wan_i2v_14B.py`). No
+#: shift is set here, because its releases for 480P and for 720P each have their own.
 WAN21_I2V = replace(CLIP, steps=40, negative_prompt=f"镜头晃动，{WAN_NEGATIVE}")
 
 #: The time shifts of Wan's 14B models for 480 x 832 and for 720 x 1280. Other sizes get the shift of the nearer area.
@@ -232,7 +232,7 @@ HUB_IDS = {name: model.hub_id for name, model in PUBLISHED.items() if model.hub_
 def shift_for_size(defaults: Settings, height: int, width: int) -> float:
     """Return the makers' time shift for a model with these defaults, when its samples have this size in pixels.
 
-    Only the models that have Wan's shift for 480P change their shift with the size.
+    A default shift of SHIFT_480P marks the Wan models whose shift depends on the size. Any other model keeps its shift.
     """
     if defaults.shift == SHIFT_480P and height * width > PIXELS_BETWEEN:
         return SHIFT_720P

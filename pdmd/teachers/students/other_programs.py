@@ -5,8 +5,15 @@ pipeline_students.py calls `other_programs` when it saves the LoRA files.
 
 A LoRA student has one file for each "expert", and each expert makes some of the steps, so a program must switch files
 between steps. The files apply to the "base", the model that the student was trained on, which may have two
-transformers. Throughout this file, `on[k]` is the index of the transformer that expert k applies to. "The teacher's own
-LoRA" is one that the user merged into the teacher before training. The student's files include it.
+transformers. "The teacher's own LoRA" is one that the user merged into the teacher before training. The student's files
+include it. These names are used throughout:
+
+    on[k]                 the index of the base's transformer that expert k applies to
+    student.experts       the index of the expert of each step, such as [0, 0, 1, 1]; so its length counts the steps
+    teacher.experts       the base's transformers
+    teacher.merged        what the teacher's own LoRA changes, as `FineTune`s. Their `factors` are low-rank changes,
+                          `others` are dense changes of parameters, and `encoders` are changes of the text encoders
+    teacher.first_frames  whether the model starts from an input image
 """
 
 from __future__ import annotations
@@ -32,7 +39,8 @@ COMFYUI = """
 Copy the files `expert_K_comfyui.safetensors` into `models/loras`, and drag `comfyui.json` into the window. Write a
 prompt and press Run.
 """
-#: ComfyUI patches the parameters of a module only if that has no modules of its own: `_load_list` in its ModelPatcher.
+#: ComfyUI patches only the parameters of modules without submodules (`_load_list` in its ModelPatcher). A scale-shift
+#: table is a parameter of a module that has submodules, so ComfyUI skips it.
 COMFYUI_SKIPS_TABLES = """\
 It leaves out what the teacher's own LoRA changes in tables of scales and shifts, so its samples differ from
 pdmd's.
@@ -211,7 +219,11 @@ def _scheduler_code(teacher: PipelineTeacher, scheduler: Any) -> str:
 
 
 def _switching_code(teacher: PipelineTeacher, student: StudentFile) -> tuple[list[str], str]:
-    """Return lines of code that give each step its expert, and any text to append to the arguments of the call."""
+    """Return lines of code that give each step its expert, and any text to append to the arguments of `pipe(...)`.
+
+    Several experts on one transformer are switched by the pipeline's callback after each step. If the pipeline takes no
+    such callback, a hook switches them before each call of the denoiser.
+    """
     if len(teacher.experts) > 1:  # the pipeline itself switches between its two transformers
         return [f"pipe.register_to_config(boundary_ratio={student.bounds[0]:.6g})"], ""
     if student.expert_count == 1:
@@ -278,7 +290,8 @@ def workflow(teacher: PipelineTeacher, name: str, student: StudentFile, on: Sequ
     bases = [graph.add("UNETLoader", "Base model", unet_name=file, weight_dtype="default") for file in base_files]
     positive, negative, latent = _add_latent(graph, teacher, comfyui, vae, prompt)
 
-    # A sampler leaves noise on a first frame that is in the latent, so the next sampler needs the clean frame back.
+    # If the input image is the latent's first frame, each sampler hands that frame on with noise on it. So keep a clean
+    # copy, which is put back before each later sampler.
     first_frame = None
     if comfyui.latent == IN_PLACE_OF_NOISE and teacher.first_frames and student.expert_count > 1:
         first_frame = graph.add("LatentCut", "First frame alone", samples=latent, dim="t", index=0, amount=1)
@@ -344,7 +357,8 @@ def _add_latent(
     if teacher.frames > 1:
         size["length"] = teacher.frames
     image = {}
-    if teacher.first_frames:  # this node comes last in its column, because it grows with its image
+    if teacher.first_frames:
+        # In ComfyUI's window, this node grows with its image. It is added this late so that it is last in its column.
         image["start_image"] = graph.add("LoadImage", "First frame", image="first_frame.png")
     if comfyui.latent == BESIDE_NOISE:  # this node also passes on both prompts
         node_id, _ = graph.add(comfyui.latent, "Size", positive=prompt, negative=prompt, vae=vae, **size, **image)

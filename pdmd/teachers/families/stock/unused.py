@@ -4,8 +4,11 @@ A pipeline accepts many arguments that it then ignores, such as a negative promp
 pipeline is run once for each changed argument, with that argument set back to its default. If the denoiser gets exactly
 the same calls as before, the argument has no effect. Random outputs stand in for the denoiser.
 
-The generic teacher (teacher.py) calls `unused_settings`, and shows the results as warnings. Its survey holds the
-settings and `guided`, the loop that calls the pipeline with them (loop.py).
+"Settings" are pdmd's names for the user's choices, such as `guidance`. They become the "arguments" of the pipeline's
+call, such as `guidance_scale`. A `Loop` is the pipeline together with such arguments (loop.py). A `Survey` holds the
+user's settings, the loop `guided` that runs with them, and an `example` prompt.
+
+teacher.py calls `unused_settings`, and shows the results as warnings.
 """
 
 from __future__ import annotations
@@ -27,8 +30,8 @@ from pdmd.teachers.sources.model_files import Settings
 
 #: The most steps that a trial run takes.
 STEPS = 6
-#: Arguments that are not tried: the survey has checked the size, and the others show only in some prompts, in some
-#: images, or in the decoder.
+#: Arguments that are not tried. The size and the length have been checked already (survey.py). The others matter only
+#: for some prompts or images, or only to the decoder, so a trial run could wrongly find that they have no effect.
 NOT_TRIED = re.compile(
     "|".join(["height|width", *LENGTH_ARGUMENTS, ".*(sequence_length|caption|binning|resize|area|decode|kv_cache).*"])
 )
@@ -37,7 +40,7 @@ NOT_TRIED = re.compile(
 def unused_settings(survey: Survey) -> list[str]:
     """Return a sentence for each setting that differs from its default and has no effect.
 
-    The encoders must be loaded.
+    The pipeline's encoders must be loaded, since the trial runs encode the example prompt.
     """
     loop, settings = survey.guided, survey.settings
     pipeline_class = type(loop.pipeline)
@@ -59,7 +62,8 @@ def unused_settings(survey: Survey) -> list[str]:
 def _unsupported_settings(loop: Loop, settings: Settings, defaults: Settings) -> list[str]:
     """Return the changed settings that the pipeline has no use for, such as a frame rate for images."""
     pipeline_class = type(loop.pipeline)
-    takes_guidance = bool(arguments.guidance_argument(pipeline_class) or loop.parts)  # its `parts` are a guider
+    # A pipeline takes guidance either as an argument, or as a guider, a component that pdmd supplies in `loop.parts`.
+    takes_guidance = bool(arguments.guidance_argument(pipeline_class) or loop.parts)
     is_supported = {
         "fps": settings.frames > 1,
         "negative_prompt": "negative_prompt" in call_parameters(pipeline_class),
@@ -70,11 +74,11 @@ def _unsupported_settings(loop: Loop, settings: Settings, defaults: Settings) ->
 
 
 def _ignored_arguments(survey: Survey, defaults: Settings) -> list[str]:
-    """Return the changed arguments that make no difference to what the network gets in any step."""
+    """Return the changed arguments that make no difference to what the denoiser gets in any step."""
     loop = survey.guided
     steps = min(STEPS, survey.settings.steps)
     ignored = []
-    expected = None  # the network's calls with the user's arguments; computed only if there is something to try
+    expected = None  # the denoiser's calls with the user's arguments; computed only if there is something to try
     for name, default in _arguments_to_try(survey, defaults):
         expected = expected or _denoiser_calls(loop, survey.example, steps)
         with_default = replace(loop, arguments={**loop.arguments, name: default})
@@ -88,6 +92,7 @@ def _arguments_to_try(survey: Survey, defaults: Settings) -> Iterator[tuple[str,
     loop = survey.guided
     pipeline_class = type(loop.pipeline)
     default_arguments = arguments.stock_arguments(pipeline_class, defaults)
+    # Guidance needs no trial if it visibly adds a pass through the denoiser, or if the user has turned it off.
     guidance_works = loop.passes > 1 or survey.settings.guidance in GUIDANCE_OFF
     guidance_argument = arguments.guidance_argument(pipeline_class)
     for name, value in loop.arguments.items():
@@ -107,7 +112,9 @@ def _makes_calls(loop: Loop, example: Condition, steps: int, expected: list[Deno
     except Exception as error:  # a pipeline can raise any kind of error
         if out_of_memory(error):
             raise
-        return False  # the pipeline needs the argument, or expects other outputs without it
+        # The run fails with the default, so the user's value does matter: the pipeline needs it, or expects other
+        # outputs from the denoiser without it.
+        return False
     if len(calls) != len(expected):
         return False
     for call, expected_call in zip(calls, expected, strict=True):
