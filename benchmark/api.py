@@ -320,7 +320,8 @@ def _check_one_batch(metric: str, second_argument: object) -> None:
 def _network_loader(name: str, device: object, weights: object, fetch: object) -> Callable[[], Any]:
     """Convert the arguments that choose a network, and return a function that loads it. Loading takes seconds, so it
     waits until the samples have been read."""
-    path = None if isinstance(weights, str) and not weights else optional(as_path, "weights", weights)
+    is_empty_text = isinstance(weights, str) and not weights
+    path = None if is_empty_text else optional(as_path, "weights", weights)
     return partial(_cached_loader(name), as_device("device", device), path, as_flag("fetch", fetch))
 
 

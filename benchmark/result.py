@@ -43,7 +43,10 @@ def make_result(folder: SampleFolder, scorer: Scorer, scored: Scored, out: Path,
     check_anything_measured(folder, scorer, scored, out)
     warn_of_failures(folder, scored)
     encoder = scorer.world_encoder(folder)
-    if encoder and out != base:  # in a built-in test world, the distance to the base's samples is one more metric
+    is_base = out == base
+    # Only the samples of a built-in toy domain, such as `sprites`, have an encoder. Their distance to the base's
+    # samples is one more metric.
+    if encoder and not is_base:
         distance = world.against_base(scored, folder, encoder, base, scorer.command)
         scored = replace(scored, outcomes=[*scored.outcomes, distance])
 

@@ -64,7 +64,8 @@ def frame_statistics(frame: np.ndarray) -> dict[str, float]:
     values |= structure(inner_frame)
 
     coarse = reduced(inner_grey, VIEWED_SIDE)
-    if len(coarse) < len(inner_grey):
+    is_large = len(coarse) < len(inner_grey)
+    if is_large:
         values |= {f"coarse_{name}": value for name, value in texture(coarse).items() if name != "fineness"}
     brightness, contrast = cv2.meanStdDev(reduced(coarse, CONTRAST_CELLS))
     return values | {"grey_mean": brightness.item(), "grey_spread": contrast.item()}

@@ -290,7 +290,9 @@ def _check_required(fetched: Mapping[str, Path | UserError], paths: Mapping[str,
         if name not in required:
             warn(str(error))
     message = "; ".join(str(failures[name]) for name in required)
-    if paths.keys().isdisjoint(required):  # without --fetch, a named repository would be refused
+    # The advice below would fail for a repository that --weights names, since `find` refuses it without --fetch.
+    user_named_one = any(name in paths for name in required)
+    if not user_named_one:
         message += "; or leave out --fetch to measure without these weights"
     raise FetchError(f"--fetch: {message}", list(fetched)) from failures[required[0]]
 

@@ -124,7 +124,8 @@ def _with_descriptions(generation: Generation) -> PromptSet:
     """Return the generation's prompts. In a suite of images, a prompt that does not describe an image to edit gets its
     own text as that description."""
     prompts = generation.prompts
-    if generation.suite.frames != 1:
+    is_suite_of_images = generation.suite.frames == 1
+    if not is_suite_of_images:
         return prompts
     return replace(prompts, prompts=tuple(replace(p, image=p.image or p.text) for p in prompts.prompts))
 
@@ -195,7 +196,8 @@ def shape_warnings(model: Any, prompts: PromptSet) -> list[str]:
 
     pdmd's own models would warn of such an image themselves. This warning counts all such images, and replaces theirs.
     """
-    if not hasattr(model, "has_warned_of_shape"):
+    warns_of_shapes = hasattr(model, "has_warned_of_shape")
+    if not warns_of_shapes:
         return []
     if not all(model.size):  # a side is 0 if only a sample would show it
         return []
@@ -267,15 +269,16 @@ def check_model(suite: Suite, model: Model, folder: Path | None, prompts: Path |
     does. First frames can come from the `folder`, from a test world's renderer, or from the files that the file of
     `prompts` names.
     """
-    if suite.frames is None and model.frames == 1:
+    needs_clips = suite.frames is None
+    if needs_clips and model.frames == 1:
         raise UserError(f"model {model.name} makes single images, but suite {suite.name} needs clips")
-    knows_its_inputs = not model.identity.get(UNKNOWN_PARAMETERS)
-    if knows_its_inputs and suite.first_frames and not model.first_frames:
+    inputs_are_known = not model.identity.get(UNKNOWN_PARAMETERS)
+    if inputs_are_known and suite.first_frames and not model.first_frames:
         raise UserError(
             f"model {model.name} takes no first frame, but suite {suite.name} starts from one; name an image-to-video "
             f"model, such as the built-in --model sprites-i2v{TI2V_ADVICE if model.domain == 'open' else ''}"
         )
-    if knows_its_inputs and model.first_frames and not suite.first_frames:
+    if inputs_are_known and model.first_frames and not suite.first_frames:
         raise UserError(f"model {model.name} starts from a first frame, but suite {suite.name} has none")
     if not suite.first_frames or folder is not None or domain_of(model.domain).renderer:
         return

@@ -181,7 +181,8 @@ class Session:
         for name, round in work.models.items():
             if name not in self.generated or self.generated[name] != round:
                 names.append(name)
-        if self.generated:
+        is_later_round = bool(self.generated)
+        if is_later_round:
             in_memory_here = [name for name in names if is_in_memory(self.generations[name].model)]
             in_memory = self.request.shard.gather(in_memory_here)[0]
             names.sort(key=lambda name: name not in in_memory)
@@ -194,11 +195,14 @@ class Session:
         their shares during this call, and get an empty list.
         """
         request, shard = self.request, self.request.shard
-        if shard.rank >= shard.count:  # this process was started with the others, but is not connected to them
+        # If the ranks could not connect, each has a `count` of 1. Rank 0 then scores everything, and the rest are idle.
+        is_idle = shard.rank >= shard.count
+        if is_idle:
             return []
         if shard.rank == 0:
             self._warn_of_whole_results(work)
-        self._load_networks(may_continue=any(round and round.is_early for round in work.models.values()))
+        more_rounds_may_follow = any(round and round.is_early for round in work.models.values())
+        self._load_networks(may_continue=more_rounds_may_follow)
 
         generated = [_samples_of(self.generations[name], request, self.speeds) for name in work.models]
         folders = sorted([*generated, *work.folders], key=lambda folder: folder.name != self.base)
@@ -271,14 +275,16 @@ class Session:
         """
         request, shard = self.request, self.request.shard
         if shares_gpu(request):
-            stays = may_continue and (has_free_room(request.device) or not all(map(can_unload, request.models)))
-            if not stays:
+            models_stay = may_continue and (has_free_room(request.device) or not all(map(can_unload, request.models)))
+            if not models_stay:
                 unload(request.models)
         shard.wait()  # rank 0 has written the manifests
         if self.has_networks:
             return
         failures = shard.gather(failures_in(self.networks))[0]  # those of rank 0
-        if shares_gpu(request) or shard.rank > 0:  # otherwise the networks are still loaded from their trial
+        # Rank 0 has loaded the networks in `_prepare`, and has kept them unless the models needed the GPU.
+        is_still_loaded = shard.rank == 0 and not shares_gpu(request)
+        if not is_still_loaded:
             self.networks = load_networks(request, self.folders, earlier=failures)
         # All ranks keep only the networks of rank 0, although a rank with a larger GPU may have loaded more.
         of_first_rank = shard.gather(list(self.networks))[0]
@@ -317,8 +323,8 @@ def _prepare(
 
 def _with_input_images(generations: Sequence[Generation], request: Request) -> list[Generation]:
     """Return the generations with an image for each prompt: the first frame of its clip, or the image to edit."""
-    edits = any(model.frames == 1 for model in request.models)
-    if edits and request.prompts and request.shard.rank == 0:
+    has_editing_model = any(model.frames == 1 for model in request.models)
+    if has_editing_model and request.prompts and request.shard.rank == 0:
         warning = unused_sources(request.prompts)
         if warning:
             warn(warning)

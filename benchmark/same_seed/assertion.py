@@ -62,7 +62,8 @@ def failure_of(new: Any, reference: Any, rule: Rule, picture: Any = None, batch:
         reference_exists = bool(golden.pairs)
         if reference_exists and not failed:
             continue
-        if is_updating and golden.files and golden.new is not None:
+        can_be_written = golden.files and golden.new is not None
+        if is_updating and can_be_written:
             update(golden, rule)
             _announce(golden, failed)
         elif failed:

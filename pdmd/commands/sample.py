@@ -96,10 +96,10 @@ def sample(
             raise UserError(f"--image {file} does not exist")
 
     # 2. Find the model, and check the other options against it. --teacher names a module or a teacher that has moved.
-    own_teacher, moved = read_teacher_option(teacher)
-    module = own_teacher.module if own_teacher else None
-    source = find_trained(model, device, module=module, moved=moved).with_options(**spacing)
-    check_is_used(moved, [source])
+    module_source, moved_teacher = read_teacher_option(teacher)
+    module = module_source.module if module_source else None
+    source = find_trained(model, device, module=module, moved=moved_teacher).with_options(**spacing)
+    check_is_used(moved_teacher, [source])
     source = source.with_options(steps=steps, guidance=guidance, negative_prompt=negative_prompt, scheduler=scheduler)
     source = source.with_options(height=height, width=width, lora=lora, lora_strength=strength)
     unconditional = source.kind == UNCONDITIONAL
@@ -117,7 +117,8 @@ def sample(
 
     announce(f"loading {model}")
     loaded = load_source(source, compute)
-    if module and not module.has_pixels and not image:
+    makes_arrays = module and not module.has_pixels
+    if makes_arrays and not image:
         assert isinstance(loaded, Sampler)
         _report(loaded, _write_array(loaded, prompt, seeds, frames, out or Path("sample.npy")))
         return
@@ -216,10 +217,10 @@ def _follow_aspect_ratio(teacher: Teacher, source: ModelSource, images: Referenc
     LoRA student, where a size in the pdmd.json beside its files does come from the user.
     """
     if source.student:
-        size_is_set = bool(source.student.lora and source.settings.keys() & {"height", "width"})
+        size_in_files = bool(source.student.lora and source.settings.keys() & {"height", "width"})
     else:
-        size_is_set = teacher.size_is_set
-    if teacher.edits and not (size_is_set or source.options.keys() & {"height", "width"}):
+        size_in_files = teacher.size_is_set
+    if teacher.edits and not (size_in_files or source.options.keys() & {"height", "width"}):
         teacher.set_aspect_ratio(aspect_ratio(images))
 
 

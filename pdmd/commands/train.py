@@ -116,7 +116,8 @@ def train(
             raise UserError("--dry-run cannot estimate your own module; time a short run with --set generator_steps=10")
     else:
         _check_not_under_srun()
-        if processes > 1 and "LOCAL_RANK" not in os.environ:  # the launched processes have this variable
+        is_launched = "LOCAL_RANK" in os.environ  # true in the processes that `launch` or torchrun has started
+        if processes > 1 and not is_launched:
             from pdmd.distributed.launcher import launch
 
             with warnings_as_sigterm():
@@ -190,8 +191,8 @@ def _dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool = Fal
     size_settings(config, source)  # raises UserError for a teacher that takes no sizes
     if source.kind not in DRY_RUNS:
         raise UserError(NEEDS_NO_GPU.format(source.name))
-    if sharing := processes.check_batch_split(config.batch, config.context, gpus):
-        warn_on_rank_0(sharing)
+    if small_batch_warning := processes.check_batch_split(config.batch, config.context, gpus):
+        warn_on_rank_0(small_batch_warning)
     return DRY_RUNS[source.kind](source, config, gpus, resumed)
 
 
@@ -239,7 +240,8 @@ def _dry_run_of_a_resumed_run(folder: Path, changes: Mapping[str, Any], gpus: in
     stored_config, content = read_config(folder, teacher=changes.get("teacher", ""))
     config = with_changes(folder, stored_config, changes)
     source = find_planned(config.teacher, teacher_pin(content))
-    done = stored_config.generator_steps if has_student(folder / STUDENT) else last_step(folder / CHECKPOINTS)
+    is_finished = has_student(folder / STUDENT)
+    done = stored_config.generator_steps if is_finished else last_step(folder / CHECKPOINTS)
     total = config.generator_steps
     with json_output(json) as write:
         write(as_json(_dry_run(source, config, gpus, resumed=True) | {"steps_done": done}))

@@ -28,7 +28,8 @@ def with_changes(folder: Path, config: Config, changes: Mapping[str, Any]) -> Co
     total_updates = changes.get("generator_steps", config.generator_steps)
     if total_updates != config.generator_steps:
         _check_length(folder, config, total_updates)
-        if len(config.plan().stages) > 1 and not config.phase_steps:
+        has_earlier_phases = len(config.plan().stages) > 1
+        if has_earlier_phases and not config.phase_steps:
             config = replace(config, early_steps=config.stage_lengths[0])  # the earlier phases keep their length
 
     if "attention" in changes:  # as in a new run, the user's choice replaces the tuner's
@@ -65,7 +66,8 @@ def unused_changes(folder: Path, config: Config, changes: Mapping[str, Any]) -> 
 def _check_length(folder: Path, config: Config, total: int) -> None:
     """Raise UserError if the run in `folder` cannot continue to this `total` number of updates."""
     done = last_step(folder / CHECKPOINTS)
-    if has_student(folder / STUDENT) and done < config.generator_steps:
+    is_finished = has_student(folder / STUDENT)
+    if is_finished and done < config.generator_steps:
         raise UserError(
             f"{folder} has lost its last checkpoint; to train its student further, start a new run with "
             f"--set {quote(f'start_from={folder}')}"

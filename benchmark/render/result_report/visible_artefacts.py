@@ -205,9 +205,11 @@ def _unpaired_counts(saved: SavedResult) -> dict[str, ModelCount]:
     counts = {}
     for name, has_artefact in find_artefacts(samples, student=False).items():
         detector = detectors()[name]
-        if detector.paired or detector.in_base:  # it only has a meaning in a comparison
+        needs_comparison = detector.paired or detector.in_base
+        if needs_comparison:
             continue
-        if detector.needs and not samples.has(detector.needs):  # an older result lacks its column
+        lacks_column = detector.needs and not samples.has(detector.needs)  # as in a result of an older version
+        if lacks_column:
             continue
         if name in saved.inapplicable_artefacts or is_read_exactly(name, saved):
             continue

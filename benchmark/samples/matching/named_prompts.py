@@ -203,7 +203,8 @@ def _possible_keys(name: Name, added: Set[str]) -> Iterator[tuple[str, int | Non
     """
     parts = _split_off_seed(name, added)
     name_words = tuple(word for word in parts.words if word not in added)
-    if parts.words and not name_words and _split_off_seed(name).ending:
+    has_only_added_words = parts.words and not name_words
+    if has_only_added_words and _split_off_seed(name).ending:
         return  # a number alone is not a prompt's name
     if not added:
         yield compact(word.text for word in name.words if word.kind not in ("time", "id")), None
