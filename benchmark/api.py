@@ -10,9 +10,10 @@
 A clip or image is a file, a tensor, an array, a PIL image, a list of frames, or a pipeline's output. Floats run from 0
 to 1. docs/metrics.md#in-python lists the layouts.
 
-Each function runs in `ordinary_modes`, which sets torch's modes to those of a new process, and afterwards restores the
-caller's modes and random state. The caller's autocast would otherwise change the values. The imports are inside the
-functions too, because some libraries draw random numbers when they are imported.
+Each function runs in `ordinary_modes`, which resets torch's modes, such as autocast, to those of a new process. The
+caller's autocast would otherwise change the values. Afterwards the caller's modes and random state are restored. Some
+libraries draw random numbers when they are imported, so the imports are inside the functions too. In the same way,
+`restoring_bars` turns Hugging Face's progress bars on again if pdmd has turned them off.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ if TYPE_CHECKING:
     Folder = str | Path  # the path of a folder or a file
     Clip = Any  # a clip or an image, in one of the forms above
 
-#: The settings for measuring folders, besides the fields of a Request.
+#: The keyword arguments for measuring folders, besides the fields of a Request, which describes a benchmark run.
 FOLDER_SETTINGS = ("suite", "clips", "most_must_pair")
 #: The further settings that only a comparison has.
 COMPARISON_SETTINGS = ("as_sets", "downscale", "needs_pairs", "ballots", "same_seed", "tolerance", "allow")
@@ -58,13 +59,16 @@ def compare(
 ) -> Comparison | SetComparison | SameSeedComparison:
     """Compare two folders of videos or images, or two saved results, and return what the `student` has lost.
 
-    `base` is the reference, such as the teacher. `gates` is a TOML file that limits the loss in each metric; by default
-    the suite's gates apply. Printing the comparison shows the answer in words, and its `verdict` is "passed",
-    "undecided" or "failed".
+    `base` is the reference, such as the teacher. Printing the comparison shows the answer in words, and its `verdict`
+    is "passed", "undecided" or "failed". The verdict comes from gates, which limit the loss in each metric. `gates` is
+    a TOML file of such limits; by default those of the suite (the set of prompts and metrics) apply.
 
     With `same_noise=False`, the two models may have used different seeds. With `downscale=True`, samples of different
-    sizes are compared at the smaller size. Folders of images whose names have nothing in common are compared as sets.
-    No gate judges sets, so their verdict is "undecided" unless files are damaged or nearly all images have an artefact.
+    sizes are compared at the smaller size.
+
+    Samples are usually compared in pairs, by prompt. Folders of images whose names have nothing in common cannot be
+    paired, and are compared as whole sets. No gate judges sets, so their verdict is "undecided" unless files are
+    damaged or nearly all images have an artefact.
 
     Two files, or all pairs with `same_seed=True`, are checked as by `assert_same_sample`, with its `tolerance` and
     `allow`.
@@ -77,7 +81,7 @@ def compare(
     from .render.comparison_report.comparison_page import with_notebook_view
 
     sides = as_path("base", base), as_path("student", student)
-    gates_file = optional(as_path, "gates", gates)
+    gates_file = optional(as_path, "gates", gates)  # "" becomes Path("."), so `gates` itself is tested below
     same_noise = as_flag("same_noise", same_noise)
     settings = _settings("pdmd.compare", settings, COMPARISON_SETTINGS)
     with restoring_bars():
@@ -99,13 +103,15 @@ def assert_same_sample(
     """Check that an image, a clip or each sample of a batch is still its reference from the same seed, apart from
     harmless drift. With PDMD_UPDATE_REFERENCES=1, missing references are written and failing ones are replaced.
 
-    `tolerance` multiplies the rule's limits, and `allow` names causes that may pass, such as "blur". `min_psnr` (dB)
-    and `min_ssim` are further limits. `batch` says whether several images are a batch or the frames of a clip; by
-    default pdmd guesses.
+    `tolerance` multiplies pdmd's limits on all differences. `allow` names causes of a difference that may pass, such as
+    "blur". `min_psnr` (dB) and `min_ssim` are further limits. `batch` says whether several images are a batch or the
+    frames of a clip; by default pdmd guesses.
 
-    Raises AssertionError with what is wrong, and with the paths of the new sample and of a PNG that shows the
-    difference. `picture` names that PNG or a folder for both; the default is the folder PDMD_FAILURES, or a temporary
-    one. Raises UserError if a sample cannot be read, or if a reference is missing.
+    Raises AssertionError with what is wrong, and with the paths of two saved files: the new sample, and a PNG that
+    shows the difference. `picture` names that PNG, or a folder for both files. By default they go into the folder that
+    the environment variable PDMD_FAILURES names, or else into a temporary folder.
+
+    Raises UserError if a sample cannot be read, or if a reference is missing.
     """
     __tracebackhide__ = True  # pytest then points at the caller's line
     limits = converted({"tolerance": tolerance, "allow": allow, "min_psnr": min_psnr, "min_ssim": min_ssim})
@@ -163,6 +169,7 @@ def _settings(function: str, settings: dict[str, Any], further: Iterable[str]) -
         return {}
     from .running.request import Request  # slow to import
 
+    # A caller may set all fields of a Request except these.
     internal = "models media reports needed gated same_seed stored_base gates until_decided flow_chooser".split()
     of_request = [field.name for field in fields(Request) if field.name not in internal]
     values = checked(function, settings, [*of_request, *FOLDER_SETTINGS, *further])

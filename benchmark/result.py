@@ -1,4 +1,4 @@
-"""Step 4, result: a folder's scores become result.json, with the tables that a comparison reads.
+"""Step 4 of a benchmark (run.py): a folder's scores become result.json, with the tables that a comparison reads.
 
     items.csv     a row for each sample, with a column for each metric and each statistic of artefacts
     prompts.csv   a row for each prompt, if the samples are images
@@ -51,7 +51,7 @@ def make_result(folder: SampleFolder, scorer: Scorer, scored: Scored, out: Path,
         scored = replace(scored, outcomes=[*scored.outcomes, distance])
 
     left_out = dict(folder.left_out)  # the reason, by file
-    if folder.lacking:  # some prompts have no sample
+    if folder.lacking:  # a message about the prompts that have no sample
         left_out["prompts"] = folder.lacking
     origin = _provenance_of(folder, scorer, scored)
     return Result(
@@ -75,14 +75,14 @@ def _provenance_of(folder: SampleFolder, scorer: Scorer, scored: Scored) -> dict
     if folder.speed:
         origin[SPEED] = asdict(folder.speed)
     origin |= scored.estimators
-    origin |= judging_record(scored.metrics, user_specs)
+    origin |= judging_record(scored.metrics, user_specs)  # how a comparison is to judge each metric
     if user_specs:
         origin[USER_METRICS] = {name: record_of(spec) for name, spec in user_specs.items()}
         origin[USER_CODE] = {metric.name: asdict(metric.user.code) for metric in metrics if metric.user}
     return origin
 
 
-@also_accepts("pdmd.benchmark.compat:write_result")
+@also_accepts("pdmd.benchmark.compat:write_result")  # the arguments of an earlier version
 def write_result(result: Result, scored: Scored, out: Path) -> None:
     """Write a result's files into `out`. result.json comes last, so it marks a complete result."""
     write_text(out / "items.csv", items_csv(scored.items))

@@ -2,7 +2,8 @@
 
 The trainer calls `draw` once for each update of the student or the critic, and gets a `Batch`. A rollout is the
 student's run through the steps of one phase (plan.py). Its samples then get the noise `eps` up to the level t, where
-the teacher and the critic are compared.
+the teacher and the critic (the fake score network) are compared. A Plan lists a method's phases, and each Phase covers
+some consecutive steps of the sampler.
 """
 
 from __future__ import annotations
@@ -67,13 +68,13 @@ class Stream(IntEnum):
     """What a run draws random numbers for. The numbers are part of the seeds, so they must never change."""
 
     UPDATE = 0
-    POOL = 1
+    POOL = 1  # the cached samples from which a later phase starts
     VALIDATION = 2
     STUDENT_LORA = 3
     CRITIC_LORA = 4
-    TEACHER_EXPERT = 5
+    TEACHER_EXPERT = 5  # which of a teacher's several networks an update uses
     WARM_START = 6
-    DITHER = 7
+    DITHER = 7  # stochastic rounding of weights
 
 
 def random_stream(*key: int) -> torch.Generator:
@@ -94,8 +95,11 @@ def draw_t(
 ) -> Tensor:
     """Return a noise level t (n,) for each sample in `like`, inside the phase's interval and inside `between`.
 
-    t is drawn uniformly before the time shift, so the plan's `t_shift` skews it towards noise. `between` narrows the
-    draw to a part of that same distribution. A t below the phase's floor is raised to the floor.
+    t is drawn uniformly from `phase.low` to `phase.high` before the time shift, and then shifted towards noise by the
+    plan's `t_shift`. A t below `phase.floor`, the lowest level that the phase allows, is raised to that floor.
+
+    `between` restricts the draw to a part of that same distribution. A run uses it to stay within the noise levels of
+    one of the teacher's networks.
     """
     # The phase's interval before the time shift. A shift by 1 / k undoes a shift by k.
     low, high = float(shift_time(phase.low, 1 / plan.t_shift)), float(shift_time(phase.high, 1 / plan.t_shift))
@@ -105,7 +109,8 @@ def draw_t(
         position = (shift_time(t, 1 / plan.t_shift) - low) / (high - low)
         return ((position - T_MARGIN) / (1 - 2 * T_MARGIN)).clamp(0, 1)
 
-    # If `between` includes the floor, the draws below the floor belong to it too, because they are raised to the floor.
+    # Draw a uniform quantile u between those of the two ends of `between`, and turn it into t. If `between` begins at
+    # or below the floor, u begins at 0: all lower draws are raised to the floor, and so end up inside `between`.
     first, last = quantile(between[0] if between[0] > phase.floor else 0.0), quantile(between[1])
     u = torch.rand(len(like), generator=rng, device=rng.device).to(like.device)
     u = first + (last - first) * u

@@ -1,4 +1,8 @@
-"""What the trainer needs from a teacher. `pdmd.teachers.load_teacher` returns such a teacher for any model."""
+"""What the trainer needs from a teacher. `pdmd.teachers.load_teacher` returns such a teacher for any model.
+
+The noise level t runs from 1, pure noise, to 0, clean data. A student consists of one or more "experts": copies of the
+teacher's network that each make some of its steps.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +55,10 @@ class Teacher(Protocol):
     def write_student(
         self, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], folder: str | Path
     ) -> None:
-        """Write a student into a new folder. `grid` has its noise levels, and `steps` the expert of each step."""
+        """Write a student into a new folder. A teacher that does not override this cannot save its students.
+
+        `grid` has the N + 1 noise levels of the student's N steps, and `steps` the index of each step's expert.
+        """
         raise UserError("pdmd could not load this teacher's student; use a pdmd.FlowModel, or save trainer.experts")
 
     # Only a teacher with a network for each range of noise levels, such as Wan2.2, overrides the rest.

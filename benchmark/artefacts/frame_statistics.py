@@ -2,7 +2,8 @@
 
 clip_statistics.py calls `frame_statistics` for a sample's first, middle and last frame, and the values are stored with
 the result. They serve to detect artefacts (detectors.py), and to say how a student's tone differs from its base
-model's. A grey level is one step of the 256 that a pixel can have.
+model's, which is usually its teacher. A grey level is one of the 256 values that a pixel can have, and a "step" is the
+difference between two neighbouring pixels.
 
 If you change or add a statistic, raise STATISTICS_VERSION in scoring/cache.py.
 """
@@ -26,7 +27,7 @@ EPSILON = 1e-3  # squared grey levels: keeps logarithms finite
 NOISE_KERNEL = np.array([[1, -2, 1], [-2, 4, -2], [1, -2, 1]], np.float32) / 6
 EDGE_PERCENTILE = 95  # percentile of the slopes above which they are edges
 BAR_LEVEL = 20  # grey levels: a black bar is not lighter
-TONE_SAMPLES = 64  # pixels along the short side at which tone is measured
+TONE_SAMPLES = 64  # tone is measured on a subsampled frame, with about this many pixels along the short side
 LUMA = np.array([0.299, 0.587, 0.114], np.float32)  # Rec. 601
 CLIPPED_LOW, CLIPPED_HIGH = 2, 253  # grey levels at which a channel counts as clipped
 VIVID = 60  # grey levels: the range of the channels in a strong colour
@@ -37,8 +38,8 @@ GRID_SIDES = 8, 16  # pixels a side of the cells that codecs and decoders of lat
 MAX_STEP = 12  # grey levels: larger steps between pixels are clipped to this
 LINE_STEP = 3  # grey levels by which the steps along a line exceed the steps beside it
 STRUCTURE_SIDE = 64  # pixels along the short side at which structure is measured
-LAYOUT_PARTS = 8  # layout is measured between points that lie this fraction of the short side apart
-FLAT = 1.0  # squared grey levels that nobody sees
+LAYOUT_PARTS = 8  # layout is measured between points that lie 1 / LAYOUT_PARTS of the short side apart
+FLAT = 1.0  # squared grey levels: a variance too small to see. It keeps the ratios of a flat picture finite
 
 
 def frame_statistics(frame: np.ndarray) -> dict[str, float]:
@@ -48,7 +49,7 @@ def frame_statistics(frame: np.ndarray) -> dict[str, float]:
 
     grid, line              the results of `grid_strength` and `longest_line`
     coarse_...              the texture of a reduced copy, which only a large frame has
-    grey_mean, grey_spread  brightness and contrast, under names that leave "contrast" free for a user's metric
+    grey_mean, grey_spread  brightness and contrast. They have these names so that a user's metric can be "contrast"
 
     Black bars around the picture are cut off first. Only the grid is measured in the whole frame.
     """
@@ -97,11 +98,11 @@ def texture(grey: np.ndarray) -> dict[str, float]:
     """Return the statistics of texture, measured in the middle of a greyscale picture (H, W).
 
     noise     the standard deviation of the noise, in grey levels
-    fineness  the power by which squared differences grow from a distance of 1 pixel to 2. It rises with blur: sharp
-              photographs have up to 1.6, and a picture without fine detail has 2. It shows the sharp edges of
-              compression blocks, which are soft inside
-    softness  the same power from 2 pixels to 4
-    sudden    how hard the edges are
+    fineness  the exponent p, if the mean squared difference of two pixels grows as distance^p from 1 pixel to 2. It
+              rises with blur: sharp photographs have up to 1.6, and a picture without fine detail has 2. It also
+              shows compression blocks, which are soft inside but have sharp edges
+    softness  the same exponent from 2 pixels to 4
+    sudden    how hard the edges are (`_edge_hardness`)
     """
     height, width = grey.shape
     top, left = (max((side - CROP) // 2, side // 8) for side in (height, width))
@@ -147,8 +148,9 @@ def structure(frame: np.ndarray) -> dict[str, float]:
     layout_correlation    the correlation of distant points, across or down: about 0.5 in a photograph, and 0 in noise
     step_ratio            the root mean square of the steps between pixels, divided by their mean size: 1.25 in Gaussian
                           noise, and about 1.8 in a photograph, which has calm areas and outlines
-    channel_independence  the shortest axis of those steps in RGB, divided by the longest: 1 in coloured noise, and
-                          about 0.1 in a photograph, where light and shade change all channels together
+    channel_independence  the steps form a cloud of points in RGB, and this is its shortest principal axis divided by
+                          its longest: 1 in coloured noise, and about 0.1 in a photograph, where light and shade change
+                          all channels together
     """
     picture = reduced(frame, STRUCTURE_SIDE).astype(np.float32)
     distance = min(picture.shape[:2]) // LAYOUT_PARTS
@@ -157,6 +159,7 @@ def structure(frame: np.ndarray) -> dict[str, float]:
     variance = float(np.square(cv2.meanStdDev(picture)[1]).mean())
     down = picture[distance:] - picture[:-distance]
     across = picture[:, distance:] - picture[:, :-distance]
+    # The mean squared difference of two points is 2 * variance * (1 - their correlation).
     layout = 1 - float(min(np.square(down).mean(), np.square(across).mean())) / (2 * (variance + FLAT))
 
     pixel_steps = np.concatenate([np.diff(picture, axis=axis).reshape(-1, 3) for axis in (0, 1)], dtype=float)
@@ -207,6 +210,7 @@ def _green_tint(channels: np.ndarray, highest: np.ndarray, channel_range: np.nda
         return 0.0
     saturation = channel_range / np.maximum(highest, 1)
     is_grey = is_lit & (saturation <= percentiles(saturation[is_lit], 25)[0])
+    # The mean colour of those pixels. Adding 1 keeps the logarithm finite.
     red, green, blue = channels @ is_grey / is_grey.sum(dtype=np.float32) + 1
     return float(np.log2(green**2 / (red * blue)))
 
@@ -239,6 +243,8 @@ def grid_strength(steps: Sequence[np.ndarray]) -> float:
     for along_axis in steps:
         _, clipped = cv2.threshold(along_axis, MAX_STEP, 0, cv2.THRESH_TRUNC)
         mean_steps = _column_sums(clipped) / len(along_axis)
+        # By how much each step exceeds the mean of the two steps beside it. The grid's lines lie before the pixels
+        # side, 2 * side, and so on.
         excess = mean_steps[1:-1] - (mean_steps[:-2] + mean_steps[2:]) / 2  # excess[i] is of the step into pixel i + 2
         by_axis.append([excess[side - 2 :: side].mean() for side in GRID_SIDES])
     return float(np.mean(by_axis, axis=0).max())
@@ -250,6 +256,7 @@ def longest_line(steps: Sequence[np.ndarray]) -> float:
     shares = []
     for along_axis in steps:
         signed = along_axis.astype(np.int16)
+        # A step is on a line if it exceeds the mean of the two steps beside it by more than LINE_STEP.
         is_on_line = 2 * signed[:, 1:-1] - signed[:, :-2] - signed[:, 2:] > 2 * LINE_STEP
         line_lengths = _column_sums(is_on_line.view(np.uint8))[BLOCK // 2 : -BLOCK // 2]
         shares.append(float(line_lengths.max(initial=0)) / len(is_on_line))

@@ -72,6 +72,7 @@ def load_network(trunk: str, tensors: Mapping[str, torch.Tensor]) -> lpips.LPIPS
     with warnings.catch_warnings(), torch.device("meta"):
         warnings.simplefilter("ignore")  # the package calls torchvision in an old way
         net = lpips.LPIPS(net=trunk, version=VERSION, pretrained=False, pnet_rand=True, verbose=False)
+    # The network has no weights yet. The heads' file fills only the heads, hence `strict=False`.
     heads_file = Path(lpips.__file__).parent / "weights" / f"v{VERSION}" / f"{trunk}.pth"
     net.load_state_dict(read_heads(heads_file), strict=False, assign=True)
     _load_trunk(net.net, tensors)
@@ -105,6 +106,7 @@ class Lpips(Network):
         self.net = net.to(device)
 
     def label(self, height: int, width: int) -> str:
+        """Return how images of this size are measured, such as "LPIPS 0.1, AlexNet (ImageNet), at 512x512"."""
         trunk = "ImageNet" if self._has_released_weights() else f"weights {self.digest[:8]}"
         return f"LPIPS {VERSION}, {TRUNKS[self.trunk]} ({trunk}), at {width}x{height}"
 
@@ -118,10 +120,12 @@ class Lpips(Network):
         return min(frame.shape[:2]) >= MIN_IMAGE_SIDE
 
     def try_on(self, frames: np.ndarray) -> None:
+        """Run the network once and discard the result, so that a failure shows before the samples are generated."""
         if self.takes(frames[0]):
             self.distances(frames)
 
     def _has_released_weights(self) -> bool:
+        """Return whether the trunk's file has the hash of torchvision's published ImageNet weights."""
         return RELEASED_TRUNKS.get(self.digest[:8]) == self.trunk
 
     @torch.no_grad()

@@ -5,7 +5,11 @@ Face hub. Nothing is downloaded unless the user adds `--fetch`. Without its weig
 result, which then names the command that gets them.
 
 Start with `SOURCES`, the table of networks, and with `find`. In all functions, `name` is a key of SOURCES, and `paths`
-holds the user's `--weights` options by that name.
+holds the user's `--weights` options by that name. "The hub" alone means Hugging Face's.
+
+A network is "required" if the metrics of the Phased DMD paper need it, and otherwise "optional". A network may have an
+"alternative", a second variant that the user chooses by giving its repository as the PATH. Only the trunk of LPIPS, the
+network that extracts its features, has one: `--weights lpips_trunk=timm/vgg16.tv_in1k` replaces AlexNet by VGG-16.
 """
 
 from __future__ import annotations
@@ -37,7 +41,7 @@ class WeightsSource:
     what           the name of its default variant, such as "DINOv3 ViT-L/16"
     network        its class, as MODULE:CLASS in this folder
     size           the size of the download, in words
-    required       whether its failure ends a run, because the paper's metrics need the network
+    required       whether a failure to download or load it ends a run. Merely having no weights does not
     accepted       the files that can be used, in words
     torch_file     the name of the weights on torch's server and in torch hub's cache
     url            the address of weights that come from another server
@@ -75,7 +79,8 @@ class WeightsSource:
 
 VGG_REPOSITORY = "timm/vgg16.tv_in1k"
 LPIPS_TRUNK_FILES = f"torchvision's alexnet-owt-7be5be79.pth, or {VGG_REPOSITORY} for LPIPS on VGG-16"
-#: Start of the sha256 -> trunk, for torchvision's ImageNet weights. Both torchvision and timm publish its VGG-16.
+#: The trunk that each published file of torchvision's ImageNet weights holds, by the start of the file's sha256. VGG-16
+#: has two entries, because both torchvision and timm publish it.
 RELEASED_TRUNKS = {"7be5be79": "alex", "397923af": "vgg", "57b02691": "vgg"}
 VGG = WeightsSource(
     name="LPIPS trunk",
@@ -153,7 +158,8 @@ HASH_IN_NAME = re.compile(r"-([0-9a-f]{8})\.(pth|safetensors)$")
 
 
 class FetchError(UserError):
-    """Weights could not be downloaded. `tried` names the networks that need no further attempt in this command."""
+    """Weights could not be downloaded. `tried` names the networks whose download has been attempted, with or without
+    success, so that the command does not attempt them again."""
 
     def __init__(self, message: str, tried: Collection[str] = ()) -> None:
         super().__init__(message)
@@ -168,7 +174,7 @@ def check_paths(paths: Mapping[str, Path]) -> None:
         if _names_alternative(name, paths):
             continue
         if not SOURCES[name].whole:
-            file_of(path, name)
+            file_of(path, name)  # raises if there is no file of weights
         elif not (path / CONFIG).is_file():
             raise UserError(f"{SOURCES[name].what} weights: there is no {path / CONFIG}; use {SOURCES[name].accepted}")
 
@@ -197,18 +203,18 @@ def local_weights(name: str, paths: Mapping[str, Path]) -> Path | None:
 def find(name: str, paths: Mapping[str, Path], fetch: bool = False) -> Path | None:
     """Return a network's weights: the user's own from `paths`, or else the cached weights.
 
-    If there are none, they are downloaded with `fetch`, and the result is None without it. The result is also None,
-    with a warning, if the weights are cached but the network's libraries are missing or too old.
+    With `fetch`, weights that are not there are downloaded. Otherwise the result is None for such weights. It is also
+    None, after a warning, if the weights are cached but the network's libraries are missing or too old.
 
-    A user who asks for the network, by `paths` or `fetch`, gets an error instead of None: LibraryError for the
-    libraries, and UserError if `paths` names a repository that has not been downloaded.
+    A user who has asked for the network, by `paths` or `fetch`, gets an error in place of None. That is a LibraryError
+    for the libraries, and a UserError if `paths` names an alternative's repository that is not in the cache.
     """
     if name in paths or fetch:
-        require(name)
+        require(name)  # raises if a library is missing or too old
     source = source_of(name, paths)
     path = local_weights(name, paths)
     if path is not None:
-        if problem := problem_of(name):
+        if problem := problem_of(name):  # with its libraries
             warn_once(f"continuing without {metrics_of(name)}, since {source.what} {problem}")
             return None
         return path
@@ -242,7 +248,7 @@ def find_each(names: Iterable[str], paths: Mapping[str, Path], fetch: bool) -> I
 def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str, Path | UserError]:
     """Download the networks whose weights are neither in `paths` nor cached, after printing their names and sizes.
 
-    Returns the downloaded paths by name. An optional network that has failed has its error there instead.
+    Returns the path of each download by name. For an optional network that has failed, the value is its error.
 
     Raises LibraryError at once if a required network lacks a library. If a required network cannot be downloaded, the
     others are still downloaded before FetchError is raised.
@@ -264,7 +270,7 @@ def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str
 def _library_errors(names: Iterable[str]) -> dict[str, LibraryError]:
     """Return the errors of the optional networks that lack a library, by name.
 
-    If a required network lacks a library, raise one LibraryError for all these networks instead.
+    If a required network lacks a library too, raise one LibraryError that names every network that lacks one.
     """
     errors = {}
     packages: dict[str, str] = {}
@@ -361,8 +367,10 @@ def _download_from_hub(source: WeightsSource) -> Path:
 
 
 def fetch_advice(name: str, file: Path) -> str | None:
-    """Return the command or the options that would download this cached file again. None means that the file is not
-    one that pdmd downloads for this network."""
+    """Return the command or the options that would download this cached file again.
+
+    Returns None if pdmd does not download that file for this network, as with a user's own copy.
+    """
     source = SOURCES[name]
     if not source.whole and file == _cached(source):
         return fetch_command(name)
@@ -398,7 +406,7 @@ def _torch_cache_path(url: str) -> Path:
     This avoids importing torch, because most comparisons need no network.
     """
     file = url.rpartition("/")[2]
-    if torch := sys.modules.get("torch"):  # a program may have moved the cache by torch.hub.set_dir
+    if torch := sys.modules.get("torch"):  # Python code that calls pdmd may have moved the cache by torch.hub.set_dir
         return Path(torch.hub.get_dir()) / "checkpoints" / file
     home = os.environ.get("TORCH_HOME") or os.path.join(os.environ.get("XDG_CACHE_HOME", "~/.cache"), "torch")
     return Path(os.path.expanduser(home), "hub", "checkpoints", file)
@@ -442,7 +450,8 @@ def _is_complete(snapshot: hub.Snapshot) -> bool:
 def file_of(path: Path, network: str) -> Path:
     """Return the file of weights that a path stands for: the path itself, or a file in that folder.
 
-    In a folder, it is HUB_FILE or else the only file of weights. Raises UserError if there is no such file.
+    In a folder, it is HUB_FILE or else the only file of weights. Raises UserError if there is no such file. `network`
+    is a key of SOURCES, for the message.
     """
     title, accepted = SOURCES[network].name, SOURCES[network].accepted
     if path.is_file():

@@ -34,8 +34,9 @@ class Shard:
     def own_batches(self, keys: list[str], missing: set[str], size: int) -> list[list[str]]:
         """Return this rank's share of the batches that have a `missing` sample. The ranks take such batches in turn.
 
-        `keys` are the identities of all samples, and a batch is a fixed slice of `size` keys. For example, with the
-        keys a to f and a size of 2, if only b and e are missing, rank 0 of 2 gets [a, b] and rank 1 gets [e, f].
+        `keys` has a key for each sample, and `missing` the keys of those still to be made. A batch is a fixed slice of
+        `size` keys. For example, with the keys a to f and a size of 2, if only b and e are missing, rank 0 of 2 gets
+        [a, b] and rank 1 gets [e, f].
         """
         batches = [keys[start : start + size] for start in range(0, len(keys), size)]
         unfinished = [batch for batch in batches if missing.intersection(batch)]
@@ -48,10 +49,11 @@ ALONE = Shard()
 def own_shard(generates: bool = True, device: str = "cpu") -> Shard:
     """Return this process's shard under torchrun, or ALONE without torchrun.
 
-    A benchmark that `generates` samples always connects its ranks, and raises UserError if they cannot connect. A
-    benchmark that only scores files is more careful, because torchrun's variables may just be inherited from a
-    cluster's shell or a training job. Its ranks connect if all of them call this function; otherwise rank 0 works
-    alone.
+    A benchmark that `generates` samples always connects its ranks, and raises UserError if they cannot connect.
+
+    A benchmark that only scores files may have inherited torchrun's variables from a cluster's shell or a training job.
+    The other ranks may then never arrive. So it first holds a roll call, and connects only if all ranks answer.
+    Otherwise rank 0 works alone.
 
     `device` is where the metrics run.
     """
@@ -66,7 +68,7 @@ def own_shard(generates: bool = True, device: str = "cpu") -> Shard:
 
         with roll_call() as failure:
             if not failure:
-                if device == "cpu":  # a machine may then have more processes than GPUs
+                if device == "cpu":  # hide the GPUs, because the machine may have fewer of them than processes
                     os.environ["CUDA_VISIBLE_DEVICES"] = ""
                 return _connected_shard()
         warn(f"{failure}, so only rank 0 measures; to measure alone at once, unset WORLD_SIZE")

@@ -50,6 +50,7 @@ def blind_pairs(results: AlignedResults) -> list[BlindPair]:
     """
     pairs: dict[str, BlindPair] = {}
     base = results.base_samples
+    # Each row describes a sample of the base. Its partner is the student's sample that it is compared with.
     for base_row, student_row in zip(base.rows, base.partners, strict=True):
         if base_row["id"] not in pairs:
             pairs[base_row["id"]] = _blind_pair(results, base_row, student_row)

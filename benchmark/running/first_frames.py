@@ -51,8 +51,8 @@ if TYPE_CHECKING:
     from pdmd.sample import Model
 
 FOLDER = "first-frames"  # of the rendered first frames, next to the models' folders
-#: A key in a model's identity. A dry run sets it for a user's function if only running the function's file would show
-#: whether it takes a first frame.
+#: A key in `model.identity`, the dict that describes a model in results. A dry run does not run the file of a user's
+#: model function, so it cannot always tell whether that function takes a first frame. It then sets this key to True.
 UNKNOWN_PARAMETERS = "unknown_parameters"
 #: The model that suggested commands make first frames with: the smallest of the published image models.
 IMAGE_MODEL = HUB_IDS["flux.2-klein-base-4b"]
@@ -121,8 +121,10 @@ def prepare(generation: Generation, out: Path, progress: Update = no_progress, s
 
 
 def _with_descriptions(generation: Generation) -> PromptSet:
-    """Return the generation's prompts. In a suite of images, a prompt that does not describe an image to edit gets its
-    own text as that description."""
+    """Return the generation's prompts, with a description of each image to edit if the suite is one of images.
+
+    The description is the prompt's `image`. A prompt without one uses its own text. A suite of clips needs no change.
+    """
     prompts = generation.prompts
     is_suite_of_images = generation.suite.frames == 1
     if not is_suite_of_images:
@@ -131,10 +133,13 @@ def _with_descriptions(generation: Generation) -> PromptSet:
 
 
 def named_files(prompts: PromptSet, file: Path | None, edits: bool = False) -> PromptSet | None:
-    """Return the prompts with the image files that the user's prompt `file` names, as a file of training prompts does.
+    """Return the prompts with the image files that the user's prompt `file` names as their first frames.
 
-    Returns None without a file, or if the file only describes its images in words. A file for editing may have columns
-    for both the source and the result of each edit. A model that `edits` then gets the sources.
+    The files are usually in a column such as `image`. In a data set for editing, that column has the result of each
+    edit, and a column such as `edit_image` has its "source", the image to edit. A model that `edits` gets the sources
+    if there are any.
+
+    Returns None without a `file`, or if none of its images is an existing file, as when it describes them in words.
 
     Raises UserError if only some of the images exist, or if an image is unreadable.
     """
@@ -181,8 +186,11 @@ def _missing_image(file: Path, prompt: Prompt, name: str) -> str:
 
 
 def unused_sources(file: Path) -> str:
-    """Return a warning if a model that edits would start from the column `image` of a prompt file, although another
-    column of image files may be meant as the source. Otherwise return an empty string."""
+    """Return a warning if a prompt file may have its images to edit in a column that pdmd does not read, or else "".
+
+    That is so if the file has no column that pdmd knows as the images to edit, but has an unused column of image files.
+    An editing model would then start from the column `image`.
+    """
     rows = read_rows(file)
     unused = [] if source_images(rows) else unused_columns(rows, DESCRIBED)
     if not unused:
@@ -194,12 +202,13 @@ def unused_sources(file: Path) -> str:
 def shape_warnings(model: Any, prompts: PromptSet) -> list[str]:
     """Return a warning if some first frames have another aspect ratio than the model's samples, and otherwise [].
 
-    pdmd's own models would warn of such an image themselves. This warning counts all such images, and replaces theirs.
+    pdmd's own models warn of the first such image themselves, and note that in `has_warned_of_shape`. This warning
+    counts all such images, so it sets that flag to silence the model's warning. Other models get no warning.
     """
     warns_of_shapes = hasattr(model, "has_warned_of_shape")
     if not warns_of_shapes:
         return []
-    if not all(model.size):  # a side is 0 if only a sample would show it
+    if not all(model.size):  # a side of 0 is unknown until the model has made a sample
         return []
     paths = [prompt.first_frame.path for prompt in prompts.prompts if prompt.first_frame]
     ratios = {str(path): aspect_ratio(read_video(path).frames[0]) for path in paths}
@@ -303,7 +312,7 @@ def _how_to_supply(suite: Suite, model: Model, file: Path | None, limit: int | N
                 if name.lower().endswith(MEDIA) and not os.path.isfile(typed_path(name, file.parent)):
                     return _missing_image(file, prompt, name)
         undescribed = [prompt.id for prompt in prompts if not prompt.image]
-        if undescribed and suite.frames != 1:
+        if undescribed and suite.frames != 1:  # only clips need a description; see `_with_descriptions`
             unused = unused_columns(rows, DESCRIBED)
             rename = f"; or, if {unused[0]!r} in {file} names them, call that column 'image'" if unused else ""
             return f"{problem}; put them into that folder as files ID.png, such as {undescribed[0]}.png{rename}"

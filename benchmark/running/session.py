@@ -4,8 +4,10 @@
 each folder inside `scoring`. An ordinary run does this once. With --until-decided it does so in several rounds, each
 with more prompts, and a Work says what one round covers.
 
-The base is the result that the others are judged against. `networks` are those of the metrics, such as RAFT. On a GPU
-they take turns with the models that are sampled.
+A run covers models, which pdmd samples, and "media", which are folders of samples that other tools have made. Each
+gets a result in a folder of its own. The base is the result that the others are judged against, and gates limit how
+much they may lose against it. "Networks" are always those of the metrics, such as RAFT. On a GPU they take turns with
+the models. A "test world" is a built-in toy domain, such as `sprites`.
 
 In a distributed run, all ranks make the same calls. They share the generating and the scoring, and rank 0 writes.
 """
@@ -93,8 +95,8 @@ def started(request: Request, matched: Sequence[SampleFolder], gates: Gates | No
     request = with_chosen_flow(request, folders, gates)
     generations, networks = _prepare(request, folders, gates)
 
-    # A comparison writes no `reports`. Several comparisons may need the same base at once, so they lock the result of a
-    # folder of media only while they score it.
+    # `pdmd bench` writes reports, and locks all its results for the whole run. A comparison writes none. Several
+    # comparisons may need the same base at once, so they lock the result of a folder of media only inside `scoring`.
     names_to_lock = request.names if request.reports else [model.name for model in request.models]
     with _locked(request, names_to_lock):
         if request.shard.rank == 0:
@@ -109,7 +111,8 @@ class Session:
 
     folders         the folders of other tools' samples
     generations     what each model has to generate
-    networks        the metrics' networks. While they are not loaded, this holds only their failures
+    networks        the metrics' networks by name, with an error in place of each network that has failed. While the
+                    networks are unloaded, only those errors remain
     has_networks    whether all ranks have loaded the networks
     results         the latest result of each model and folder; only rank 0 has them
     speeds          each model's speed; None if it was not timed
@@ -136,7 +139,8 @@ class Session:
 
     @property
     def base(self) -> str | None:
-        """The name of the result that the Fréchet distance of a built-in test world refers to."""
+        """The name of the request's base, or else of a test world's teacher. In a test world, each other result gets
+        the Fréchet distance between its samples and those of this base."""
         return self.request.base or _teacher_of_a_world(self.request)
 
     @property
@@ -156,7 +160,7 @@ class Session:
         """Load one model after the other, and time it while generate.py makes its missing samples."""
         request = self.request
         if self.has_networks and shares_gpu(request):  # the networks leave the GPU to the models
-            self.networks = lasting_failures(self.networks)
+            self.networks = lasting_failures(self.networks)  # keeps only the errors that more memory would not cure
             self.has_networks = False
             give_back_memory()
         for name in self._models_to_sample(work):
@@ -169,14 +173,18 @@ class Session:
             if not is_in_memory(generation.model):  # it is loaded anew, and has to warm up again
                 rounds.is_warm = False
             bar = add_bar(bars, f"{name}: samples{_rank_note(request)}")
-            # Only a sample shows whether a model can follow some of the options.
+            # `working_on` blames any error on this model. But some command-line options are only refused once the model
+            # samples. `has_options` blames such a refusal on the command instead.
             with working_on(name, has_options=True):
                 self.speeds[name] = _generate_model(generation, request, bar, self.warned, rounds)
             self.generated[name] = round
 
     def _models_to_sample(self, work: Work) -> list[str]:
-        """Return the models that have not reached their round yet. Loading a model may take minutes, so the models that
-        rank 0 still has in memory from an earlier round come first."""
+        """Return the models that have not been sampled up to their round yet.
+
+        Loading a model may take minutes, so the models that are still in memory from an earlier round come first. All
+        ranks use the order of rank 0.
+        """
         names = []
         for name, round in work.models.items():
             if name not in self.generated or self.generated[name] != round:
@@ -256,8 +264,8 @@ class Session:
             return 0
 
     def _warn_of_whole_results(self, work: Work) -> None:
-        """Warn if a student's first round replaces an earlier result of all prompts. A table or a comparison may still
-        need that whole result."""
+        """Warn if a student's first round, which has only some prompts, replaces a stored result of all prompts. A
+        table or a comparison may still need that result. Every model but the base counts as a student."""
         for name, round in work.models.items():
             if round is None or not round.is_early:
                 continue
@@ -270,15 +278,15 @@ class Session:
     def _load_networks(self, may_continue: bool) -> None:
         """Wait for all ranks, and load the metrics' networks on this rank's device.
 
-        Usually the models leave the GPU first. If sampling `may_continue` in a later round, they stay in two cases:
-        there is room for both, or loading them again would run a user's code a second time.
+        Usually the models leave the GPU first. `may_continue` says that a later round may sample them again. They then
+        stay if the GPU has room for the networks too, or if reloading them would run a user's code a second time.
         """
         request, shard = self.request, self.request.shard
         if shares_gpu(request):
             models_stay = may_continue and (has_free_room(request.device) or not all(map(can_unload, request.models)))
             if not models_stay:
                 unload(request.models)
-        shard.wait()  # rank 0 has written the manifests
+        shard.wait()  # until rank 0 has written the manifests, which list each model's samples
         if self.has_networks:
             return
         failures = shard.gather(failures_in(self.networks))[0]  # those of rank 0
@@ -297,8 +305,9 @@ def _prepare(
 ) -> tuple[list[Generation], dict[str, Any]]:
     """Load and check everything that could fail before the first sample. Raises UserError for bad input.
 
-    Returns what each model has to generate, and the metrics' networks, which only rank 0 loads here. If the models need
-    the GPU first, the networks are freed again, and only their lasting failures are returned.
+    Returns what each model has to generate, and the metrics' networks. Only rank 0 loads the networks here, to try them
+    out. If the models need the GPU first, the networks are freed again. The dict then holds only the errors of those
+    networks that have failed for another reason than a lack of memory.
     """
     suite, shard = request.suite, request.shard
     networks = networks_for_trial(request, folders) if shard.rank == 0 else {}
@@ -393,8 +402,7 @@ def _less_memory(generation: Generation) -> str:
 
 
 def _teacher_of_a_world(request: Request) -> str | None:
-    """Return the name of the first model that is a built-in test world's teacher, or None if there is no such model.
-    The Fréchet distance compares the other models with it."""
+    """Return the name of the first model that is a test world's teacher, or None if there is no such model."""
     for model in request.models:
         if domain_of(model.domain).is_world and model.identity.get("kind") == "teacher":
             return model.name

@@ -1,8 +1,9 @@
 """Finds frames in which optical flow has nothing to follow: blank frames, and noise that is new in every frame.
 
 RAFT has no way to say "I do not know". On a plain grey clip with a little grain it reports tens of pixels a frame, and
-a failed training often ends in such clips. The metrics stay RAFT's and VBench's. But each clip also gets the values
-that it has if these frame pairs count as standing still, and comparisons use those values.
+a failed training often ends in such clips. The metrics of motion are still reported as RAFT and VBench define them. But
+each clip also gets a second set of values, in which such pairs of frames count as standing still. Comparisons between
+models use that second set.
 
 score.py calls `flow_pairs`, which marks each such pair as blank. The checks work on a frame's Structure: a blurred copy
 of the frame on a coarse grid of points, without its smooth background.
@@ -26,9 +27,9 @@ from ..metrics.common.inputs import PairFlow
 BLUR = 8
 #: The degree of the polynomial that is subtracted from a frame, to remove gradients and vignettes.
 DEGREE = 4
-#: A point stands out if it differs by these grey levels, plus this many standard deviations of the blurred grain.
+#: A point stands out if it differs by CONTRAST grey levels, plus DEVIATIONS standard deviations of the blurred grain.
 CONTRAST, DEVIATIONS = 4.0, 5.0
-#: More grain than this, in grey levels, may be a fine texture.
+#: The estimate of grain is capped at this many grey levels, because anything stronger may be a fine texture.
 MAX_GRAIN = 12.0
 #: A frame is almost blank if FLAT_SHARE of it is flat; the rest may be black bars, a watermark or a horizon. Flat means
 #: that neighbouring points differ by less than FLAT_STEP grey levels, apart from grain.

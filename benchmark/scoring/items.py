@@ -34,7 +34,8 @@ class Item:
     sha256      the hash of the measured file
     values      the value of each metric, by the metric's name
     problems    why a metric has no value, by the metric's name
-    facts       what the formulas have noted beside their values; each fact becomes a column of items.csv
+    facts       what the metrics have noted beside their values, such as "interval", the distance between the frames
+                that VBench compares. Each fact becomes a column of items.csv
     statistics  further columns of items.csv, from which artefacts are detected
     vectors     its embeddings, by the name of the file that stores them beside the result
     signature   a small summary of its frames, as text (artefacts/signature.py)
@@ -92,7 +93,7 @@ class Scored:
 
     prompts           the score of each prompt; empty if the samples count one by one, as clips do
     outcomes          for each metric of the suite, its mean or the reason why it is missing
-    estimators        the provenance of the networks and formulas that have measured
+    estimators        a record of which networks and formulas have measured, for the result's provenance
     input_signatures  the signatures of the images that the clips had to start from (input_images.py)
     """
 
@@ -119,7 +120,8 @@ class Scored:
 
 
 def record(scored: Item | PromptScore, name: str, formula: Callable[[], float]) -> None:
-    """Give a sample or a prompt the value of a metric, or the reason why there is none."""
+    """Store the value of `formula()` as the metric `name` of a sample or a prompt. If the formula raises ValueError,
+    store the error's message as the problem instead."""
     try:
         scored.values[name] = formula()
     except ValueError as error:
@@ -127,8 +129,10 @@ def record(scored: Item | PromptScore, name: str, formula: Callable[[], float]) 
 
 
 def error_of(problem: str, prefix: str = "") -> ValueError:
-    """Return the error that passes a sample's problem on to its prompt. The problem of a failed network stays
-    recognisable as such."""
+    """Return a sample's problem as an error, for the formula of its prompt to raise.
+
+    A NetworkProblem becomes a NetworkError, so that `record` gives the prompt a NetworkProblem too.
+    """
     if isinstance(problem, NetworkProblem):
         return NetworkError(prefix + problem)
     return ValueError(prefix + problem)
@@ -160,7 +164,8 @@ def items_csv(items: Sequence[Item]) -> str:
     all_metrics: set[str] = set()
     for item in items:
         all_metrics.update(item.values, item.problems)
-    metric_names = sorted(all_metrics - {NOT_AVERAGED})  # that key of `problems` is no metric
+    # NOT_AVERAGED is a key of `problems` but not a metric. It says why a sample is left out of all means.
+    metric_names = sorted(all_metrics - {NOT_AVERAGED})
     all_facts = [_facts(item) for item in items]
     fact_names = list(dict.fromkeys(chain.from_iterable(all_facts)))
 

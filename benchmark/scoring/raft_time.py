@@ -42,7 +42,7 @@ def flops_of_folder(folder: SampleFolder) -> float:
         return raft_flops(len(clip), height, width, clip.fps)
 
     for sample in folder.samples:
-        with suppress(UserError):  # scoring names such files
+        with suppress(UserError):  # skip an unreadable file; scoring reports it later
             return len(folder.samples) * folder.read_through(sample, of_clip, moving=True)
     return 0.0
 
@@ -51,7 +51,7 @@ def raft_time(flops: float, device: str) -> str:
     """Return a sentence on how long these operations take on the device, or an empty string if the time is short."""
     if device.startswith("cuda"):
         gpus, utilisation = read_gpus()
-        gpu = typical_gpu(gpus)
+        gpu = typical_gpu(gpus)  # the GPU of median memory in gpus.toml, whichever GPU this machine has
         seconds = flops / gpu.speed("float32", utilisation)
         where = f"one {gpu.name}"
     else:

@@ -4,7 +4,8 @@ The usual output is an .mp4 or a .png, and several seeds give a contact sheet. T
 unconditional model makes a grid of images. The toy teacher `mixture` and its students make a plot of points. A "module"
 is the user's own network in a FlowModel, and if its samples are not pictures, they go into an .npy file.
 
-Loading a model can take minutes, so the command checks as much as it can before that.
+Loading a model can take minutes, so the command checks as much as it can before that, on its ModelSource: what the
+model's small files and the user's options say about it.
 """
 
 from __future__ import annotations
@@ -95,11 +96,12 @@ def sample(
         if not file.exists():
             raise UserError(f"--image {file} does not exist")
 
-    # 2. Find the model, and check the other options against it. --teacher names a module or a teacher that has moved.
+    # 2. Find the model, and check the other options against it.
+    # For a student, --teacher names either the module that it was distilled from, or the new place of its teacher.
     module_source, moved_teacher = read_teacher_option(teacher)
     module = module_source.module if module_source else None
     source = find_trained(model, device, module=module, moved=moved_teacher).with_options(**spacing)
-    check_is_used(moved_teacher, [source])
+    check_is_used(moved_teacher, [source])  # raises unless the model was distilled from that teacher
     source = source.with_options(steps=steps, guidance=guidance, negative_prompt=negative_prompt, scheduler=scheduler)
     source = source.with_options(height=height, width=width, lora=lora, lora_strength=strength)
     unconditional = source.kind == UNCONDITIONAL
@@ -108,7 +110,7 @@ def sample(
     for number in seeds:
         check_number("--seed", number, 0, 2**62)
     if outline := source.outline:  # what the model generates, if that is known without loading it
-        _output_path(outline, prompt, image, frames, len(seeds), out)  # before minutes of loading
+        _output_path(outline, prompt, image, frames, len(seeds), out)  # only for its errors
     compute = compute_in(device, dtype or (module.dtype if module else None))
 
     # 3. Load the model.
@@ -132,7 +134,7 @@ def sample(
 
     # 4. Sample, and write the file.
     print(visible(f"sampling {loaded.name}: {getattr(loaded, 'sampling', '')}"), file=sys.stderr)
-    if source.kind == MIXTURE and not seed:
+    if source.kind == MIXTURE and not seed:  # without --seed, it plots many samples
         from pdmd.sample.modes import plot_samples
 
         plot_samples(loaded, path)
@@ -166,7 +168,7 @@ def _write_samples(model: Model, pixels: np.ndarray, seed_count: int, path: Path
     from pdmd.media import contact_sheet, write_png, write_video
 
     frames, height = pixels.shape[1:3]
-    with keeping_earlier(path, SAMPLE) as file:
+    with keeping_earlier(path, SAMPLE) as file:  # moves a file at `path` aside, if it is worth keeping
         if seed_count > 1:
             scale = max(1, 128 // height)  # small frames are enlarged, to be seen
             write_png(file, contact_sheet(list(pixels), columns=min(5, frames), scale=scale))
@@ -213,8 +215,9 @@ def _read_references(files: list[Path]) -> References:
 def _follow_aspect_ratio(teacher: Teacher, source: ModelSource, images: References) -> None:
     """Make a model that edits images keep the aspect ratio of its input, unless the user has set a size.
 
-    A student always states a size, but that is the size of its training, and not the user's choice. The exception is a
-    LoRA student, where a size in the pdmd.json beside its files does come from the user.
+    The user sets a size with --height and --width, or in the model's pdmd.json. A fully fine-tuned student's file
+    always states the size of its training, so it does not count. A size in a LoRA student's file does count, because
+    only the user puts it there. `teacher` is the object that runs the model, even if the model is a student.
     """
     if source.student:
         size_in_files = bool(source.student.lora and source.settings.keys() & {"height", "width"})
@@ -242,8 +245,11 @@ def _write_sheet(model: Model, seeds: list[int], frames: int | None, path: Path)
 
 
 def _lora_strength(strengths: list[float], files: int) -> Strength:
-    """Return a list with a strength for each LoRA file, if the user has given as many strengths as there are `files`,
-    and they differ. Otherwise return the last strength, which then applies to all files."""
+    """Return one strength for all LoRA files, or a list with a strength for each. `files` is their number.
+
+    The list is returned if the user has given one strength for each file, and not all are equal. Otherwise the last
+    strength applies to all files.
+    """
     differ = len(set(strengths)) > 1
     if differ and len(strengths) == files:
         for strength in strengths:
@@ -271,7 +277,7 @@ def _output_path(
         advice = TI2V_ADVICE if image and model.domain == "open" and model.frames != 1 else ""
         raise UserError(f"model {model.name} {needs}{advice}")
     domain_of(model.domain).check_prompts([prompt], "--prompt")
-    length = frames or model.frames  # 0 if only the samples will tell
+    length = frames or model.frames  # 0 if the length is unknown until the model has made its samples
     if samples > 1 or length == 1:
         what, suffix = "an image", ".png"
     else:

@@ -3,6 +3,9 @@
 With --processes, the command first starts itself again in several processes. With --dry-run it trains nothing, and
 estimates the run's memory, time and cost instead. The functions for the dry run are in this file.
 
+A "recipe" is a TOML file of settings. A teacher is a diffusers pipeline, an unconditional U-Net, the toy Gaussian
+mixture, or a "module", which is a PyTorch network wrapped in a pdmd.FlowModel.
+
 Most imports are inside the functions, so that the help and most errors appear before torch is loaded.
 """
 
@@ -128,6 +131,8 @@ def train(
     overrides = [f"{key}={value}" for key, value in shortcuts.items() if value]
     overrides += set_ or []
     job = Job(method, teacher, recipe, overrides, out, resume, trainer=trainer)
+
+    # A cluster's scheduler may send a warning signal before it ends a job. That signal is treated like SIGTERM.
     with warnings_as_sigterm(), _process_group(out, dry_run):
         if resume:
             _check_resume(job)
@@ -135,7 +140,7 @@ def train(
             warn_on_rank_0(f"--dry-run leaves out the memory and time that {job.own_trainer.cls.__name__} adds")
         if not dry_run:
             _train(job, gpus)
-        elif out and job.continues:
+        elif out and job.continues:  # --resume, and `out` holds a run
             _dry_run_of_a_resumed_run(out, job.changes(), gpus, json)
         else:
             _dry_run_of_a_new_run(job, gpus, json)
@@ -170,10 +175,10 @@ def _train(job: Job, gpus: int) -> None:
 
 
 def _dry_run_of_a_new_run(job: Job, gpus: int, json: Path | None) -> None:
-    """Print what a new run would need."""
+    """Print what a new run would need. `find_planned` looks up only the teacher's architecture, not its weights."""
     if job.teacher_name:
-        check_planned(job.teacher_name)
-    choice = job.choose(find_planned)
+        check_planned(job.teacher_name)  # raises UserError for a name that a dry run does not take
+    choice = job.choose(find_planned)  # the recipe and the settings that the run would get
     if choice.reason:
         print(choice.reason, file=sys.stderr)
     if choice.warning:
@@ -188,7 +193,7 @@ def _dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool = Fal
     from pdmd.distributed import processes
     from pdmd.train.sizes import size_settings
 
-    size_settings(config, source)  # raises UserError for a teacher that takes no sizes
+    size_settings(config, source)  # only for its errors: bad sizes of samples, or a teacher that takes none
     if source.kind not in DRY_RUNS:
         raise UserError(NEEDS_NO_GPU.format(source.name))
     if small_batch_warning := processes.check_batch_split(config.batch, config.context, gpus):
@@ -217,6 +222,7 @@ def _computed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: b
 
     check_without_weights(source, config, resumed, warn_on_rank_0)
     size = sizes.size_of_run(source, config)
+    # A teacher such as Wan2.2 has several networks ("experts"), and `bounds` are the noise levels between them.
     config = on_teachers_experts(config, size.bounds)
     if warning := experts_warning(config, size.bounds):
         warn_on_rank_0(warning)
@@ -239,7 +245,7 @@ def _dry_run_of_a_resumed_run(folder: Path, changes: Mapping[str, Any], gpus: in
 
     stored_config, content = read_config(folder, teacher=changes.get("teacher", ""))
     config = with_changes(folder, stored_config, changes)
-    source = find_planned(config.teacher, teacher_pin(content))
+    source = find_planned(config.teacher, teacher_pin(content))  # at the hub commit that the run's config.json records
     is_finished = has_student(folder / STUDENT)
     done = stored_config.generator_steps if is_finished else last_step(folder / CHECKPOINTS)
     total = config.generator_steps
@@ -260,8 +266,9 @@ def _check_not_under_srun() -> None:
 
 @contextlib.contextmanager
 def _process_group(out: Path | None, dry_run: bool) -> Iterator[None]:
-    """Under torchrun, join the process group for this block, so that one rank reports an error for all. That loads
-    torch.
+    """Under torchrun, join the process group for this block, so that one rank reports an error for all ranks.
+
+    Joining loads torch. Without torchrun, this does nothing.
 
     Raises UserError if the ranks do not share the disk of `out`.
     """

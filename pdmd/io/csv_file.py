@@ -16,8 +16,8 @@ from pathlib import Path
 
 from pdmd.errors import UserError
 
-#: The start of a formula, including the full-width forms of the four signs. It may follow apostrophes, so that text
-#: which has an apostrophe of its own is escaped too, and comes back unchanged.
+#: The start of a formula, including the full-width forms of the four signs. Apostrophes may come before it: the text
+#: `'=1` is written as `''=1`, so that it still has its own apostrophe after reading has removed one.
 FORMULA = re.compile("'*\\s*[-=+@\uff0d\uff1d\uff0b\uff20]")
 ROW_NUMBER = "row"  # the extra first column of a file with a byte order mark; see `spreadsheet_text`
 DECIMAL_COMMA = re.compile(r"-?\d+,\d+(E[-+]\d+)?")
@@ -26,8 +26,8 @@ DECIMAL_COMMA = re.compile(r"-?\d+,\d+(E[-+]\d+)?")
 def csv_text(rows: Iterable[Sequence[object]]) -> str:
     """Return rows as CSV text, with a line feed after each row. Text that looks like a formula is escaped."""
     buffer = io.StringIO()
-    # The writer quotes a cell that holds a character of its line terminator. It is given CR LF so that it quotes both,
-    # and each row's ending is then replaced.
+    # A cell that holds a CR or an LF must be quoted, but the writer only quotes for the characters of its own line
+    # terminator. So it is given CR LF, and each row's ending is then replaced by LF.
     writer = csv.writer(buffer, lineterminator="\r\n")
     lines = []
     for row in rows:

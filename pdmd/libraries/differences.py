@@ -57,8 +57,8 @@ def todays_tokenizer_name() -> Iterator[None]:
     """Let transformers 4 load, within this block, a tokenizer that transformers 5 has saved.
 
     transformers 5 calls its plain fast tokenizer `TokenizersBackend`, and writes that name into a pipeline's
-    model_index.json, such as that of `sprites`. The block adds the name to transformers 4, and hides the log messages
-    that mention it.
+    model_index.json, such as that of the built-in teacher `sprites`. The block adds the name to transformers 4, and
+    hides the log messages that mention it.
     """
     if not is_before("transformers", "5"):
         yield
@@ -68,7 +68,8 @@ def todays_tokenizer_name() -> Iterator[None]:
         return "TokenizersBackend" not in record.getMessage()
 
     logger = logging.getLogger("transformers.tokenization_utils_base")
-    import_module("transformers.processing_utils")  # first, because importing it replaces the module `transformers`
+    # This import replaces the module object `transformers`. It comes first, or the name added below would be lost.
+    import_module("transformers.processing_utils")
     transformers: Any = import_module("transformers")
     transformers.TokenizersBackend = transformers.PreTrainedTokenizerFast
     logger.addFilter(is_about_something_else)
@@ -204,7 +205,8 @@ def add_stream_like(container: OutputContainer, template: VideoStream) -> VideoS
 def colour_options(frame: VideoFrame) -> dict[str, Any]:
     """Return the options that make PyAV convert a frame to RGB with the colour matrix and range that the frame states.
 
-    Before version 17, PyAV ignores both unless it is asked to change one of them.
+    Before version 17, PyAV ignores both unless it is asked to change one of them. So these options ask for a target
+    matrix, only to make PyAV heed the frame's own.
     """
     import av
 

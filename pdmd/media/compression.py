@@ -1,8 +1,8 @@
 """Works out how a lossy file was compressed, so that other frames can be given the same loss.
 
-The same-seed check compares new frames with a reference file. If the reference is a JPEG, a GIF, a WebP or a video, its
-compression alone makes it differ from the new frames. The check then calls `compression_of(reference)`, and applies the
-result to the new frames before it compares again.
+The same-seed check tests that a model still makes the frames of a reference file. If the reference is a JPEG, a GIF, a
+WebP or a video, its compression alone makes it differ from the new frames. The check then calls
+`compression_of(reference)`, and applies the result to the new frames before it compares again.
 
 Each function named `_through_...` saves frames in some way and reads them back, as uint8 (F, H, W, 3).
 """
@@ -95,8 +95,8 @@ def _through_pillow(frames: Frames, **options: Any) -> np.ndarray:
 def _through_gif(reference: Clip, frames: Frames) -> np.ndarray:
     """Compress frames like the GIF `reference`.
 
-    A GIF does not record its dithering, so three methods are tried on the first frame. The best method is the one that
-    changes this frame by about as much as the frame differs from the GIF's first frame.
+    A GIF does not record its dithering, so three methods are tried on the first of the new `frames`. That frame differs
+    from the GIF's first frame by some amount. The best method is the one that changes the frame by the closest amount.
     """
     gif_frame = reference.pick([0])[0]
     first_frame = next(iter(frames))
@@ -169,7 +169,7 @@ def _video_compression(sample: Clip) -> Compression | None:
         packets = container.demux(stream)
         first_packet = bytes(next(packets))
         total_bytes = len(first_packet) + sum(packet.size for packet in packets)
-    fps = sample.fps or FOLDER_FPS
+    fps = sample.fps or FOLDER_FPS  # pdmd's default, as for a folder of frames
     if note := X264_NOTE.search(first_packet):
         options = {"x264-params": _x264_params(note[1].decode())}
     else:

@@ -55,7 +55,7 @@ class Codec:
         """Return FFmpeg's options for the encoder."""
         options: dict[str, object] = {"crf": self.crf, "preset": self.preset, "threads": self.threads}
         if self.codec == "libx264" and cv2.checkHardwareSupport(AVX512):
-            options["x264-params"] = "asm=AVX2"  # with AVX-512, x264 writes other bytes each time
+            options["x264-params"] = "asm=AVX2"  # with AVX-512, x264 writes different bytes on each run
         return {name: str(value) for name, value in options.items() if value is not None}
 
     @property
@@ -117,13 +117,14 @@ def encode_video(path: Path, frames: Iterable[np.ndarray], fps: float | Fraction
             context.options = {**encoder.options}
             for frame in chain([first], remaining):
                 container.mux(stream.encode(av.VideoFrame.from_ndarray(np.ascontiguousarray(frame), format="rgb24")))
-            container.mux(stream.encode())
+            container.mux(stream.encode())  # flushes the frames that the encoder still holds
 
     try:
         write_atomically(path, write)
     except av.FFmpegError as error:
         problem = f"cannot write {path}: {encoder.name} refuses these frames ({error.strerror})"
-        if "decord" in sys.modules and encoder.name.startswith("libvpx"):  # PyAV may have got decord's old libvpx
+        # The video reader decord brings an old libvpx. If it was imported first, PyAV may be using that copy.
+        if "decord" in sys.modules and encoder.name.startswith("libvpx"):
             problem += "; import av before decord, or use .mp4"
         raise UserError(problem) from error
 

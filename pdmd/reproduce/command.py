@@ -1,7 +1,11 @@
 """The command `pdmd reproduce TABLE`, which tests the claims of the Phased DMD paper on the small built-in teachers.
 
-A table is one experiment, which trains students, measures them, and writes a Markdown page. This module checks the
-options, and calls the module that makes the table. It imports those modules late, so that `pdmd --help` stays quick.
+A table is one experiment, which trains students, measures them, and writes a Markdown page. Most tables are described
+as data, in TABLES. The others have modules of their own: those in BY_PROTOCOL, `figure2` (the paper's Figure 2), and
+`modes` (the modes of a Gaussian mixture).
+
+This module checks the options, and calls the module that makes the table. It imports those modules late, so that
+`pdmd --help` stays quick.
 """
 
 from __future__ import annotations
@@ -24,7 +28,8 @@ if TYPE_CHECKING:
 ALL = "all"
 #: The tables that `pdmd reproduce all` makes.
 IN_ALL = ("figure2", "modes", *(name for name, table in TABLES.items() if table.in_all))
-#: The tables whose tests were fixed in advance, by a protocol in reports/paper. Only they need the weights of metrics.
+#: The tables whose tests were fixed in advance, by a protocol in reports/paper. Only they measure with networks
+#: such as RAFT, whose weights need a download.
 BY_PROTOCOL = (FAST_MOTION, PAPER_BASELINES, THREE_METHODS)
 BY_PROTOCOL_TEXT = f"{FAST_MOTION}, {PAPER_BASELINES} and {THREE_METHODS}"
 NOT_IN_ALL = tuple(name for name, table in TABLES.items() if not table.in_all)
@@ -77,7 +82,7 @@ def reproduce(
     """
     check_known(f"there is no table {table!r}", table, KNOWN)
     trains_ablations = table == ABLATIONS
-    if trains_ablations:  # they are a section of that table's page
+    if trains_ablations:  # the ablations are a section of the page of FAST_MOTION
         table = FAST_MOTION
     overrides = tuple(set_ or ())
     check_number("--seeds", seeds)
@@ -96,6 +101,7 @@ def reproduce(
     options = ReproduceOptions(teacher, i2v_teacher, seeds, limit, overrides, runs, out, command, files, fetch)
     wanted = IN_ALL if table == ALL else (table,)
     start = time.monotonic()
+    # Note what exists already, to say at the end what is new. Each line of the saved results is one measurement.
     students_before, results_before = _finished_students(runs), all_lines(options)
     try:
         _make_tables(wanted, options, trains_ablations)

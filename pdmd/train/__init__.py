@@ -2,6 +2,8 @@
 
 pdmd/trainer.py has the distillation method, and works in memory. This folder adds what `pdmd train` and `pdmd.distill`
 need for a long job. A "run" is such a job together with its folder, and a run's "step" is one update of the student.
+A "phase" is a range of noise levels that is trained as a unit, and an "expert" is the network for such a range. The
+critic is the fake score network.
 
 The run:
     loop.py                drives the Trainer, and saves, validates and stops it
@@ -56,6 +58,6 @@ A user's subclass of Trainer:
     subclass_values.py     collects the numbers in an attribute, to see whether they are saved
 """
 
-#: This file loads no torch. The table of earlier names in pdmd/_compat adds `prepare` and `train`, which are imported
-#: when they are used.
+#: This file imports nothing, so that it loads no torch. `prepare` and `train` are still available here for code written
+#: for earlier versions: pdmd/_compat adds them, and imports them on first use.
 __all__: list[str] = []

@@ -2,7 +2,8 @@
 
 A resumed run may change where its files are, how it is computed, its learning rates and its length. run_config.py finds
 the `changes`, a dict of new values by setting, and refuses all other settings. This module makes the new Config from
-them. The run's length is the setting `generator_steps`, the total number of student updates.
+them. The run's length is the setting `generator_steps`, the total number of student updates. They are
+divided among the method's phases, which are trained one after the other.
 """
 
 from __future__ import annotations
@@ -30,20 +31,24 @@ def with_changes(folder: Path, config: Config, changes: Mapping[str, Any]) -> Co
         _check_length(folder, config, total_updates)
         has_earlier_phases = len(config.plan().stages) > 1
         if has_earlier_phases and not config.phase_steps:
-            config = replace(config, early_steps=config.stage_lengths[0])  # the earlier phases keep their length
+            # By default the updates are split evenly, so a new total would change the length of every phase. Fix the
+            # earlier phases at their present length, as `phase_steps` would have done.
+            config = replace(config, early_steps=config.stage_lengths[0])
 
-    if "attention" in changes:  # as in a new run, the user's choice replaces the tuner's
+    # With `tune`, a run chooses its attention backend itself. As in a new run, a backend that the user sets ends that.
+    if "attention" in changes:
         config = replace(config, tune=False)
-    elif config.attention == "flash3" and changes.get("tune", config.tune):  # an earlier release's tuner chose it
+    elif config.attention == "flash3" and changes.get("tune", config.tune):
+        # With `tune` on, it was not the user who chose flash3, but the tuner of an earlier release.
         warn_once(f"{folder} continues without flash3, which is code from the hub; to keep it, add --set tune=false")
         config = replace(config, attention="torch")
 
-    config = resolved(replace(config, **changes))
+    config = resolved(replace(config, **changes))  # turns the dtype `auto` into a definite dtype
     if "prompts" in changes:
         check_files(config)
-    elif "teacher_lora" in changes:  # a finished run no longer needs its prompts
+    elif "teacher_lora" in changes:  # check its files but not the prompts, which a finished run no longer needs
         check_files(replace(config, prompts=""))
-    config.plan()  # raises if the settings do not make a method
+    config.plan()  # only for its error, if the settings do not make a valid method
     return config
 
 
@@ -58,7 +63,7 @@ def unused_changes(folder: Path, config: Config, changes: Mapping[str, Any]) -> 
         used.add("warm_start_lr")
     if done < config.generator_steps:
         used.add("lr")
-        if config.plan().has_fake:  # the method has a critic
+        if config.plan().has_fake:  # the method has a critic; the two "fits" are its numbers of updates
             used |= {"fake_lr", "fits", "image_fits"}
     return [setting for setting in RECORDED_CHANGES if setting in changes and setting not in used]
 

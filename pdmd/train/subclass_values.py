@@ -25,7 +25,7 @@ from torch import Generator, Tensor, nn
 from torch.optim import Optimizer
 from torch.optim.lr_scheduler import LRScheduler
 
-#: In an attribute, a longer list or a larger tensor is taken for data, and is not read.
+#: In an attribute, a list of more than MAX_ITEMS or a tensor of more than MAX_ELEMENTS is taken for data, and not read.
 MAX_ITEMS, MAX_ELEMENTS = 1000, 2**16
 #: A vector of bytes up to this length is read whole. The state of torch's generator for the CPU has 5,056.
 MAX_STATE_BYTES = 2**13
@@ -36,11 +36,12 @@ SAMPLED_ELEMENTS = 64
 def values_in(value: object, skipped: Iterable[object] = (), is_saved: bool = False) -> Set[Hashable]:
     """Return the set of numbers inside a value. For example, {"lr": 0.1, "steps": [1, 2]} gives {0.1, 1, 2}.
 
-    The `skipped` objects are left out, and so are large lists and tensors, which are taken for data. With `is_saved`,
-    the value is state that is saved, and is read whatever its size.
+    The `skipped` objects are left out. So are large lists and tensors, which are taken for training data. Pass
+    `is_saved` for a value that is known to be state, such as a `state_dict`; it is then read whatever its size.
     """
     numbers: set[Hashable] = set()
-    seen = {id(item): item for item in skipped}  # it keeps temporary objects alive, so that no id is used twice
+    # `seen` holds each object as well as its id. Python could otherwise free a temporary object, and reuse its id.
+    seen = {id(item): item for item in skipped}
     to_visit: list[Any] = [value]
     while to_visit:
         item = to_visit.pop()
@@ -67,7 +68,9 @@ def _is_data(item: object) -> bool:
 def _parts_of(item: object) -> list[object]:
     """Return the numbers and objects directly inside an item; empty if its type is not one that is read."""
     if isinstance(item, Tensor) and item.dtype == torch.uint8 and item.ndim == 1 and len(item) <= MAX_STATE_BYTES:
-        return [zlib.crc32(item.cpu().numpy().tobytes())]  # a generator's state, of which a draw changes a few bytes
+        # This may be a random generator's state. A draw changes only a few of its bytes, which a sample of the elements
+        # would miss, so all bytes go into a checksum.
+        return [zlib.crc32(item.cpu().numpy().tobytes())]
     if isinstance(item, Tensor):
         return _sampled_elements(item)
     if isinstance(item, np.ndarray):
@@ -75,7 +78,8 @@ def _parts_of(item: object) -> list[object]:
     if isinstance(item, nn.Module):
         return [weights for weights in item.parameters() if weights.requires_grad]
     if isinstance(item, Optimizer):
-        return list(values_in(item.state, is_saved=True))  # the moments, which are as large as the weights
+        # The moments are as large as the weights. Without `is_saved`, they would be taken for data.
+        return list(values_in(item.state, is_saved=True))
     if isinstance(item, LRScheduler):
         return [item.state_dict()]
     if isinstance(item, Generator | np.random.Generator | np.random.RandomState | random.Random):

@@ -4,8 +4,9 @@ Reports show the table folded, and the terminal shows a line or two from it. `un
 alone. A comparison adds more (comparison_report/artefact_table.py): it pairs each sample with its partner, which is the
 sample for the same prompt from the base, the model that the others are compared with.
 
-A count alone is no alarm, because sound models have artefacts too. Only a comparison can fail it. But samples that are
-ruined, that is, blank, pure noise or frozen, are named outside the table.
+A count alone is no alarm, because good models have artefacts too. Only a comparison can fail it. A student's count
+"stands out" if it is clearly above the base's, or if the base has no such sample at all. Samples that are "ruined",
+that is, blank, pure noise or frozen, are also named in lines outside the table.
 """
 
 from __future__ import annotations
@@ -36,8 +37,8 @@ class ModelCount:
     in_base     the base's count in that comparison
     stands_out  whether the rise over the base stands out
     failed      whether the count has failed the comparison
-    in_pairs    the comparison's own count, if it left out some of the affected samples
-    is_part     whether the artefact is only judged together with others, in a joint count
+    in_pairs    the count among the samples that have a partner; set only if it is lower than `affected`
+    is_part     whether the artefact is too infrequent to matter alone, and is judged in one count with other artefacts
     """
 
     name: str
@@ -108,7 +109,8 @@ class ArtefactTable:
     def is_ruin(self, count: ModelCount) -> bool:
         """Return whether this is a count of ruined samples: blank, pure noise or frozen.
 
-        A sound clip may stand still too, so among several models such clips only count if their rise stands out.
+        Blank samples and pure noise are `unambiguous`, and always count. But a good clip may stand still too. So in a
+        table of several models, frozen clips only count if their rise over the base stands out.
         """
         if not count.prompts or count.name not in TOTAL_FAILURES:
             return False
@@ -187,8 +189,9 @@ def unpaired_table(by_label: Mapping[str, SavedResult]) -> ArtefactTable:
 def is_read_exactly(artefact: str, saved: SavedResult) -> bool:
     """Return whether this artefact need not be counted, because the result has an exact measure of the same thing.
 
-    The artefacts "twin" and "stranger" guess from thumbnails whether samples show their prompts. In a built-in test
-    world many prompts look alike, and the metric `fidelity` answers that question exactly.
+    A "twin" looks like another prompt's sample, and a "stranger" shows what the base shows for another prompt. Both are
+    guesses from thumbnails at whether a sample shows its prompt. In a built-in toy domain such as `sprites`, many
+    prompts look alike, and the metric `fidelity` answers that question exactly.
     """
     return artefact in ("twin", "stranger") and saved.result.metric("fidelity") is not None
 

@@ -4,6 +4,8 @@ A column is a position at which most names of the folder have a number (name_col
 that do not identify the prompt as ignored. What remains of a name is its key, and files with the same key show the same
 prompt. For example, cat_0.png and cat_1.png both have the key "cat" once their last column is ignored.
 
+A "marked seed" is a number that the name itself calls a seed, as in cat_seed42.png. It is not part of the key.
+
 Most methods take further columns, `without`, so that name_rule.py can see what ignoring them would do before it
 decides.
 """
@@ -41,11 +43,12 @@ class FolderState:
         return [column for column in self.folder.columns if column not in self.ignored]
 
     def short_key(self, text: str) -> str:
-        """Return the key of a known text, without the words that one folder adds to all names, such as "student"."""
+        """Return the key of one of the `known_texts`. Like a file's key, it leaves out the words that this folder adds
+        to all its names, such as "student"."""
         return compact(word for word in words(text) if word not in self.folder.added_words)
 
     def key_sets(self, without: Set[NameColumn] = frozenset(), with_seeds: bool = False) -> list[set[str]]:
-        """Return a set for each of DEPTHS, with the `file_keys` at that depth and the keys of the known texts."""
+        """Return a set of keys for each of DEPTHS: the `file_keys` at that depth, and the keys of the `known_texts`."""
         cache_key = frozenset(self.ignored | without), with_seeds
         if cache_key not in self._cached_key_sets:
             known_keys = {self.short_key(text) for text in self.known_texts}
@@ -73,8 +76,8 @@ class FolderState:
     def has_sample_groups(self) -> bool:
         """Return whether some prompt has several samples, which differ in a marked seed or an ignored number.
 
-        Names that differ only in case or punctuation share a key too. They do not count, since no number makes them
-        samples of one prompt.
+        That is so if there are fewer keys than distinct names. Names that differ only in case or punctuation count as
+        one name here, since no number makes them samples of one prompt.
         """
         full_keys = self.folder.keys(ignored=(), keep_added=True)
         seeds = self.folder.seeds

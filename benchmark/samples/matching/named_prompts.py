@@ -1,12 +1,14 @@
 """Finds the prompt that a file is named after, by the prompt's id or its text.
 
-prompts.py calls `named_after` for a folder that has no manifest. These forms of names are understood:
+prompts.py calls `named_after` for a folder that has no manifest to list its samples. These forms of names are
+understood, where N is the seed:
 
     ID    ID_seedN    seedN_ID    ID_N    ID-N    ID/seedN    ID/N
 
-The text of the prompt may stand in place of the ID, and a long text may be cut. A number before the name and a time do
-not matter. Neither do added words, which are words that all names have but the prompts do not, such as "student". Each
-file is looked up separately, so a folder may mix these forms. A list of captions may also state each file's name.
+The text of the prompt may stand in place of the ID, and a long text may be cut. A running number before the name, a
+timestamp and a UUID do not matter; the code knows the last two as words of the kinds "time" and "id". Neither do
+"added words" matter, which all names have but the prompts do not, such as "student". Each file is looked up separately,
+so a folder may mix these forms. The list of prompts may also state each file's name, as a list of captions does.
 
 Names and prompts are compared by their keys, which ignore letter case and punctuation (see `compact` in file_names.py).
 If the user gives a pattern with --names, prompts.py calls `prompts_named` and `prompts_by_line` instead.
@@ -60,9 +62,13 @@ def named_after(files: Sequence[str], prompts: Sequence[Prompt], others: Sequenc
     matches = _by_words(files, prompts, others)
     prompt_by_id = {prompt.id: prompt for prompt in prompts}
     for file, prompt in _by_stated_file(files, prompts).items():
-        if PurePosixPath(file).stem not in prompt_by_id:  # a list may also name the images that its clips start from
+        # A file that is named after a prompt's id is not matched by the list. The list's files may be the images that
+        # the clips start from, and not the clips.
+        if PurePosixPath(file).stem not in prompt_by_id:
             matches[file] = NameMatch([prompt], None)
-    for file in files:  # as in nature/007.mp4, where the folder is not the prompt and the number is not a seed
+
+    # Last, try the whole stem as an id. In nature/007.mp4, `_by_words` takes "nature" for the prompt and 7 for a seed.
+    for file in files:
         stem = PurePosixPath(file).stem
         if file not in matches and stem in prompt_by_id:
             matches[file] = NameMatch([prompt_by_id[stem]], None)
@@ -125,8 +131,10 @@ def prompts_named(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> dict[s
     """Look up the prompts that --names has read from file names, and return them by sample id.
 
     `texts` maps each sample id to the text of its {prompt}, such as "spatial/12" to "12". That text may be a prompt's
-    id, its number, its text, or the beginning of a long text. A prompt that several sample ids match is left out,
-    because those ids belong to different categories.
+    id, its number, its text, or the beginning of a long text.
+
+    A prompt that several sample ids match is left out. For example, "spatial/12" and "colour/12" are from different
+    categories, so they cannot both show prompt 12.
     """
     id_words = {prompt: words(prompt.id) for prompt in prompts}
     text_words = {prompt: words(prompt.text) for prompt in prompts}
@@ -146,8 +154,11 @@ def prompts_by_line(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> tupl
     """Read the `texts`, which are as in `prompts_named`, as line numbers in the list of prompts.
 
     Returns the number of the first line, and the prompts by sample id. Lines count from 0 if some text is 0, and
-    otherwise from 1. No prompts are returned if a text is not a number. Nor are any returned if the numbers match the
-    prompts' own texts at least as well as their lines, as in a list of class labels.
+    otherwise from 1.
+
+    No prompts are returned if a text is not a number. In a list of class labels the prompts are numbers themselves, so
+    "12" may mean the prompt "12" and not line 12. No prompts are returned either if that reading fits at least as many
+    samples.
     """
     if not all(map(is_number, texts.values())):
         return 1, {}
@@ -199,14 +210,15 @@ def _look_up(name: Name, index: TextIndex[Prompt], added: Set[str], is_cut: bool
 def _possible_keys(name: Name, added: Set[str]) -> Iterator[tuple[str, int | None]]:
     """Yield the keys by which a name may refer to its prompt, the most reliable first, each with a seed or None.
 
-    For example, route_66.png may show the prompt "route 66", or else the prompt "route" with the seed 66.
+    For example, route_66.png may show the prompt "route 66", or else the prompt "route" with the seed 66. The `added`
+    words are left out.
     """
     parts = _split_off_seed(name, added)
     name_words = tuple(word for word in parts.words if word not in added)
     has_only_added_words = parts.words and not name_words
     if has_only_added_words and _split_off_seed(name).ending:
-        return  # a number alone is not a prompt's name
-    if not added:
+        return  # as in student_3.png: only the number would remain, and a number alone is not a prompt's name
+    if not added:  # the whole path, with the words of its folders
         yield compact(word.text for word in name.words if word.kind not in ("time", "id")), None
     yield compact(name_words + parts.ending), None
     yield compact(name_words), parts.seed
@@ -221,8 +233,9 @@ def _split_off_seed(name: Name, added: Set[str] = frozenset()) -> _PromptAndSeed
     The seed is the number that the word "seed" marks, or else the number at the end of the name. `added` words may
     follow that number. If the file's own name has only a seed, the prompt's words come from the name of its folder.
     """
+    # `seeds` is by the index of the word. A word's depth is 0 in the file's own name, and 1 in the name of its folder.
     seeds = {i: seed for i, seed in name.marked_seeds().items() if name.words[i].depth <= 1}
-    if seeds:  # an earlier "seed 3" belongs to the prompt
+    if seeds:  # the last one counts: in plant_seed_3_seed_42, "seed 3" belongs to the prompt
         last_seed = seeds[max(seeds)]
         seeds = {i: seed for i, seed in seeds.items() if seed == last_seed}
     rest = [word for i, word in enumerate(name.words) if i not in seeds and word.kind not in ("time", "id")]
@@ -233,6 +246,7 @@ def _split_off_seed(name: Name, added: Set[str] = frozenset()) -> _PromptAndSeed
         return _PromptAndSeed(tuple(name_words or folder_words), ending, seeds[max(seeds)])
     while name_words and name_words[-1] in added and not is_number(name_words[-1]):
         name_words.pop()
+    # `has_prompt` marks the names of a tool such as Wan, where the words are known to be the prompt, with any number.
     if name_words and is_number(name_words[-1]) and not name.has_prompt:
         number = name_words.pop()
         return _PromptAndSeed(tuple(name_words or folder_words), (number,), int(number))

@@ -54,7 +54,10 @@ def retime(unet: Any, old: Tensor, new: Tensor) -> None:
 
 
 def save(teacher: Ddpm, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], to: Path) -> None:
-    """Write a student's folder. `grid` has its noise levels in training, and `steps` the expert of each step."""
+    """Write a student into the folder `to`.
+
+    `grid` has the N + 1 noise levels of its N steps in training, and `steps` the index of each step's expert.
+    """
     scheduler = teacher.schedule.scheduler_for(grid)
     scheduler.save_pretrained(to / "scheduler")
     scheduler.set_timesteps(len(steps))
@@ -69,6 +72,7 @@ def save(teacher: Ddpm, experts: Sequence[nn.Module], grid: Sequence[float], ste
 
     # student.json gets the noise levels at which the saved scheduler samples.
     levels = Schedule.read(scheduler.config, None).levels[scheduler.timesteps.numpy()]
+    # It also records the teacher: what identifies its weights, a name without a private path, and its hub commit.
     identity = (
         identity_without_path(teacher.identity()) | {"name": public_name(teacher.source.spec)} | pin_record(teacher.pin)
     )
@@ -79,6 +83,7 @@ def save(teacher: Ddpm, experts: Sequence[nn.Module], grid: Sequence[float], ste
 
 
 def _write_index(to: Path) -> None:
+    """Write the model_index.json that makes diffusers load the folder as a DDIMPipeline."""
     index = {
         "_class_name": "DDIMPipeline",
         "_diffusers_version": diffusers.__version__,
@@ -89,7 +94,10 @@ def _write_index(to: Path) -> None:
 
 
 def load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
-    """Load a student. Returns the `Ddpm` that runs it, its experts, and the dict that identifies it in results."""
+    """Load a student. Returns the `Ddpm` that runs it, its experts, and the dict that identifies it in results.
+
+    `Ddpm` is the class of this family's teachers, and runs a student's U-Nets in the same way.
+    """
     assert source.student
     folder = source.folder
     compute = replace(compute, checkpointing=False)

@@ -2,7 +2,8 @@
 
 A student has one or more "experts", which are networks that each make some of its steps. A new expert is either a full
 copy of the teacher's transformer, or a LoRA adapter on it (`Adapted`). A `FineTune` holds a change of weights: low-rank
-`factors` by layer, and dense differences (`others`) by parameter.
+`factors` (a, b) by the layer's path, and dense differences (`others`) by parameter. A teacher may have several
+transformers too, as Wan2.2 does. `bounds` are the noise levels at which one network hands over to the next.
 
 `start_student` in load.py calls `from_files` or `from_model`. They raise ValueError if the weights do not fit, and the
 caller turns that into a message for the user.
@@ -42,7 +43,10 @@ def from_files(files: Sequence[str], teacher: Teacher, experts: Sequence[nn.Modu
 
 
 def from_model(teacher: PipelineTeacher, source: ModelSource, net: nn.Module, level: float) -> None:
-    """Initialise the expert `net` from the network that `source`, a student or a pipeline, has for this noise level."""
+    """Initialise the new expert `net` from the network that `source` uses at this noise level.
+
+    `source` is the model to start from: an earlier student, or a pipeline.
+    """
     student = source.student
     expert = expert_at(level, student.bounds if student else teacher.bounds)
     if student and student.lora:
@@ -59,7 +63,9 @@ def _from_full_network(source: ModelSource, teacher: PipelineTeacher, net: nn.Mo
     if source.snapshot:  # the model is on the hub
         source.snapshot.download(source.files.weights_of(part))
     folder = source.unpacked().folder / part
-    # Weights with a merged LoRA are rounded stochastically to the run's dtype, or autocast would round the LoRA away.
+    # The source may be a student whose LoRA was merged into its weights. Autocast rounds to the nearest bfloat16, which
+    # would lose most of that small change. So such weights are loaded in the run's dtype, and rounded stochastically.
+    # Other weights are loaded in float32, which `round_stochastically` leaves alone.
     has_merged_lora = source.student and source.student.teacher.get(MERGED)
     dtype = getattr(torch, teacher.compute.dtype) if has_merged_lora else torch.float32
     stored = load_network(type(teacher.experts[0]), folder, dtype)
@@ -78,10 +84,11 @@ def _from_lora_student(
     assert student
     assert student.lora
     pipeline_students.check_base(teacher, folder, student)
-    if student.lora.on[expert] != transformer:
+    if student.lora.on[expert] != transformer:  # `on` has the index of the transformer that each file adapts
         raise ValueError("its experts sit on other transformers of the teacher; use its method and boundary")
     change = _read_change(teacher, net, folder / student.lora.files[expert])
-    # If the student's teacher had a LoRA of the user's merged in, this teacher must have the same.
+    # The earlier student may have been trained on a teacher with the user's LoRA merged in (the setting teacher_lora).
+    # Its file then includes that LoRA. The new teacher must have the same LoRA, which must not be applied twice.
     if recorded := student.teacher.get("fine_tune"):
         is_same = recorded.items() <= (teacher.fine_tune or {}).items()  # earlier releases recorded fewer keys
         if not is_same:
