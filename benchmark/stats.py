@@ -230,9 +230,10 @@ def sign_flip(differences: ArrayLike) -> PValue:
     rng = np.random.default_rng(SEED)
     observed = abs(x.sum()) - TIE * abs(x).sum()
     as_extreme = 1  # the observed signs
-    rows = max(4, BLOCK // len(x) // 4 * 4)  # a generator draws 4 bytes at a time: so signs do not depend on the blocks
-    for start in range(0, RESAMPLES, rows):
-        signs = rng.integers(0, 2, (min(rows, RESAMPLES - start), len(x)), np.int8) * 2 - 1
+    # The generator makes 4 bytes at a time. Blocks of a multiple of 4 draws waste none, so BLOCK does not change signs.
+    draws_per_block = max(4, BLOCK // len(x) // 4 * 4)
+    for start in range(0, RESAMPLES, draws_per_block):
+        signs = rng.integers(0, 2, (min(draws_per_block, RESAMPLES - start), len(x)), np.int8) * 2 - 1
         as_extreme += int((abs(signs @ x) >= observed).sum())
     return PValue(as_extreme / (RESAMPLES + 1), f"sign flip, {RESAMPLES} draws, seed {SEED}")
 

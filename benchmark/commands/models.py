@@ -176,12 +176,12 @@ def plan_models(
     memory = Memory()
     models_by_row: list[list[LazyModel]] = []
     for row in reversed(rows):
-        has_untrained = row is rows[0] and not teacher
-        models_by_row.insert(0, _describe(row, memory, overrides, untrained if has_untrained else None))
+        serves_as_teacher = row is rows[0] and not teacher
+        models_by_row.insert(0, _lazy_models(row, memory, overrides, untrained if serves_as_teacher else None))
     models = list(chain.from_iterable(models_by_row))
     if teacher:
         teacher = _sized_like_first_student(teacher, rows, models_by_row)
-        models = _teacher_first(_describe(teacher, memory, overrides, untrained), models)
+        models = _teacher_first(_lazy_models(teacher, memory, overrides, untrained), models)
     _give_functions_a_domain(models)
     return models
 
@@ -335,7 +335,7 @@ def _with_euler_steps(row: Row) -> Row:
     return row.matching(scheduler=EULER)
 
 
-def _describe(
+def _lazy_models(
     row: Row, memory: Memory, overrides: SamplingOptions, untrained: UndistilledBaselines | None
 ) -> list[LazyModel]:
     """Load each model of a row, and return LazyModels that describe the models and can load them again.
@@ -409,21 +409,21 @@ def _with_undistilled(teacher: Model, untrained: UndistilledBaselines) -> list[M
     return [teacher, *untrained_rows(teacher, untrained.calls, untrained.solvers)]
 
 
-def _teacher_first(teacher: Sequence[LazyModel], models: Sequence[LazyModel]) -> list[LazyModel]:
+def _teacher_first(teacher_models: Sequence[LazyModel], models: Sequence[LazyModel]) -> list[LazyModel]:
     """Return the teacher's rows, followed by the other models.
 
     A model that makes the same samples as one of the teacher's rows is dropped, and that row takes its name. If a
     different model has the name of a teacher's row, that row's name gets TEACHER_SUFFIX.
     """
     others = list(models)
-    for row in teacher:
-        duplicates = [model for model in others if _make_same_samples(row, model)]
+    for teacher in teacher_models:
+        duplicates = [model for model in others if _make_same_samples(teacher, model)]
         if duplicates:
             others.remove(duplicates[0])
-            row.name = duplicates[0].name
-        elif row.name in [model.name for model in others]:
-            row.name += TEACHER_SUFFIX
-    return [*teacher, *others]
+            teacher.name = duplicates[0].name
+        elif teacher.name in [model.name for model in others]:
+            teacher.name += TEACHER_SUFFIX
+    return [*teacher_models, *others]
 
 
 def _give_functions_a_domain(models: Sequence[LazyModel]) -> None:

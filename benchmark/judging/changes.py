@@ -40,9 +40,9 @@ def change_of(values: PairedValues, level: float, outcome: Outcome | None = None
     tails = _equal_tails(level)
     rows = outcome.rows if outcome and outcome.rows else rows_of(values, tails)
     judged_row = rows[0]  # a gate lists its worst row first
-    plain_row = next(row for row in rows if row.name in ("", TYPICAL))
-    plain_interval = plain_row.interval or _rough_interval(values, level)
-    plain = _row_as_change(replace(plain_row, interval=plain_interval), values)
+    main_row = next(row for row in rows if row.name in ("", TYPICAL))
+    main_interval = main_row.interval or _rough_interval(values, level)
+    main_change = _row_as_change(replace(main_row, interval=main_interval), values)
     margin = outcome.margin if outcome else None
     return Change(
         metric=values.metric,
@@ -52,9 +52,9 @@ def change_of(values: PairedValues, level: float, outcome: Outcome | None = None
         n=len(values.base),
         base=_mean(values.base),
         student=_mean(values.student),
-        change=plain.change,
-        interval=plain.interval,
-        test=values.losses.p_value() if plain.interval else None,
+        change=main_change.change,
+        interval=main_change.interval,
+        test=values.losses.p_value() if main_change.interval else None,
         verdict=UNDECIDED if values.problem else direction_of(judged_row.interval, margin),
         problem=values.problem,
         prompts=(),

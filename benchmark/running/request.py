@@ -200,21 +200,22 @@ def distinct_names(folders: Sequence[Path], out: Path | None = None) -> list[str
     return names or [folder.resolve().name for folder in folders]
 
 
-def _is_taken(place: Path, folder: Path | None) -> bool:
-    """Return whether writing a result into `place` would overwrite an unrelated result.
+def _is_taken(result_folder: Path, new_media: Path | None) -> bool:
+    """Return whether writing a result into `result_folder` would overwrite an unrelated result.
 
-    `folder` is the folder of media that will be measured, or None for a model. A model's earlier result may be replaced
-    by that of any model, but not by that of a folder. A folder's earlier result may be replaced only by measuring the
-    same folder again, or once that folder is gone.
+    `new_media` is the folder of media that will be measured, or None if a model will be measured.
+
+    The earlier result of a model may be replaced by the result of any model, but not by a result of media. An earlier
+    result of media may be replaced only if the same folder is measured again, or if that folder is gone.
     """
-    file = place / "result.json"
+    file = result_folder / "result.json"
     try:
-        earlier_folder = schema.media_folder(schema.load(file), file)
-        if earlier_folder is None:  # it is the result of a model
-            return folder is not None
-        if not earlier_folder.exists():
+        earlier_media = schema.media_folder(schema.load(file), file)
+        if earlier_media is None:  # it is the result of a model
+            return new_media is not None
+        if not earlier_media.exists():
             return False
-        is_same_folder = folder and folder.exists() and earlier_folder.samefile(folder)
+        is_same_folder = new_media and new_media.exists() and earlier_media.samefile(new_media)
         return not is_same_folder
     except (UserError, OSError, AttributeError):
         return False

@@ -275,7 +275,8 @@ def _are_structured_prompts(text: str) -> bool:
             value = parse_json(line)
             if isinstance(value, dict):
                 object_by_line[number] = value
-    return 0 in object_by_line and all(value.keys().isdisjoint(TEXT) for value in object_by_line.values())
+    begins_with_object = 0 in object_by_line
+    return begins_with_object and all(value.keys().isdisjoint(TEXT) for value in object_by_line.values())
 
 
 def _lines(text: str, name: str) -> Iterator[tuple[str, str]]:
@@ -323,7 +324,7 @@ def _captions_by_name(content: Any) -> list[Any]:
     Each file may have a caption, an object with a caption, or a list of these. The result is empty for any other JSON,
     such as a single prompt.
     """
-    if not isinstance(content, dict) or any(name in content for name in TEXT):
+    if not isinstance(content, dict) or any(key in content for key in TEXT):
         return []
     rows = []
     for file, captions in content.items():

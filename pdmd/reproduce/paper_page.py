@@ -164,10 +164,10 @@ def publish(path: Path, title: str, note: str, sections: Sequence[Section], made
     The page opens with the verdict, followed by the `note`. `made_by` names the command and the commit.
     """
     csv_path = path.with_suffix(".csv")
-    orderings = [ordering for part in sections for ordering in part.orderings]
+    orderings = [ordering for page_section in sections for ordering in page_section.orderings]
     links = f"[Legend](README.md#how-to-read-the-pages), [all tests]({csv_path.name})."
     blocks = [f"# {title}", verdict_text(orderings), note]
-    blocks += [part.markdown() for part in sections if not part.csv_only]
+    blocks += [page_section.markdown() for page_section in sections if not page_section.csv_only]
     write_output(path, "\n\n".join([*blocks, f"{made_by} {links}"]) + "\n")
     write_output(csv_path, tests_csv(sections), kind="")
     update_readme(path, title, orderings)
@@ -200,7 +200,8 @@ def update_readme(page: Path, title: str, orderings: Sequence[Ordering]) -> None
     readme = page.with_name("README.md")
     text = readme.read_text(encoding="utf-8") if readme.is_file() else ""
     opening, has_counts, old_counts = text.partition(COUNTS_HEADING)
-    if not has_counts and text.startswith(README_TITLE) and LEGEND_HEADING in text:
+    has_title_and_legend = text.startswith(README_TITLE) and LEGEND_HEADING in text
+    if has_title_and_legend and not has_counts:
         return
     rows = _parse_counts(old_counts)
     rows[page.name] = [f"[{title}]({page.name})", *count_verdicts(orderings)]
@@ -224,11 +225,11 @@ def tests_csv(sections: Sequence[Section]) -> str:
     output = io.StringIO()
     writer = csv.writer(output, lineterminator="\n")
     writer.writerow(CSV_COLUMNS)
-    for part in sections:
-        for test in part.orderings:
+    for page_section in sections:
+        for test in page_section.orderings:
             statistics = (test.d, test.p_over_prompts, test.p_over_seeds, test.p)
             numbers = ["" if value is None else f"{value:.3g}" for value in statistics]
-            names = (part.title, test.claim, test.metric)
+            names = (page_section.title, test.claim, test.metric)
             writer.writerow((*names, test.n, lead_text(test), *numbers, test.verdict, test.reason))
     return output.getvalue()
 

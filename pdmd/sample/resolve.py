@@ -263,7 +263,9 @@ def _check_shift(source: ModelSource, record: SamplingRecord, public: PublicStud
     """Raise UserError if the option --shift would have no effect."""
     if source.pipeline.predicts_noise:
         raise OptionError(f"{source.name} is not a flow model, so it has no time shift; leave out --shift")
-    if record.effective_shift != record.shift or (public is FASTWAN and not record.scheduler):
+    is_shift_overruled = record.effective_shift != record.shift
+    uses_fastwan_timesteps = public is FASTWAN and not record.scheduler
+    if is_shift_overruled or uses_fastwan_timesteps:
         raise OptionError(f"{source.name} has its own timesteps, which --shift does not change; use --timesteps")
 
 

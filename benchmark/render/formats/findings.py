@@ -87,7 +87,8 @@ def _terminal_table(findings: Findings, width: int) -> Table:
     fits_with_wide_gaps = sum(widths) + 2 * gap_count <= width
     gap = 2 if may_wrap or fits_with_wide_gaps else 1
     room_for_titles = max(MIN_TITLE_WIDTH, width - sum(widths[1:]) - gap * gap_count)
-    all_columns_wrap = findings.stacked or room_for_titles == MIN_TITLE_WIDTH
+    is_terminal_too_narrow = room_for_titles == MIN_TITLE_WIDTH
+    all_columns_wrap = findings.stacked or is_terminal_too_narrow
 
     table = Table(box=box.SIMPLE, padding=(0, gap - 1, 0, 0), show_edge=False, pad_edge=False)
     for index, name in enumerate(findings.head):
@@ -97,9 +98,9 @@ def _terminal_table(findings: Findings, width: int) -> Table:
             wraps = all_columns_wrap or index in findings.wrapping_columns
             table.add_column(name, overflow="fold", no_wrap=not wraps)
     before_interval = "\n(" if findings.stacked else " ("
-    for index, (name, *cells) in enumerate(findings.rows):
+    for index, (title, *cells) in enumerate(findings.rows):
         texts = [Text(visible(cell).replace(" (", before_interval)) for cell in cells]
-        table.add_row(_plain(name), *texts, style="red" if index in findings.failed_rows else "")
+        table.add_row(_plain(title), *texts, style="red" if index in findings.failed_rows else "")
     return table
 
 

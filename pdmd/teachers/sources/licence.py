@@ -49,7 +49,8 @@ def licence_in(folder: Path) -> Licence:
     identifier = stated_licence(folder)
     if identifier != UNKNOWN:
         return Licence(identifier, stated_licence(folder, LICENCE_NAME), "model card")
-    if _stated_value(folder, LICENCE) not in ("", UNKNOWN):  # in its own words, or several licences
+    has_free_text_licence = _stated_value(folder, LICENCE) not in ("", UNKNOWN)
+    if has_free_text_licence:  # the card describes a licence in its own words, or lists several
         return Licence(OTHER, stated_in="model card")
     for name in LICENCE_FILES:
         with suppress(OSError):
