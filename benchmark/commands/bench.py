@@ -142,30 +142,30 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     from ..results import provenance
     from ..running.networks import run_and_finish_downloads
 
-    is_program = call is not None
+    is_from_python = call is not None
     call = call or Call()
 
     # 1. Refuse the bad input that shows at once.
     check_models_exist(options, list(call.in_memory))
     _compute(options)  # refuses an unknown device or dtype
-    module_name = options.teacher if FUNCTION_NAME.fullmatch(options.teacher or "") else None
-    if options.dry_run and (module_name or call.teacher):
+    teacher_function = options.teacher if FUNCTION_NAME.fullmatch(options.teacher or "") else None
+    if options.dry_run and (teacher_function or call.teacher):
         raise UserError("--dry-run cannot estimate your own module; time a short run with --limit 2")
 
     # 2. Find the models.
     command = provenance.command()
     if not options.model and not options.media:
-        default_model = _newest_model(module_name)
+        default_model = _newest_model(teacher_function)
         options = replace(options, model=[default_model])
         command = provenance.command("--model", default_model)
     names_to_load = [name for name in options.model or [] if name not in call.in_memory]
     if options.model:
         options = replace(options, model=with_each_checkpoint(options.model))
-    teacher, moved = read_teacher_option(call.teacher or options.teacher)
-    sources = _find_models(options, call, teacher, moved)
+    own_teacher, moved_teacher = read_teacher_option(call.teacher or options.teacher)
+    sources = _find_models(options, call, own_teacher, moved_teacher)
 
     # Models that take no prompts have separate benchmarks, and no suite.
-    forces_suite = is_program and options.prompts  # with its own prompts, a program may put any model through a suite
+    forces_suite = is_from_python and options.prompts
     for kind, bench_of_kind in WITHOUT_PROMPTS.items():
         sources_of_kind = [source for source in sources if source.kind == kind]
         if sources_of_kind and not forces_suite:
@@ -175,7 +175,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     requests = _requests(options, suites, command, call)  # refuses bad input before a model is loaded
     if names_to_load and not (options.quiet or options.dry_run):
         show(f"loading {', '.join(names_to_load)}")  # it can take minutes
-    models = _models_to_measure(options, sources, call, is_program) if sources else []
+    models = _models_to_measure(options, sources, call, is_from_python) if sources else []
     requests = _with_length_and_batch_size(requests, options, sources, models)
     if options.action:
         _prepare_i2v(models[0].load(), requests[0], options.out or Path("bench/first-frames"))
@@ -183,8 +183,8 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
 
     # 4. Complete the requests. That validates all of them before the first one runs.
     requests = _with_models(requests, options, models)
-    if teacher and teacher.module and teacher.module.condition and not options.prompts:
-        requests = [_with_module_prompts(teacher.module, request) for request in requests]
+    if own_teacher and own_teacher.module and own_teacher.module.condition and not options.prompts:
+        requests = [_with_module_prompts(own_teacher.module, request) for request in requests]
     requests = [_with_base(request, sources, options.dry_run) for request in requests]
     if options.dry_run:
         print_cost(options, requests, models)
@@ -240,7 +240,7 @@ def _compute(options: Options) -> Compute:
 
 
 def _find_models(
-    options: Options, call: Call, teacher: ModelSource | None, moved: MovedTeacher | None
+    options: Options, call: Call, own_teacher: ModelSource | None, moved_teacher: MovedTeacher | None
 ) -> list[ModelSource]:
     """Return the source of each model. `teacher` is the user's module if --teacher names one, and `moved` is the new
     place of a student's teacher if --teacher names that.
@@ -254,11 +254,11 @@ def _find_models(
 
     sources = []
     for name in options.model or []:
-        with working_on(name, has_options=teacher is not None or moved is not None):
-            sources.append(call.in_memory.get(name) or _find_model(name, options, teacher, moved))
-    check_is_used(moved, sources)
-    if teacher and not any(source.module is teacher.module for source in sources):
-        raise UserError(f"--teacher {teacher.name}: no model is named that is its student; name one with --model")
+        with working_on(name, has_options=own_teacher is not None or moved_teacher is not None):
+            sources.append(call.in_memory.get(name) or _find_model(name, options, own_teacher, moved_teacher))
+    check_is_used(moved_teacher, sources)
+    if own_teacher and not any(source.module is own_teacher.module for source in sources):
+        raise UserError(f"--teacher {own_teacher.name}: no model is named that is its student; name one with --model")
     for source in sources:
         if source.module and not source.module.has_pixels:
             raise UserError(
@@ -274,7 +274,9 @@ def _find_models(
     return sources
 
 
-def _find_model(name: str, options: Options, teacher: ModelSource | None, moved: MovedTeacher | None) -> ModelSource:
+def _find_model(
+    name: str, options: Options, own_teacher: ModelSource | None, moved_teacher: MovedTeacher | None
+) -> ModelSource:
     """Return the source of the model with this name.
 
     A student of the user's module `teacher` can only be found with that module. The name is tried without the module
@@ -285,15 +287,15 @@ def _find_model(name: str, options: Options, teacher: ModelSource | None, moved:
     if options.dry_run:
         from .dry_run.sources import find_without_weights  # loads torch
 
-        return find_without_weights(name, moved)
-    if teacher and name == teacher.name and FUNCTION_NAME.fullmatch(name):
-        return teacher
+        return find_without_weights(name, moved_teacher)
+    if own_teacher and name == own_teacher.name and FUNCTION_NAME.fullmatch(name):
+        return own_teacher
     try:
-        return find_trained(name, options.device, moved=moved)
+        return find_trained(name, options.device, moved=moved_teacher)
     except UserError:
-        if teacher is None:
+        if own_teacher is None:
             raise
-    return find_trained(name, options.device, module=teacher.module)  # it raises any other error again
+    return find_trained(name, options.device, module=own_teacher.module)
 
 
 def _with_module_prompts(module: FlowModel, request: Request) -> Request:
@@ -337,7 +339,7 @@ def _table_name(source: ModelSource) -> str:
 
 
 def _models_to_measure(
-    options: Options, sources: Sequence[ModelSource], call: Call, is_program: bool
+    options: Options, sources: Sequence[ModelSource], call: Call, is_from_python: bool
 ) -> list[LazyModel]:
     """Return the models in the order of the result table, with the teacher, sweeps and baselines that the options ask
     for. Print how each model is sampled."""
@@ -358,7 +360,7 @@ def _models_to_measure(
         width=options.width,
         dtype=options.dtype,
         in_place=call.modules,
-        is_program=is_program,
+        is_program=is_from_python,
         dry_run=options.dry_run,
     )
     untrained = UndistilledBaselines(options.untrained_calls or (), options.untrained_solver or ())
@@ -370,7 +372,7 @@ def _models_to_measure(
     return models
 
 
-def _newest_model(teacher: str | None) -> str:
+def _newest_model(teacher_function: str | None) -> str:
     """Return the model to measure if the user names none, and print its name.
 
     That is the newest finished run. Without a finished run it is the user's `teacher`, or else the built-in teacher.
@@ -380,7 +382,7 @@ def _newest_model(teacher: str | None) -> str:
     from ..generating.shard import own_shard
 
     newest = newest_finished()
-    fallback = teacher or "sprites"
+    fallback = teacher_function or "sprites"
     if own_shard().rank == 0:
         origin = "the newest finished run" if newest else "no finished run in runs/"
         print(f"benchmarking {visible(newest or fallback)} ({origin})")

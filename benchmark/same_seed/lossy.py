@@ -67,7 +67,10 @@ def _compressed_like(reference: Frames, new: Frames) -> np.ndarray | None:
     samples are lossy files of one format, since they have lost the same already.
     """
     compress = compression_of(reference)
-    if compress is None or (_ending(new) == _ending(reference) and compression_of(new)):
+    if compress is None:
+        return None
+    is_compressed_alike = _ending(new) == _ending(reference) and compression_of(new)
+    if is_compressed_alike:
         return None
     try:
         return compress(new)

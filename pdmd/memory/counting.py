@@ -312,10 +312,11 @@ def _count_stock(teacher: StockTeacher, counter: Weightless) -> Counts:
     decoding = counter.peak_of(lambda: loop.decode(latent, example))
     if decoding > MOST_UNTILED_BYTES and enable_tiles(teacher.pipeline.vae):
         decoding = counter.peak_of(lambda: loop.decode(latent, example))
-    forward = _count_forward(counter, net, lambda: loop.model_output(net, latent, torch.tensor([0.5]), example))
-    prompt = _elements(example.recordings[loop.name])
+    pass_counts = _count_forward(counter, net, lambda: loop.model_output(net, latent, torch.tensor([0.5]), example))
+    prompt_elements = _elements(example.recordings[loop.name])
     is_guided = surveyed.guided.passes > 1
-    return Counts(surveyed.settings, math.prod(surveyed.guided.latent), is_guided, *forward, encoding, decoding, prompt)
+    latent_elements = math.prod(surveyed.guided.latent)
+    return Counts(surveyed.settings, latent_elements, is_guided, *pass_counts, encoding, decoding, prompt_elements)
 
 
 def _count_family(teacher: PipelineTeacher, counter: Weightless) -> Counts:
@@ -328,9 +329,10 @@ def _count_family(teacher: PipelineTeacher, counter: Weightless) -> Counts:
         encoding = counter.peak_of(lambda: conds.append(teacher.encode(["a " * teacher.length], images)))
     (cond,) = conds
     decoding = counter.peak_of(lambda: teacher.run_decoder(latent))
-    forward = _count_forward(counter, net, lambda: teacher.velocity(net, latent, torch.tensor([0.5]), cond))
-    prompt = _elements([cond, getattr(cond, "__dict__", None)])  # it is a tensor, or an object that holds tensors
-    return Counts(teacher.settings, latent.numel(), teacher.calls_at(1.0) > 1, *forward, encoding, decoding, prompt)
+    pass_counts = _count_forward(counter, net, lambda: teacher.velocity(net, latent, torch.tensor([0.5]), cond))
+    prompt_elements = _elements([cond, getattr(cond, "__dict__", None)])  # `cond` is a tensor, or holds tensors
+    is_guided = teacher.calls_at(1.0) > 1
+    return Counts(teacher.settings, latent.numel(), is_guided, *pass_counts, encoding, decoding, prompt_elements)
 
 
 def _elements(tree: Any) -> int:

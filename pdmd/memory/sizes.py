@@ -122,9 +122,9 @@ def size_by_formulas(blueprint: Blueprint, overrides: Mapping[str, Any] | None =
     from pdmd.teachers.load_pipeline import FAMILIES, WITH_FORMULAS
 
     # Build the networks without weights. The family reads its default settings from a stand-in for the pipeline.
-    family, vae = FAMILIES[blueprint.pipeline], blueprint.vae
+    family, vae_config = FAMILIES[blueprint.pipeline], blueprint.vae
     with torch.device("meta"):
-        net, autoencoder = build_part(blueprint.transformer), build_part(vae)
+        net, autoencoder = build_part(blueprint.transformer), build_part(vae_config)
         encoder = build_encoder(blueprint)
     scheduler = SimpleNamespace(config=FrozenDict(blueprint.scheduler))
     defaults = family.defaults(SimpleNamespace(config=blueprint.options, transformer=net, scheduler=scheduler))
@@ -135,11 +135,11 @@ def size_by_formulas(blueprint: Blueprint, overrides: Mapping[str, Any] | None =
     blocks = blocks_of(net) or [net]
     width = config.get("dim") or config.num_attention_heads * config.attention_head_dim
     feed_forward = getattr(config, "ffn_dim", 4 * width)
-    latent_shape = family.latent(vae, settings)
+    latent_shape = family.latent(vae_config, settings)
     tokens = math.prod(latent_shape[1:]) // 4  # a token is a patch of 2 x 2
     text_elements = PROMPT_TOKENS * config[family.text_width]
-    frame_pixels = math.prod(latent_shape[-2:]) * (vae.get("scale_factor_spatial") or 8) ** 2
-    decoding = frame_pixels * decoder_bytes_per_pixel(vae)
+    frame_pixels = math.prod(latent_shape[-2:]) * (vae_config.get("scale_factor_spatial") or 8) ** 2
+    decoding = frame_pixels * decoder_bytes_per_pixel(vae_config)
 
     # The first frame of an image-to-video model.
     first_frame_latent, first_frame_bytes, level_bytes = 0, 0.0, 0
@@ -241,7 +241,8 @@ def size_of(source: ModelSource, overrides: Mapping[str, Any] | None = None) -> 
     overrides = overrides or {}
     family = family_of(model, overrides)
     with explained(f"cannot read the size of {source.name}"):
-        if family in FAMILIES.values() and model.files.class_name in WITH_FORMULAS:
+        has_tested_formulas = family in FAMILIES.values() and model.files.class_name in WITH_FORMULAS
+        if has_tested_formulas:
             size = size_by_formulas(model.blueprint, {**model.settings, **overrides})
         else:
             size = _counted_or_guessed(model, family, overrides)
@@ -263,7 +264,8 @@ def _counted_or_guessed(model: ModelSource, family: type[PipelineTeacher], overr
         teacher = empty_teacher(model, family, overrides)
         return counted_size(teacher, count(teacher))
     except UserError as error:
-        if family not in FAMILIES.values():
+        is_stock = family not in FAMILIES.values()
+        if is_stock:
             raise
         warn_once(f"{error}; so its estimate assumes 2 x 2 patches, and can be many times too low")
     return size_by_formulas(model.blueprint, {**model.settings, **overrides})

@@ -84,11 +84,13 @@ def check_more_than_counters(pairs: JointTable, folders: Sequence[Path], formats
     """
     for side in pairs.sides:
         names_without_digits = {re.sub(r"\d+", "", Path(sample.file).stem) for sample in side}
-        if len(names_without_digits) > 1:
+        is_merely_numbered = len(names_without_digits) <= 1
+        if not is_merely_numbered:
             return
     checked = some_format_pairs(pairs, formats)
     differing = [(base, student) for base, student in checked if not base.fits(student)]
-    if len(checked) - len(differing) < MIN_PAIRED_FILES * len(checked):
+    same_format_count = len(checked) - len(differing)
+    if same_format_count < MIN_PAIRED_FILES * len(checked):
         base, student = differing[0]
         example = f"{base.file} is {base}, and its partner {student}; {how_to_match(checked, folders)}"
         raise OnlyCountersError(f"not comparable: the files share only their numbers; {visible(example)}")

@@ -91,8 +91,8 @@ def align_saved(base: SavedResult, student: SavedResult, same_noise: bool, by_pr
         values = replace(values, same=results.same_files)
         if values.metric.removesuffix(DIS) in (FLOW, "steadiness"):
             values = replace(values, nearly_still=results.nearly_still, moving_visibly=results.moving_visibly)
-        # Only the built-in toy worlds have the metric `fidelity`, and their clips have no grain.
-        if values.is_flow and base.result.metric("fidelity") is None:
+        is_toy_world = base.result.metric("fidelity") is not None  # only pdmd's built-in toy models have that metric
+        if values.is_flow and not is_toy_world:  # a toy world's clips have no grain
             values, noise_notes = under_equal_noise(values, results)
         all_values.append(values)
     notes = [
@@ -108,12 +108,12 @@ def align_saved(base: SavedResult, student: SavedResult, same_noise: bool, by_pr
 
 def _notes_on_blank_frames(results: AlignedResults) -> Iterator[str]:
     """Yield a line that counts the clips whose flow is compared without the flow of their blank frames."""
-    base = len(corrected_for_blank(results.base, FLOW))
-    student = len(corrected_for_blank(results.student, FLOW))
-    if base or student:
+    base_clips = len(corrected_for_blank(results.base, FLOW))
+    student_clips = len(corrected_for_blank(results.student, FLOW))
+    if base_clips or student_clips:
         yield (
-            f"RAFT sees motion in blank frames and noise: such frames count as still in {student} of the student's "
-            f"clips and in {base} of the base's"
+            f"RAFT sees motion in blank frames and noise: such frames count as still in {student_clips} of the "
+            f"student's clips and in {base_clips} of the base's"
         )
 
 

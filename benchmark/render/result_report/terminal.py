@@ -104,31 +104,33 @@ def show_overview(
     MAX_LINES, since the report has the rest.
     """
     console = console or Console()
-    remarks = [list(answer.remarks) for answer in overview.answers]
+    verdict_remarks = [list(answer.remarks) for answer in overview.answers]
     notes = _notes(overview)
     if console.is_terminal:
         advice = list(overview.advice or hints[:1])
     else:
         advice = [*overview.advice, *hints]
-        if any(row.has_answer and row.status == FAILED for row in overview.rows):
+        reports_a_failure = any(row.has_answer and row.status == FAILED for row in overview.rows)
+        if reports_a_failure:
             advice.append(ONLY_REPORTS)
         notes += [Text(visible(line)) for line in overview.script_lines]
 
     def screen(dropped: int) -> Group:
         """Lay out the output with the remarks and notes that are left, after `dropped` of them were removed."""
-        parts = _verdicts(overview, remarks)
+        parts = _verdicts(overview, verdict_remarks)
         parts += [*_captioned_table(overview, console), *notes, *map(with_commands, advice)]
         if report:
             parts.append(_report_line(report, dropped))
         return Group(*parts)
 
     dropped = 0
-    if console.is_terminal and report is not None and len(overview.rows) == 2:
-        while (notes or remarks[0]) and _height(screen(dropped), console) > MAX_LINES:
+    has_one_student = len(overview.rows) == 2
+    if console.is_terminal and report is not None and has_one_student:
+        while (notes or verdict_remarks[0]) and _height(screen(dropped), console) > MAX_LINES:
             if notes:  # the notes below the table go first, and then the remarks on the student's verdict
                 notes.pop()
             else:
-                remarks[0].pop()
+                verdict_remarks[0].pop()
             dropped += 1
     print_for_people(screen(dropped), console)
 
@@ -224,7 +226,8 @@ def _least_needed_first(overview: Overview, columns: Mapping[str, list[str]]) ->
     shares = [head for head in overview.shares_head if head != sharpness]
     main_share, other_shares = shares[:1], shares[1:]
     heads = [f"{accuracy} kept", SECONDS]
-    if len(set(columns.get(accuracy, ()))) == 1:  # all models have the same accuracy
+    all_equally_accurate = len(set(columns.get(accuracy, ()))) == 1
+    if all_equally_accurate:
         heads.append(accuracy)
     heads += [SPEEDUP, *overview.distance_head, *reversed(other_shares), accuracy, *main_share, sharpness]
     if overview.to_base_head:  # the columns of --same-seed matter more than the metrics' means
@@ -275,7 +278,8 @@ def left_out(result: Result, path: Path) -> Iterator[str]:
 
     for sample, reason in list(reasons.items())[:MAX_NAMED_SAMPLES]:
         without_seed = sample.rpartition("-")[0] or sample  # a sample is called ID-SEED
-        yield f"left out: {reason}" if without_seed in reason else f"left out: {sample}: {reason}"
+        reason_names_sample = without_seed in reason
+        yield f"left out: {reason}" if reason_names_sample else f"left out: {sample}: {reason}"
     if len(reasons) > MAX_NAMED_SAMPLES:
         yield f"and {len(reasons) - MAX_NAMED_SAMPLES} more, which {path.with_name('report.md')} lists"
     if other_format_count:

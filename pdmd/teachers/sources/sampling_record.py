@@ -89,10 +89,10 @@ class SamplingRecord:
         """
         if self.grid or self.timesteps or self.sigmas:
             return None
-        options = self.scheduler or {}
+        scheduler_config = self.scheduler or {}
         for name in SHIFT_OPTIONS:
-            if name in options:
-                shift: float | None = options[name]
+            if name in scheduler_config:
+                shift: float | None = scheduler_config[name]
                 return shift
         return self.shift
 
@@ -185,7 +185,8 @@ def in_brief(record: SamplingRecord) -> str:
         return in_words(record)
     usual, changed = [], []
     for setting in record.used:
-        if setting.origin not in (Origin.DEFAULT, Origin.TRAINING, Origin.OWN_FILE):
+        is_models_own = setting.origin in (Origin.DEFAULT, Origin.TRAINING, Origin.OWN_FILE)
+        if not is_models_own:
             changed.append(setting)
         elif setting.key not in ("grid", "height", "width"):
             usual.append(_short_phrase(setting))

@@ -108,7 +108,8 @@ class DiffusionLevels:
 
     def scheduler(self, steps: int) -> Any:
         """Return DDIM from the last timestep. If that timestep is too noisy, DDIM starts where a student would."""
-        if self._timesteps_up_to(HIGHEST_TEACHER_RATIO) == len(self.betas):
+        can_start_at_last = self._timesteps_up_to(HIGHEST_TEACHER_RATIO) == len(self.betas)
+        if can_start_at_last:
             return self._ddim(len(self.betas), steps)
         return self._ddim(self._timesteps_up_to(HIGHEST_STUDENT_RATIO), steps)
 
@@ -125,18 +126,18 @@ class DiffusionLevels:
             return len(self.betas)
         return int((self.schedule.levels <= ratio / (1 + ratio)).sum())
 
-    def _ddim(self, timesteps: int, steps: int) -> DDIMScheduler:
-        """Return a DDIM scheduler on the first `timesteps` training timesteps, which starts at the highest of them.
+    def _ddim(self, timestep_count: int, steps: int) -> DDIMScheduler:
+        """Return a DDIM scheduler on the first `timestep_count` training timesteps, which starts at the highest.
 
         Their number is rounded down to a multiple of `steps`. Otherwise a step of DDIM would not end exactly at the
         timestep at which the next step starts.
         """
-        if steps > timesteps:
-            raise OptionError(f"{steps} steps are more than the {timesteps} timesteps of the teacher's scheduler")
-        count = timesteps - timesteps % steps
+        if steps > timestep_count:
+            raise OptionError(f"{steps} steps are more than the {timestep_count} timesteps of the teacher's scheduler")
+        rounded_count = timestep_count - timestep_count % steps
         return DDIMScheduler(
-            num_train_timesteps=count,
-            trained_betas=self.betas[:count],
+            num_train_timesteps=rounded_count,
+            trained_betas=self.betas[:rounded_count],
             prediction_type=self.schedule.prediction,
             timestep_spacing="trailing",
             clip_sample=False,
