@@ -17,11 +17,12 @@ from scipy import special  # optimize and stats take longer to import than a com
 LEVEL = 0.95
 RESAMPLES, SEED = 9999, 0  # how many random choices of signs `sign_flip` draws, and the seed of all draws here
 EXACT_LIMIT = 21  # up to this many differences all 2^n signs are enumerated; for more, signs are sampled
-TIE = 1e-9  # of the sum of absolute differences: sums this close to the observed one count as equal
+TIE = 1e-9  # the sign-flip test takes two sums for equal if they differ by less than this share of sum(abs(x))
 ROUNDING = 1e-9  # differences of values or logarithms of flow that lie this close are equal
 BLOCK = 2**21  # random numbers sampled at once, so that memory does not grow with prompts times resamples
 MIN_SKEWNESS = 1e-6  # skewness below which its correction would only add rounding errors
-#: `subset_interval` uses at least 2 to this power of subsets, and more if a tail would hold too few of them.
+#: `subset_interval` draws 2^SUBSET_POWER subsets. For a very small tail it draws more, up to 2^MAX_SUBSET_POWER, so
+#: that at least SUBSETS_IN_A_TAIL of them lie beyond each end of the interval.
 SUBSET_POWER, MAX_SUBSET_POWER, SUBSETS_IN_A_TAIL = 13, 20, 8
 
 
@@ -72,9 +73,9 @@ def t_interval(values: ArrayLike, level: float = LEVEL) -> Interval | None:
 def subset_interval(amounts: np.ndarray, weights: np.ndarray, tails: tuple[float, float]) -> Interval:
     """Return the interval of sum(amounts) / sum(weights), where both arrays have a number for each prompt (n,).
 
-    For example, with each prompt's lost flow as its amount and the base's flow as its weight, the ratio is the share of
-    the flow that was lost. The truth lies below the interval with the probability `tails[0]`, and above it with
-    `tails[1]`. A prompt whose amount and weight are both 0 does not count.
+    For example, let a prompt's weight be the teacher's optical flow, and its amount the flow that the student has lost.
+    The ratio is then the share of the flow that was lost. The truth lies below the interval with the probability
+    `tails[0]`, and above it with `tails[1]`. A prompt whose amount and weight are both 0 does not count.
 
     The ends are quantiles of that ratio over the subsets of the prompts (Hartigan, JASA 64:1303, 1969). This inverts
     the sign-flip test, so it is exact if the prompts scatter symmetrically. Unlike the ends of Student's interval,
@@ -89,8 +90,8 @@ def subset_interval(amounts: np.ndarray, weights: np.ndarray, tails: tuple[float
     low, low_factor = _quantile(subset_ratios, prompt_ratios, tails[0])
     negated_high, high_factor = _quantile(-subset_ratios, -prompt_ratios, tails[1])
     high = -negated_high
-    # The factors are 1, except with very few prompts, where they move the ends outwards. A negative lower end stays as
-    # it is, since it decides nothing.
+    # The factors are 1, except with very few prompts, where they are smaller and widen the interval. The upper end then
+    # rises, whatever its sign. The lower end only moves if it is positive: a negative lower end proves no loss anyway.
     low = min(low, low * low_factor)
     high = max(high / high_factor, high * high_factor)
     return Interval(low, high, 1 - sum(tails), "from subsets of the prompts")
@@ -118,10 +119,12 @@ def _subset_sums(terms: np.ndarray, power: int) -> np.ndarray:
 def _quantile(subset_ratios: np.ndarray, prompt_ratios: np.ndarray, tail: float) -> tuple[float, float]:
     """Return the quantile `tail` of the subsets' ratios, and a factor up to 1 by which the caller widens the interval.
 
-    An empty subset (NaN) counts as the lowest. The factor is usually 1. But no quantile can be below the lowest single
-    prompt, and that prompt is above the truth with the probability 2^-n. With four to seven prompts, this can exceed
-    `tail`. The factor is then below 1. Its exponent is chosen so that the spread of real students keeps the false
-    alarms within their limit (reports/gates).
+    Usually the factor is 1. The empty subset, whose ratio is NaN, counts as the lowest.
+
+    With four to seven prompts, the quantile may not exist. No subset has a lower ratio than the lowest single prompt,
+    and all n prompts lie above the truth with the probability 2^-n, which can exceed `tail`. The lowest prompt's ratio
+    is then returned, with a factor below 1 to make up for that. The factor's exponent is empirical: with the spread of
+    real students, it keeps the share of good students that fail within its limit (reports/gates).
     """
     n, lowest = len(prompt_ratios), float(prompt_ratios.min())
     if tail < 0.5**n:
@@ -246,6 +249,7 @@ def _exact_sign_flip(x: np.ndarray) -> float:
     observed = abs(x.sum()) - TIE * abs(x).sum()
     # If a subset gets plus signs and the rest minus signs, the sum is twice the subset's sum minus the total.
     left, right = (2 * _subset_sums(half, len(half)) - half.sum() for half in np.array_split(x, 2))
+    # Count the pairs with left + right >= observed.
     as_extreme = (len(right) - np.searchsorted(np.sort(right), observed - left)).sum()
     return min(1.0, 2 * int(as_extreme) / 2 ** len(x))  # the sums are symmetric about zero
 

@@ -79,8 +79,9 @@ def distill(
         trainer=trainer,
         quiet=as_flag("quiet", quiet),
     )
-    # The run gets torch's default modes, whatever the caller has set. With a FlowModel as the teacher, only the user's
-    # own code draws from the global random generators, so those draws are not undone.
+    # The caller may have changed torch's global modes, such as no_grad or autocast. The run gets the default modes, and
+    # afterwards the caller gets back its modes, its progress bars and the state of the global random generators.
+    # With a FlowModel as the teacher, only the user's own code draws from those generators, so they are not restored.
     with restoring_bars(), ordinary_modes(undo_draws=not isinstance(teacher, FlowModel)) as caller:
         if trainer is not None:  # the methods of the user's subclass run in the caller's autocast
             job = replace(job, autocast=caller.modes.autocast)
@@ -88,7 +89,7 @@ def distill(
             job = replace(job, on_step=caller.resumed()(on_step))
         run = run_job(job)[0]
     gc.collect()  # pipelines have reference cycles, and the student needs the GPU now
-    if job.module:
+    if job.module:  # the teacher is the user's own module, which is needed to load its student
         return load_student(run.folder, job.module.module, overrides.get("device"))
     return load_student(run.folder, device=overrides.get("device") or run.config.device)
 
@@ -128,7 +129,7 @@ def load_student(
         source = find_trained(name, compute.device, find_model, module, moved_teacher)
         if not source.student:
             raise UserError(f"{run} is not a student; load any model with pdmd.sample.load_model")
-        check_is_used(moved_teacher, [source])
+        check_is_used(moved_teacher, [source])  # raises if the student was distilled from other weights
         student = load_source(source, compute)
     assert isinstance(student, Student)
     return student

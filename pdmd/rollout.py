@@ -1,4 +1,8 @@
-"""Rollouts: the student's steps from noise to the samples x_s at the end of a phase."""
+"""Rollouts: the student's steps from noise to the samples x_s at the end of a phase.
+
+A phase (plan.py) is a range of the student's steps, and ends at the noise level s. An expert is the network that takes
+these steps. `velocity` evaluates a network at x and t.
+"""
 
 from __future__ import annotations
 
@@ -34,8 +38,9 @@ class Rollout:
 def rollout(velocity: Velocity, expert: nn.Module, phase: Phase, x: Tensor, cond: Cond, stop: int) -> Rollout:
     """Run `stop` steps of the phase from x (n, ...) at `phase.start`. The last step jumps to `phase.end`.
 
-    Only the last step carries gradient, as in SGTS (Self-Forcing, arXiv 2506.08009). With `full_graph` all steps do.
-    With `each_step` or under torch.no_grad no step does, and `jumps` recomputes steps with gradient later.
+    Usually only the last step carries gradient, as in stochastic gradient truncation (SGTS; Self-Forcing, arXiv
+    2506.08009). With `phase.full_graph` all steps do. With `phase.each_step` or under torch.no_grad no graph is kept
+    here, and `jumps` can recompute the steps with gradient later.
     """
     times = (*phase.times[:stop], phase.end)
     needs_graph, inputs = torch.is_grad_enabled() and not phase.each_step, []
@@ -50,7 +55,7 @@ def rollout(velocity: Velocity, expert: nn.Module, phase: Phase, x: Tensor, cond
 
 def jumps(velocity: Velocity, expert: nn.Module, phase: Phase, sample: Rollout, cond: Cond) -> Iterator[Tensor]:
     """Recompute the rollout's last step with gradient, as a jump from its input to `phase.end`, and yield the result
-    (n, ...). With `each_step`, do so for every step.
+    (n, ...). With `phase.each_step`, do so for every step.
 
     The input of a step is a constant, so the gradient reaches only that step. The jumps are computed lazily, which
     keeps one graph in memory at a time.

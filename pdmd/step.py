@@ -1,8 +1,13 @@
 """The two updates between which the trainer alternates: `update_student` and `update_critic`.
 
-Nothing here depends on a method's name: the plan says what differs. Each update accumulates its gradient over `parts`
-micro-batches. `before_part` is called before each micro-batch, and may raise to stop the run. Micro-batches and their
-groups (trainees.py) only save memory, and do not change the result.
+The critic is DMD's fake score network, which learns the distribution of the student's samples. Nothing here depends on
+a method's name: the `Plan` says what differs. A `Phase` is the range of the student's steps that is being trained. It
+ends at the noise level s, where the student's samples are x_s. Adding the batch's noise to them gives x_t.
+
+Each update accumulates its gradient over `parts` micro-batches, each weighted by its `share` of the batch.
+`before_part` is called before each micro-batch, and may raise to stop the run. A group is a list of micro-batches that
+all pass through one network before the next (trainees.py). Micro-batches and groups only save memory, and do not change
+the result.
 """
 
 from __future__ import annotations
@@ -87,7 +92,8 @@ def sample_student(nets: Nets, phase: Phase, batch: Batch, stop: int) -> Rollout
 
 @dataclass(frozen=True)
 class ScoreDifference:
-    """The `gradient` at the student's samples (n, ...), and the `normaliser` of each sample (n,)."""
+    """The `gradient` at the student's samples (n, ...), and the `normaliser` of each sample (n,), which is the mean
+    absolute difference between the student's and the teacher's estimates of x0."""
 
     gradient: Tensor
     normaliser: Tensor
@@ -97,7 +103,7 @@ def score_difference(
     nets: Nets, plan: Plan, phase: Phase, batch: Batch, sample: Rollout, gradient_of: StudentGradient | None = None
 ) -> ScoreDifference:
     """Add noise to the samples, and compare the velocities of the guided teacher and of the critic at x_t.
-    `gradient_of` replaces the plan's gradient."""
+    `gradient_of` replaces the plan's gradient. `finite` raises an error if a tensor has a NaN or an infinity."""
     x_t = renoise(finite("sample", sample.x_s), batch.eps, phase.end, batch.t)
     teacher_v = finite("teacher", nets.teacher.guided(x_t, batch.t, batch.cond))
     critic_v = nets.critic_velocity(x_t, batch.t, batch.cond)
@@ -116,7 +122,8 @@ def score_difference(
 
 def with_graph(nets: Nets, phase: Phase, batch: Batch, sample: Rollout) -> Iterable[Tensor]:
     """The samples x_s through which the gradient reaches the student. If the rollout kept no graph, the steps that need
-    one are recomputed. With `each_step`, every step yields its own x_s by jumping to the phase's end."""
+    one are recomputed. Usually there is one tensor. With `phase.each_step`, there is one for every step, which jumps
+    from that step's input to the phase's end."""
     if sample.x_s.requires_grad:
         return [sample.x_s]
     if phase.full_graph:
@@ -128,7 +135,8 @@ def with_graph(nets: Nets, phase: Phase, batch: Batch, sample: Rollout) -> Itera
 
 
 def update_critic(nets: Nets, plan: Plan, phase: Phase, sampled: Iterable[Sampled]) -> Tensor:
-    """One critic update on these samples. Returns the critic's mean `critic_gap`, a scalar."""
+    """One critic update on these samples. Returns the mean `critic_gap`, a scalar that says how far the critic lags
+    behind the student."""
     assert nets.critic
     gaps = []
     nets.critic.clear_gradient()
@@ -159,7 +167,8 @@ def reused_samples(update: Update) -> Iterator[Sampled]:
 
 @torch.no_grad()
 def critic_sample(nets: Nets, plan: Plan, phase: Phase, batch: Batch) -> Rollout:
-    """A rollout without gradient for the critic: with the batch's random stop or finished, as the plan says."""
+    """A rollout without gradient for the critic. The plan says whether it stops after `batch.stop` steps, as the
+    student's rollouts do, or takes all steps of the phase."""
     stops = {"stopped": batch.stop, "finished": phase.steps}
     return sample_student(nets, phase, batch, stops[plan.fake_samples])
 

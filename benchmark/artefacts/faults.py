@@ -1,10 +1,11 @@
 """The table of faults: everything that pdmd can find wrong with a sample, with the words and the advice for it.
 
-pdmd looks for faults in two ways, and some rows of the table serve both:
+The student is the model that is judged, and the base is the model that it is compared with. pdmd looks for faults in
+two ways, and some rows of the table serve both:
 
 - It counts the samples of a student that have a fault, and compares that count with the base model's. Most counts are
-  of artefacts, which a function in detectors.py finds. A gates file sets the rules by which a comparison passes, and
-  can allow or forbid each count.
+  of artefacts, which a function in detectors.py finds. The user's "gates file" sets the rules by which a
+  comparison passes. It can forbid a count, so that a rise fails the comparison, or allow it.
 - It checks one pair: a new sample against its reference from the same seed (same_sample.py). There the user can accept
   a fault with --allow.
 
@@ -24,15 +25,16 @@ from ..samples.black import is_black
 from . import detectors as find
 from .detectors import Detector, Samples, above, below
 
-#: Faults that other code refers to by name. These have rules in judging/, which count them against a reference.
+#: Faults that other code refers to by name, and that a rule in judging/ counts.
 MISSING, DAMAGED, WRONG_START, DRIFTING, INFLATED = "missing", "damaged", "wrong_start", "drifting", "inflated"
 #: Artefacts that other code refers to by name. STATIC is pure noise, like the static of a television.
 BLANK, STATIC, SOFT, NOISY, BRIGHT = "blank", "static", "soft", "noisy", "bright"
-#: A sample with one of these artefacts is ruined: it no longer shows the others, or those of motion.
+#: A sample with one of these artefacts is ruined. A blank picture or pure noise hides all other artefacts, and a
+#: clip that stands still hides the artefacts of motion.
 TOTAL_FAILURES = BLANK, STATIC, "still"
 #: Faults of one pair that other code refers to by name.
 SIZE, LENGTH, SCENE, MIRRORED, SHIFTED, UNREADABLE = "size", "length", "scene", "mirrored", "shifted", "unreadable"
-REDRAWN = "redrawn"  # stands for a pair's other faults if redrawn objects explain them
+REDRAWN = "redrawn"  # replaces a pair's other faults if they only come from objects that were drawn differently
 #: Nobody can see these artefacts in a clip that only drifts slowly.
 MOTION_ARTEFACTS = "still", "halted", "dead", "again", "jerky"
 
@@ -51,22 +53,23 @@ class Fault:
     description       completes the sentence "5 of 20 clips ..."; empty for a fault that is not counted
     diagnosis         what the fault says about a student (metrics/common/diagnoses.py), from which the advice follows
     detector          finds the fault in the samples' statistics; without a detector, a rule in judging/ counts it
-    advice            what to do, in place of a diagnosis; more prompts would not decide such a count
-    opt_in            the count only decides the verdict if the gates file names it in `forbid`, because that file may
-                      be older than the count
+    advice            what to do, for a fault without a diagnosis. If the count is undecided, reports give this advice
+                      instead of suggesting more prompts, which would not help
+    opt_in            the count only decides the verdict if the gates file names it in `forbid`. That way, a count that
+                      is new in pdmd does not change the verdicts of an older gates file
     is_root_cause     the fault brings about other failures, so its advice comes first
     is_catch_all      the fault is only named if no detector has a better name for the same samples
-    is_suspicion      the count cannot fail, but it holds up the verdict
-    is_from_training  no cache or kernel causes the fault
+    is_suspicion      the count cannot fail a comparison, but it can leave the verdict undecided
+    is_from_training  the fault comes from training, so the advice never blames a cache or a kernel
 
     These fields describe a fault that same_sample.py or same_seed/ finds in one pair:
 
-    cause             the fault's name in the JSON and for --allow, which several faults may share. For an artefact, it
-                      is the cause under which a pair would show that artefact
+    cause             what the JSON and --allow call the fault in a pair. Several faults may share a cause: for
+                      example, the artefacts "still" and "halted" would both show in a pair as "freeze"
     has_synonym       `name` and `cause` mean the same, such as "soft" and "blur", so either works in a gates file and
                       in --allow
-    rank              a pair's faults are named by rising rank, since earlier faults bring about later ones. With None,
-                      `same_sample.rank_of` chooses the rank
+    rank              orders the faults of a pair, lowest first, since a fault such as a wrong size brings about others.
+                      With None, `same_sample.rank_of` chooses the rank
     pair_advice       what to do about such a pair
     is_damage         the line about the pair calls it "damaged"
     may_be_intended   the advice also says how to accept the fault
@@ -94,6 +97,7 @@ class Fault:
 
 _ROWS = (
     # Artefacts, the most serious first. The first four arguments are `name`, `description`, `diagnosis` and `detector`.
+    # `above` and `below` compare one of a sample's statistics with a limit. detectors.py explains Detector's flags.
     Fault(BLANK, "show nothing", UNSTABLE, Detector(find.blank, unambiguous=True, rare=True), cause=SCENE, rank=1),
     Fault(
         STATIC,
@@ -257,7 +261,7 @@ _ROWS = (
     ),
 )
 FAULTS = {fault.name: fault for fault in _ROWS}
-#: What screens call each count. Its name is only for gates files and the JSON.
+#: What reports call each count. The keys appear only in gates files and in the JSON.
 TITLES = {
     BLANK: "blank samples",
     STATIC: "pure noise",
@@ -315,18 +319,20 @@ def names_of_causes() -> dict[str, str]:
 def find_artefacts(samples: Samples, student: bool = True) -> dict[str, np.ndarray]:
     """Run all detectors, and return which samples have each artefact, bool (n,), by the artefact's name.
 
-    `student` is False if the samples are those of the base model.
+    `student` is False if the samples are those of the base model. Each sample has a partner, which is the other model's
+    sample for the same prompt.
     """
     detected = _run_detectors(samples, student)
     if student:  # a duplicate is not also counted as a swapped prompt
         detected["stranger"] &= ~detected["twin"]
 
-    # Nobody sees an artefact of motion in clips that only drift slowly. Two clips that both stand still do count.
+    # If a clip and its partner both only drift slowly (`nearly_still`), nobody sees their artefacts of motion, so these
+    # are dropped. They are kept if both clips stand quite still, which means that their picture does not change.
     both_still = detected["still"] & (samples.partner_column("stopped") > find.STANDS_STILL)
     for name in MOTION_ARTEFACTS:
         detected[name] &= ~samples.nearly_still | both_still
 
-    # A sample that is blank or pure noise has no other artefact.
+    # A sample that is blank or pure noise has no other artefact. Only those two have `unambiguous` detectors.
     shows_nothing = detected[BLANK] | detected[STATIC]
     for name, detector in detectors().items():
         if not detector.unambiguous:

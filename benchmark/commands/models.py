@@ -11,7 +11,9 @@ pipeline  a model that pdmd samples in any number of steps, usually a diffusers 
 module    the user's own network, wrapped in a FlowModel; it can be sampled like a pipeline
 function  the user's Python function, which makes a sample by its own code
 
-A model's "base" here is the model to which it adds a LoRA or other settings (`source.alias_of`).
+Until it is loaded, a model is a `ModelSource`, which says where its files are and which settings it has. Its "base" is
+the model to which it adds a LoRA or other settings (`source.alias_of`). A loaded model has an `identity`, which is a
+record of its weights and settings.
 """
 
 from __future__ import annotations
@@ -47,13 +49,13 @@ if TYPE_CHECKING:  # folders of media need no torch
 
 #: The network calls of a teacher's sample if its student does not record them: 40 steps with guidance.
 DEFAULT_TEACHER_CALLS = 80
-#: The kind of a model that a program has loaded itself.
+#: The `kind` of a model that the caller of `pdmd.bench` has loaded already.
 LOADED = "loaded"
 
 
 @dataclass(frozen=True)
 class InMemory(ModelSource):
-    """The source of a `model` that a program passes to `pdmd.bench`: a function, or a model that is ready to sample."""
+    """The source of a `model` that is passed to `pdmd.bench` in Python: a function, or a model that is loaded."""
 
     model: Any = field(default=None, compare=False)
 
@@ -72,8 +74,8 @@ class SamplingOptions:
     strengths   the strengths of the LoRAs; several make a sweep
     spacing     the settings from --shift or --timesteps
     dtype       the precision, if the user has stated one
-    in_place    the modules that a program has passed, which run on the device where they already are
-    is_program  whether `pdmd.bench` was called, and not the command
+    in_place    the modules that were passed to `pdmd.bench`, which run on the device where they already are
+    is_program  True for a call of `pdmd.bench` from Python, and False for the command line
     dry_run     whether each model is only planned from its configuration files, and not loaded
     """
 
@@ -153,7 +155,10 @@ def plan_models(
     untrained: UndistilledBaselines | None = None,
 ) -> list[LazyModel]:
     """Return the models in the order of the result table. Only the first model stays in memory. With `with_teacher`,
-    the teacher comes first, and the others are judged against it. The `untrained` baselines follow the teacher.
+    the teacher comes first, and the others are judged against it.
+
+    The `untrained` baselines follow the teacher. If there are students or LoRAs, the teacher is added for them even
+    without `with_teacher`. If no teacher is added, the first named model serves as the teacher.
 
     Each model is loaded once here, so that none fails after hours of sampling the others. Raises UserError if a model
     cannot be loaded, if an override fits no model, or if the teacher cannot be found.
@@ -203,8 +208,11 @@ def _rows_of_named_models(
 ) -> list[Row]:
     """Return a row for each named model, and for each LoRA strength of a pipeline.
 
-    The height and width apply to all models. The other overrides apply to the pipelines and to the teacher. If there is
-    neither a pipeline nor a teacher, the students and functions get these overrides, so that they refuse them.
+    The height and width apply to all models. The other overrides, such as --steps, are meant for the pipelines. With
+    `teacher_takes_overrides`, they are also meant for the teacher, whose row is added later.
+
+    If there is no such model, --steps must not be ignored in silence. The students and functions then get the
+    overrides, and loading them raises an error that explains why they take none.
     """
     sources = [source.with_options(height=overrides.height, width=overrides.width) for source in sources]
     pipelines = [source for source in sources if _is_pipeline(source)]
@@ -217,7 +225,7 @@ def _rows_of_named_models(
     rows = []
     for source in sources:
         if _is_pipeline(source) and source.kind == MODULE:
-            rows += [replace(row, name="") for row in _rows_of_pipeline(source, overrides)]  # it has its own name
+            rows += [replace(row, name="") for row in _rows_of_pipeline(source, overrides)]  # a module keeps its name
         elif _is_pipeline(source):
             rows += _rows_of_pipeline(_fitted_to_others(source, sources, overrides.is_program), overrides)
         elif pipelines or teacher_takes_overrides:
@@ -235,7 +243,7 @@ def _is_pipeline(source: ModelSource) -> bool:
 def _rows_of_pipeline(source: ModelSource, overrides: SamplingOptions) -> list[Row]:
     """Return the pipeline with the overrides, as one row for each LoRA strength. A row is named after the pipeline and
     its --lora files. In a sweep of strengths, the name ends in "-strength-0.5" or the like."""
-    if overrides.lora or source.loras:  # its base is the model as it was named
+    if overrides.lora or source.loras:  # record the base, which --with-teacher may add later
         source = replace(source, alias_of=source.alias_of or source)
     source = source.with_options(lora=overrides.lora, scheduler=overrides.scheduler, **overrides.spacing)
     name = "-".join([Path(source.name).name, *dict.fromkeys(map(short_name, overrides.lora))])
@@ -252,7 +260,7 @@ def _fitted_to_others(pipeline: ModelSource, sources: Sequence[ModelSource], is_
     nothing has to change.
 
     Noise: a function on the command line probably calls a diffusers pipeline itself. So next to a function, and without
-    students, the pipeline draws its noise as diffusers does. In a program, the noise never depends on the other models.
+    students, the pipeline draws its noise as diffusers does. A call from Python (`is_program`) skips this rule.
 
     Size: a student that edits images makes them in the size of its training images. A pipeline of the same class takes
     that size too, unless it states a size.
@@ -302,6 +310,7 @@ def _teacher_of_students(students: Sequence[ModelSource], overrides: SamplingOpt
     for source in students:
         assert source.student
         teacher = teacher_overrides.applied_to(origin_of(source))
+        # What the students' teachers must have in common.
         identity = {key: source.student.teacher.get(key) for key in ("sha256", "fine_tune", "settings")}
         if teacher_overrides.negative_prompt is None:
             identity["negative_prompt"] = source.student.teacher.get("negative_prompt")
@@ -313,14 +322,18 @@ def _teacher_of_students(students: Sequence[ModelSource], overrides: SamplingOpt
                 f"{students[0].name} and {source.name} differ in their teacher, its fine-tune or its guidance; "
                 "measure one at a time, or name a teacher with --model in place of --with-teacher"
             )
+    # A student that has been moved out of its training run's folder may have no record of the guidance.
     if "guidance" not in teachers[0].source.options and not run_of(students[0]):
         log(f"{students[0].name} does not record its teacher's guidance: using the default, or add --guidance W")
     return teachers[0]
 
 
 def _matched_to_teacher(teacher: ModelSource, row: Row) -> Row:
-    """Return the row with Euler steps if it names the students' teacher itself, and otherwise unchanged. Such a row
-    then equals the teacher's row, and `_teacher_first` measures the two only once."""
+    """Return the row with Euler steps if it is the students' teacher itself. Any other row is returned unchanged.
+
+    The user may both name the teacher with --model and add it with --with-teacher. With Euler steps the two rows are
+    equal, so that `_teacher_first` drops the duplicate.
+    """
     if row.source.spec != teacher.spec or not _is_pipeline(row.source):
         return row
     is_sampled_differently = row.source.options.keys() & SAMPLING_KEYS or teacher.loras
@@ -343,7 +356,8 @@ def _lazy_models(
     A row has several models if it is a sweep. The first model is loaded last, so that it stays in `memory`. The
     `untrained` baselines follow the first model.
     """
-    name = row.name if overrides.lora and row.name else row.source.name  # with a LoRA it is another model
+    # `working_on` blames any error on this name. With --lora it is the row's name, so that the base is not blamed.
+    name = row.name if overrides.lora and row.name else row.source.name
     runs_user_code = row.source.kind in (FUNCTION, LOADED, MODULE)
     load_row = _plan_without_loading if overrides.dry_run else _load
     variants = _sweep(row)
@@ -410,10 +424,10 @@ def _with_undistilled(teacher: Model, untrained: UndistilledBaselines) -> list[M
 
 
 def _teacher_first(teacher_models: Sequence[LazyModel], models: Sequence[LazyModel]) -> list[LazyModel]:
-    """Return the teacher's rows, followed by the other models.
+    """Return the `teacher_models`, which are the teacher with its sweep and baselines, followed by the other models.
 
-    A model that makes the same samples as one of the teacher's rows is dropped, and that row takes its name. If a
-    different model has the name of a teacher's row, that row's name gets TEACHER_SUFFIX.
+    If another model makes the same samples as a teacher model, it is dropped, and the teacher model takes its name. If
+    another model only has the same name, the teacher model's name gets TEACHER_SUFFIX.
     """
     others = list(models)
     for teacher in teacher_models:
@@ -429,8 +443,8 @@ def _teacher_first(teacher_models: Sequence[LazyModel], models: Sequence[LazyMod
 def _give_functions_a_domain(models: Sequence[LazyModel]) -> None:
     """Give each function with the default domain "open" the domain of the first model that is not a function.
 
-    The domain chooses the prompts. So next to a model of a test world such as sprites, a function gets that world's
-    prompts too, and the two can be compared.
+    A domain names the set of prompts that a model understands. For example, the tiny built-in model `sprites` has its
+    own. A function that is measured next to that model gets the same prompts, so that the two can be compared.
     """
     others = [model for model in models if model.identity.get("kind") != FUNCTION]
     if not others:

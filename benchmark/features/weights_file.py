@@ -45,7 +45,7 @@ def read(path: Path, network: str, prefix: str = "") -> WeightsFile:
     Raises UserError if there is no such file, it does not hold weights, or its sha256 is not the one in its name.
     """
     file = file_of(path, network)
-    refuse_pointers([file])
+    refuse_pointers([file])  # a clone without Git LFS has a small pointer file in place of the weights
     checksum = digest(file)
     _check_hash(file, checksum, network)
     _check_format(file, network)
@@ -93,7 +93,10 @@ def _check_format(file: Path, network: str) -> None:
 
 @contextmanager
 def weights_errors(network: str, path: Path) -> Iterator[None]:
-    """Turn any error inside the block into a UserError which says that `path` does not hold this network."""
+    """Turn an error inside the block into a UserError which says that `path` does not hold this network.
+
+    Two errors are not the file's fault, and are reported as what they are: a lack of memory, and a failed import.
+    """
     try:
         yield
     except Exception as error:  # a damaged file can raise anything
@@ -115,7 +118,11 @@ def _fetch_again(network: str, file: Path) -> str | None:
 
 
 def _deletion(file: Path) -> str:
-    """Return what to delete. A file in the hub's cache is a link, and a download would only link to its blob again."""
+    """Return the advice to delete a damaged file.
+
+    A file in the Hugging Face cache is only a link. The advice then names the link's target, because a new download
+    would otherwise just link to the same damaged data.
+    """
     return f"delete {file.resolve()}" if hub_sha256(file) else "delete it"
 
 

@@ -2,7 +2,8 @@
 
 judge.py calls `changes_of` once the gates are decided, and `tone_of` for the tone: contrast, colour and brightness. A
 gate limits a metric's loss to a margin, and works on rows. A row is one way of measuring the loss, with its confidence
-interval. Most metrics have one row, and optical flow has two: MEAN, and TYPICAL for the typical prompt.
+interval. Most metrics have one row, whose name is "". Optical flow has two: MEAN compares the arithmetic means, which
+fast clips dominate, and TYPICAL compares the geometric means, in which every prompt weighs the same.
 
 A loss is positive if the student is worse. The reports show changes instead, which are student minus base. `level` is a
 confidence, such as 0.95.
@@ -36,6 +37,9 @@ def change_of(values: PairedValues, level: float, outcome: Outcome | None = None
     """Return how one metric changed, with the field `prompts` left empty.
 
     If the metric has a gate, pass its `outcome`, so that the change shows the very intervals that decided the gate.
+
+    The fields `change` and `interval` come from the metric's main row, which for optical flow is TYPICAL. The fields
+    `verdict` and `judged` come from the gate's worst row, or without a gate from the first row.
     """
     tails = _equal_tails(level)
     rows = outcome.rows if outcome and outcome.rows else rows_of(values, tails)
@@ -66,8 +70,13 @@ def change_of(values: PairedValues, level: float, outcome: Outcome | None = None
 
 
 def _rough_interval(values: PairedValues, level: float) -> Interval | None:
-    """Return an interval of the loss to show when there are too few prompts for a gate, or None for a single prompt."""
+    """Return an interval of the loss to show when there are too few prompts for a gate, or None for a single prompt.
+
+    It is the t interval of the "drops", which are the prompts' losses on the metric's scale, such as differences of
+    logarithms. `stated` converts its ends to the unit of the reports. It is widened to include the loss itself.
+    """
     losses = values.losses
+    # Some prompts do not count, such as clips that stand still in both models. All are used if too few would be left.
     drops = losses.drops[losses.counted] if losses.n > 1 else losses.drops
     of_drops = t_interval(drops, level)
     if of_drops is None:
@@ -120,6 +129,7 @@ def direction_of(loss: Interval | None, margin: float | None) -> str:
 
 def _row_as_change(row: Loss, values: PairedValues) -> ChangeRow:
     """Return a row's loss and interval with the sign of student minus base. Rounding errors become 0."""
+    # On the scale Ratio, a loss is already a share of the values.
     magnitude = 1.0 if values.scale.name == Ratio.name else max(abs(row.base), abs(row.student))
 
     def to_change(loss: float) -> float:
@@ -137,7 +147,7 @@ def _share_of_base(values: PairedValues, rows: Sequence[Loss], tails: tuple[floa
 
     Returns None if lower values are better, if there is only one prompt, or if the base has nothing to lose.
     """
-    floor = FLOW_FLOOR if values.is_flow else 0.0
+    floor = FLOW_FLOOR if values.is_flow else 0.0  # a base at or below this has nothing to lose
     if values.direction != "higher" or len(values.base) < 2 or values.base.mean() <= floor:
         return None
     share = float(values.student.mean() / values.base.mean())

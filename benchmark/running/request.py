@@ -3,7 +3,8 @@
 The commands and the Python functions turn their options into a Request, and run.py carries it out. A run measures two
 kinds of things: `models`, whose samples it generates, and `media`, which are folders of samples that other tools have
 made. Each of them gets a subfolder of `out` for its result. One result may be the base, against which the others are
-judged. A gate is a limit on how much worse than the base a metric may be.
+judged. A gate is a limit on how much worse than the base a metric may be. A suite says which prompts, seeds and metrics
+are used. Optical flow is estimated by the network RAFT, or by OpenCV's DIS, which needs no weights.
 """
 
 from __future__ import annotations
@@ -51,11 +52,12 @@ class Request:
     models: Sequence[Model]
     out: Path  # each model and folder of media gets a subfolder
     media: Sequence[Path] = ()  # folders of media by other tools, which are only read
-    domain: str | None = None  # whose prompts `media` shows; None: detected from the files
+    domain: str | None = None  # the set of prompts that `media` shows, such as "sprites"; None: detect it
     prompts: Path | None = None  # a prompt file to use instead of the suite's
     name_patterns: Sequence[str] = ()  # how the files of `media` are named: one pattern for all, or one for each
     limit: int | None = None  # only the first prompts
-    first_frames: Path | None = None  # a folder of input images; None: named by `prompts`, or a test world's renders
+    # A folder of input images. With None, `prompts` names them, or pdmd renders them for a toy model such as `sprites`.
+    first_frames: Path | None = None
     batch_size: int = BATCH_SIZE
     codec: Codec = CODEC
     weights: Mapping[str, Path] = field(default_factory=dict)  # files by network (features/weights.py)
@@ -68,7 +70,7 @@ class Request:
     media_first: bool = False  # whether the table of all results begins with `media`, and not with the models
     reports: bool = True  # whether to write report.md and report.html beside the numbers; a comparison does not
     needed: Sequence[str] = ()  # the metrics with required gates; the run fails early if one cannot be measured
-    gated: Sequence[str] = ()  # also those with optional gates; the run fails early if none can be measured
+    gated: Sequence[str] = ()  # all metrics with gates, even optional ones; the run fails early if it can measure none
     shard: Shard = ALONE  # this process's place among the ranks of a distributed run
     command: str = field(default_factory=provenance.command)  # the command that repeats the run, for reports
     same_seed: bool = False  # whether the table of all results gets PSNR, SSIM and LPIPS to the base
@@ -76,10 +78,10 @@ class Request:
     gates: Path | None = None  # a file of gates for the verdicts; None: the suite's default gates
     until_decided: bool = False  # whether each model stops once it has passed or failed against the base
     metrics: Sequence[Any] = ()  # the user's own: FILE.py:NAME, functions or MetricSpecs; they are loaded here
-    flow_chooser: str = "option"  # where `flow` comes from; like_base.py sets "base" or "gates"
+    flow_chooser: str = "option"  # who chose `flow`: the user's "option", or the "base" or "gates" that need it
 
     def __post_init__(self) -> None:
-        for name, value in converted(vars(self)).items():  # a program may pass a str for a Path, for example
+        for name, value in converted(vars(self)).items():  # a caller in Python may pass a str for a Path, for example
             object.__setattr__(self, name, value)
         object.__setattr__(self, "metrics", load_metrics(self.metrics))
         self._check_settings()
@@ -186,7 +188,7 @@ def distinct_names(folders: Sequence[Path], out: Path | None = None) -> list[str
 
     If two names are equal, all folders get the names of their parents as a prefix. For example, a/clips and b/clips
     become a-clips and b-clips. The same happens if a name is taken in `out`: by the result of another folder, by a
-    model, or by the first frames.
+    model, or by the folder of input images. If even the whole paths do not help, the returned names still clash.
     """
     paths = [folder.resolve().parts[1:] for folder in folders]
     max_depth = max(map(len, paths), default=0)
@@ -217,5 +219,5 @@ def _is_taken(result_folder: Path, new_media: Path | None) -> bool:
             return False
         is_same_folder = new_media and new_media.exists() and earlier_media.samefile(new_media)
         return not is_same_folder
-    except (UserError, OSError, AttributeError):
+    except (UserError, OSError, AttributeError):  # there is no readable result to lose
         return False

@@ -1,6 +1,6 @@
-"""Converts and checks the settings that a program passes by keyword to the benchmark's Python functions.
+"""Converts and checks the settings that are passed by keyword to the benchmark's Python functions.
 
-A program may pass a str for a path, or a single value where a list is expected. CONVERTERS has a function for each
+A caller may pass a str for a path, or a single value where a list is expected. CONVERTERS has a function for each
 setting that turns such a value into the type that pdmd uses. A converter takes the setting's name and its value, and
 raises UserError for a value of the wrong type. The general converters are in pdmd/io/arguments.py.
 """
@@ -50,8 +50,8 @@ def _as_pattern(name: str, pattern: object) -> str:
 
 
 def _as_gates(name: str, gates: object) -> object:
-    """Return the path of a file of gates. Gates that are parsed already, which `pdmd.results` also takes, stay as they
-    are."""
+    """Return the path of a file of gates, which are the limits by which a comparison passes or fails. `pdmd.results`
+    also takes gates that are parsed already. These are a dataclass, and are returned as they are."""
     return gates if is_dataclass(gates) else as_path(name, gates)
 
 

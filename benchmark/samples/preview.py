@@ -25,7 +25,7 @@ from .spool import spool
 STRIP = 6  # the number of frames in a strip
 STRIP_SIDE = 128  # pixels: largest short side of a frame in a strip
 THUMB_SIDE = 256  # pixels: largest short side of the first frame
-SMALL = 128  # pixels of height: up to here, frames are enlarged without smoothing
+SMALL = 128  # pixels: reports enlarge frames of up to this height without smoothing
 
 T = TypeVar("T")
 
@@ -65,7 +65,7 @@ class PreviewFrames:
         self.length = length
         self.size = (0, 0)  # the clip's height and width
         self.strip = evenly(range(length), STRIP)  # the indices of the strip's frames
-        # The index of the earlier frame in each of the preview's `steps`.
+        # The preview's `steps` are pairs of consecutive frames. These are the indices of the pairs' earlier frames.
         self.starts = [min(index, length - 2) for index in self.strip] if length > 1 else []
         self.indices = sorted({*self.strip, *self.starts, *(start + 1 for start in self.starts)})
         self.first = np.empty(0, np.uint8)
@@ -108,7 +108,8 @@ class PreviewFrames:
 
 
 def preview_of(path: Path) -> ClipPreview:
-    """Return the preview of a video or an image. A large clip that this process has scored is not decoded again.
+    """Return the preview of a video or an image. A clip that this process has scored is usually in the spool. Tiny
+    clips are never stored there, so they are decoded again.
 
     Raises UserError if the file cannot be read.
     """

@@ -6,6 +6,8 @@ none of them. Their signatures were released, and must not change.
 Earlier versions called the critic `fake`, and the student `expert` or `generator`; an argument `generator` is a random
 generator, though. A function named `first_NAME` is NAME as version 0.1.0 had it. The decorator `also_accepts` hands a
 call with those earlier arguments to that function.
+
+`parts` and `count` are numbers of micro-batches. The critic's "gap" says how far it lags behind the student (loss.py).
 """
 
 from __future__ import annotations
@@ -40,6 +42,7 @@ class Networks:
     fake: Trainee | None
     level: float | None = None
 
+    # The members of `Nets`, under both their earlier names and today's.
     student = property(attrgetter("expert"))
     critic = property(attrgetter("fake"))
     student_velocity = Nets.student_velocity
@@ -69,6 +72,7 @@ def fake_error(nets: Nets, plan: Plan, phase: Phase, batch: Batch, sample: Rollo
     return step.critic_errors(nets, plan, phase, batch, sample or step.critic_sample(nets, plan, phase, batch))[0]
 
 
+# Both have today's signature. An earlier call is told from today's by the type of the named argument.
 fake_errors = also_accepts("pdmd._compat.step_compat:losses_of_parts", sample=Rollout)(step.critic_errors)
 importance = also_accepts("pdmd._compat.step_compat:first_importance", x0=Tensor)(importance_weight)
 
@@ -92,7 +96,7 @@ class Draw:
 
 def first_draw(plan: Plan, phase: Phase, like: Tensor, generator: Generator) -> Draw:
     """Draw the stop, the noise levels and the noise for samples in the shape of `like`."""
-    batch = drawing.draw(plan, phase, like, like, generator)  # the condition is not used
+    batch = drawing.draw(plan, phase, like, like, generator)  # the second `like` fills in for the unused condition
     return Draw(batch.stop, batch.t, batch.eps)
 
 
@@ -100,6 +104,7 @@ def first_importance(sample: Rollout, x_t: Tensor, s: float, t: Tensor) -> Tenso
     """Return today's corrected importance weight (n,). It needs the noise that led from x_s to x_t, which is recovered
     by inverting `renoise`."""
     zeros, ones = torch.zeros_like(x_t), torch.ones_like(x_t)
+    # `renoise` is linear, x_t = a x_s + b eps. So eps = (x_t - a x_s) / b.
     eps = (x_t - renoise(sample.x_s, zeros, s, t)) / renoise(zeros, ones, s, t)
     return importance_weight(sample.x0, eps, x_t, t)
 

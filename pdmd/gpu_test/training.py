@@ -1,5 +1,8 @@
 """The parts of the GPU test that train. A part is a function that yields the rows of a table; __main__.py runs it.
 
+A row is a `Measurement`, which is a dict of cells. `attempt` makes a row from a function, and turns an exception into a
+failed row. Training settings are written as for `pdmd train --set`.
+
 `losses`, `compiled` and `two_processes` check correctness. They train the tiny built-in teacher `sprites` for a few
 steps in two ways, such as on the GPU and on the CPU, and compare what the two runs log.
 
@@ -49,8 +52,9 @@ from pdmd.trainees import Nets
 from .blank import blank_teacher
 from .parts import Measurement, attempt, speed, timed, within
 
-#: The logged metrics that are compared, and the largest relative difference that is allowed between GPU and CPU.
+#: The logged metrics that are compared.
 METRICS = ("fake_loss", "gradient", "gradient_norm", "normaliser/50%")
+#: The largest relative difference that is allowed between two runs, by dtype.
 ALLOWED = {"float32": 5e-3, "bfloat16": 0.1}
 #: Four updates of the student on clips and on single frames, in both phases.
 SHORT_RUN = (
@@ -72,9 +76,9 @@ RUN_MODES: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
 
 #: The folder of `sprites`, whose sizes stand for those of a published network in a tiny run.
 SPRITES = SHIPPED["sprites"]
-#: One clip a batch. All other settings are those of the README's command.
+#: The settings of `first_minute`, for batches of one clip. All others are as in the training command in the README.
 README_COMMAND = ("batch=1", "accumulate=1", "prompt_count=4", "probe_every=0")
-#: A training step on one clip, whose rollouts have one step.
+#: The settings of `training_step`: one update of each network, on one clip.
 ONE_CLIP = ("dtype=bfloat16", "checkpointing=true", "batch=1", "fits=1", "prompt_count=1")
 #: Settings in the order in which they are tried until a step fits into memory. The first is the paper's setting. `fake`
 #: is the critic, which the report calls F.
@@ -162,9 +166,9 @@ def two_processes(device: str, **_: object) -> Iterator[Measurement]:
 
 
 class RandomEncoder(Embeddings):
-    """A cache of prompt embeddings whose text encoder has the size of the model `spec`, but random weights.
+    """A cache of prompt embeddings whose text encoder is that of the model named `spec`, but with random weights.
 
-    It goes with the tokenizer of `sprites`.
+    The prompts must be tokenised by the tokenizer of `sprites`, which comes with pdmd.
     """
 
     def __init__(self, folder: Path, spec: str) -> None:
@@ -211,8 +215,9 @@ def first_minute(device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
 def training_step(part: str, device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
     """Measure the seconds and peak memory of a critic update and of a student update, on one clip.
 
-    The part's name, `part`, is also the name of the model. The last row has the speed of both updates together, and the
-    memory that pdmd estimates for them. The updates use the first of MEMORY_SAVINGS that fits, or else the last.
+    This function serves one part for each of several published models, so `part` is the name of the model. The updates
+    use the first of MEMORY_SAVINGS that fits into memory, or else the last. The last row has the speed of both updates
+    together, and the memory that pdmd estimates for them.
     """
     spec = str(SPRITES) if tiny else part
     size = find_size(spec)

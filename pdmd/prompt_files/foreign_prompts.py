@@ -30,7 +30,8 @@ NOTE = re.compile(r"^\s*(?:Negative prompt:|Steps: \d+, )", re.IGNORECASE | re.M
 #: A command of Stable Diffusion web UI within a prompt, such as <lora:ink:0.8>.
 TAG = re.compile(r"<(?:lora|lyco|hypernet):[^<>]*>", re.IGNORECASE)
 #: The emphasis of web UIs and of Compel: (red:1.2), ((red)), (red)1.2, (red)++, and [fox:dog:0.5]. A time such as
-#: (at 9:05) and a ratio such as (16:9) are no weights.
+#: (at 9:05) and a ratio such as (16:9) do not match. Emphasis is not removed here;
+#: teachers/prompt_text.py looks for it.
 WEIGHT = re.compile(
     r"\([^()]+:\s*-?\d?\.\d+\s*\)|\([^()]*[^()\d]:\s*-?[0-2]\s*\)|\(\([^()]+\)\)|\([^()]+\)(?:\d?\.\d+|\+\+)"
     r"|\[[^\[\]:]*:[^\[\]:]*:\s*\d?\.\d+\]"
@@ -83,6 +84,8 @@ def _split_options(text: str) -> tuple[str, str]:
         return _first_argument(prompt_option[1]), text
 
     # Walk backwards over the possible options, and stop at the first that turns out to be a part of a sentence.
+    # An UNKNOWN_OPTION is only passed over. It is cut off if the walk then reaches a certain OPTION, as in
+    # "a cat --ar 16:9 --sampler euler", but it stays in "a cat --sampler euler".
     starts = [match.start() for match in OPTION_START.finditer(text)]
     prompt_end = candidate_end = len(text)
     for start in reversed(starts):

@@ -150,7 +150,7 @@ def raw_rows(
     elif ending in (*TABLES, ".json") and _is_prose(text, ending):
         if log:
             log(f"{name}: it holds no {'JSON' if ending == '.json' else 'table'}, so each line is a prompt")
-        ending = ""
+        ending = ""  # read it as plain text
 
     if ending in TABLES:
         rows = table_rows(text, name, TABLES[ending])
@@ -207,7 +207,7 @@ def without_notes(rows: list[Row], name: str, log: Log | None) -> list[Row]:
     captions: list[Row] = []
     for where, row in rows:
         name_and_caption = split_name(row["text"])
-        if not name_and_caption:
+        if not name_and_caption:  # one ordinary line shows that the file is not a list of captions
             return rows
         file_name, caption = name_and_caption
         captions.append((where, {"file_name": file_name, "text": caption}))
@@ -215,7 +215,8 @@ def without_notes(rows: list[Row], name: str, log: Log | None) -> list[Row]:
 
 
 def with_file_names(rows: list[Row], name: str, log: Log | None) -> list[Row]:
-    """Return the lines of a text file as `without_notes` does, but accept any separator after a file's name.
+    """Return the lines of a text file as `without_notes` does, but also split off file names that are followed by a
+    separator other than "|".
 
     If every line is like `clip.mp4, a cat`, the caption becomes the prompt, and the name becomes "file_name". Such a
     list may begin with a header, which is dropped.
@@ -227,7 +228,7 @@ def with_file_names(rows: list[Row], name: str, log: Log | None) -> list[Row]:
     for where, row in body:
         match = NAME_AND_CAPTION.fullmatch(row["text"])
         is_split_already = "file_name" in row
-        if match is None or is_split_already:
+        if match is None or is_split_already:  # either all lines are split here, or none
             return rows
         caption = match["caption"]
         is_quoted = caption.startswith('"') and caption.endswith('"') and '"' not in caption[1:-1]
@@ -256,7 +257,7 @@ def _is_prose(text: str, ending: str) -> bool:
     "a cat, asleep" is prose, because it has several words and a space after each comma. "id,prompt" is not.
     """
     first_line_of_text = text.strip().partition("\n")[0]
-    if ending == ".json":
+    if ending == ".json":  # JSON would begin with a list, an object or a string
         return first_line_of_text[:1] not in '[{"'
     cells = re.split("[,;\t]", first_line_of_text)
     has_several_words = any(" " in cell.strip() for cell in cells)
@@ -289,8 +290,8 @@ def _lines(text: str, name: str) -> Iterator[tuple[str, str]]:
 def _json_values(text: str, name: str, may_be_one_object: bool) -> Iterator[tuple[str, Any]]:
     """Yield the place and the JSON value of each prompt in a JSON list, or in JSON Lines.
 
-    With `may_be_one_object`, the text may also be a single object over several lines. That object is one prompt, or has
-    captions under the names of files.
+    With `may_be_one_object`, the text may also be a single object over several lines. That object is one prompt, or
+    maps file names to captions.
     """
     is_list = text.lstrip().startswith("[")
     if may_be_one_object or is_list:
@@ -299,7 +300,7 @@ def _json_values(text: str, name: str, may_be_one_object: bool) -> Iterator[tupl
         except ValueError as error:
             if is_list:
                 raise UserError(f"{name}: not JSON ({first_line(error)})") from error
-            # Several objects are not one JSON value, but they may be JSON Lines.
+            # The file may hold one object per line, so fall through to JSON Lines.
         else:
             values = content if is_list else (_captions_by_name(content) or [content])
             for number, value in enumerate(values, start=1):
@@ -333,7 +334,7 @@ def _captions_by_name(content: Any) -> list[Any]:
             if not isinstance(row, dict):
                 return []
             rows.append({"file_name": file, **row})
-    # A key that is a plain word, as in {"description": "a cat"}, is not a file's name.
+    # {"description": "a cat"} is one prompt under an unknown key, since a plain word is hardly a file's name.
     is_misnamed_prompt = any(isinstance(value, str) and key.isalpha() for key, value in content.items())
     return [] if is_misnamed_prompt else rows
 

@@ -34,6 +34,7 @@ TITLE = "How well each method preserves a mixture's modes"
 SEEDS, OTHER_MIXTURE_SEEDS = 5, 2
 LR = 5e-4
 DEFAULT_MIXTURE = ""  # its key in MIXTURES
+# Training settings, as for `pdmd train --set`. NOTE explains them.
 FINISHED, NORMALISED = ("fake_samples=finished",), ("weight=normalised",)
 ROWS = {
     **ALL_METHODS,
@@ -95,7 +96,7 @@ CLAIMS = {
         "stepwise, 4 x > phased, 4 x; stepwise, 4 x > phased, both, 4 x"
     ),
 }
-#: The measurements of each row's students, one for each training seed.
+#: By row: a measurement for each training seed. A `Modes` has the modes' shares of the samples, their TV and spread.
 Results = Mapping[str, Sequence[Modes]]
 PAIRS = {title: pairs_of(claims, ROWS) for title, claims in CLAIMS.items()}
 OTHER_MIXTURE_ROWS = ("sgts", "sgts, both", "phased, both", "stepwise")  # also trained on the other mixtures
@@ -168,7 +169,8 @@ def other_mixtures_section(by_mixture: Mapping[str, Results], options: Reproduce
 def results_on(options: ReproduceOptions, mixture: str, labels: Iterable[str], seeds: int) -> Results:
     """Return the measurements of the base model and of the rows with these `labels`, on one of MIXTURES.
 
-    Students that have no saved result are trained and measured first.
+    Each row has `seeds` training seeds, unless the options give another number. Students that have no saved result are
+    trained and measured first.
     """
     results_file = "modes" if mixture == DEFAULT_MIXTURE else f"modes-{mixture}"
     students = {}
@@ -177,7 +179,7 @@ def results_on(options: ReproduceOptions, mixture: str, labels: Iterable[str], s
             StudentRun(ROWS[label], "mixture", LR, seed, mixture) for seed in range(options.seeds or seeds)
         ]
     all_students = [student for row in students.values() for student in row]
-    measured = {}
+    measured = {}  # first the results of earlier runs, which are saved as one line for each student
     for student in all_students:
         if line := find_line(options, results_file, student):
             measured[student] = Modes(**line["modes"])

@@ -3,6 +3,9 @@
 The module that makes a table builds a list of `Section`s, and passes it to `publish`. A section has text and orderings.
 An ordering (verdict.py) is a tested claim about one metric, such as "phased > sgts" in optical flow, with the size of
 the lead, a p-value and a verdict. LEGEND below explains how the pages show these.
+
+The models that a table compares are called its rows, and have labels such as "phased". The row BASE is the teacher.
+Every other row is trained several times, with different training seeds.
 """
 
 from __future__ import annotations
@@ -147,7 +150,8 @@ def mean_text(values: Sequence[float], digits: int) -> str:
 
 
 def learning_rates_text(results: Sequence[PartResult], options: ReproduceOptions) -> str:
-    """Return the sentence that names each method's learning rate. It links to the sweep if that chose the rates."""
+    """Return the sentence that names each method's learning rate. If the rates were not fixed in advance, it links to
+    the page of the sweep that has chosen them."""
     students = []  # one of each row
     for result in results:
         students += [by_seed[0] for by_seed in result.students.values()]
@@ -195,7 +199,8 @@ def verdict_text(orderings: Sequence[Ordering]) -> str:
 def update_readme(page: Path, title: str, orderings: Sequence[Ordering]) -> None:
     """Add or replace a page's row in the table of counts, in the README.md of the page's folder.
 
-    An index that has the legend but no table of counts, like that of reports/paper, stays as it is.
+    The table of counts says how many verdicts of each kind every page has. A README.md with pdmd's title and legend but
+    without that table, like the one in reports/paper, stays as it is.
     """
     readme = page.with_name("README.md")
     text = readme.read_text(encoding="utf-8") if readme.is_file() else ""
@@ -208,7 +213,7 @@ def update_readme(page: Path, title: str, orderings: Sequence[Ordering]) -> None
     generated = f"{COUNTS_HEADING}\n{grid(COUNTS_COLUMNS, rows.values())}\n\n{LEGEND}"
     if has_counts:
         write_text(readme, opening + generated)
-    else:  # an existing README without the heading is the user's, so it must not be overwritten
+    else:  # there is no README yet, or it is the user's own, which `write_output` moves aside first
         write_output(readme, README_TITLE + generated, kind="")
 
 

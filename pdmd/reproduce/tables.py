@@ -5,6 +5,9 @@ consists of parts. A `Part` compares several rows on one kind of samples. Each r
 distillation method with settings, and the teacher is always added as the row "base". A claim such as "phased > sgts"
 says which row should lead. The tables `figure2` and `modes` are not here, but in one_dimension.py and modes.py.
 
+A student takes its steps in one or more phases, which are trained one after the other. The method `phased` has two
+phases by default. `sgts` has one, and stops each training rollout after a random number of steps.
+
 `pdmd --help` reads the names of the tables here, so this module has no slow imports.
 """
 
@@ -17,8 +20,8 @@ from itertools import product
 BASE = "base"  # the row of the base model
 THREE_METHODS, PAPER_BASELINES = "three-methods", "paper-baselines"  # the tables of three_methods.py
 FAST_MOTION, ABLATIONS = "fast-motion", "ablations"  # the table of fast_motion.py, and a section of its page
-#: A column of items.csv: the mean flow of the objects that the reader of `sprites` sees, in pixels per frame. Empty
-#: for a clip in which no object is legible.
+#: The mean flow of a clip's objects, in pixels per frame. It comes from the "reader", which recognises the objects in a
+#: sample of `sprites`. It is a column of the benchmark's items.csv, and is empty if no object is legible.
 FLOW_READ = "flow_read"
 # The benchmark's metrics that a part compares.
 DIVERSITY = ("dinov3_similarity", "lpips", "sprites_similarity", "sprites_distance", "factor_diversity")
@@ -69,12 +72,13 @@ class Part:
     """One comparison between the variants in `rows`, by label, and the base model.
 
     samples        what each model generates, such as "images" or "motion"; a key of SAMPLES in model_results.py
-    metrics        the metrics on which the claims are tested, provided that the two rows have equal fidelity
+    metrics        the metrics on which the claims are tested, provided that the two rows have equal prompt accuracy
     claims         which row should lead which, such as "phased > sgts; base > phased"
-    fidelity       whether the claims are also tested on fidelity (prompt accuracy) itself
+    fidelity       whether the claims are also tested on prompt accuracy itself
     seeds          the number of training seeds for each row
-    looks          how often the growing data were analysed; the p-values are multiplied by this number
-    with_readings  whether what was read in each clip is saved too, for a table that compares single clips
+    looks          how often the data were analysed while training seeds were being added. Each analysis is another
+                   chance of a false finding, so the p-values are multiplied by this number
+    with_readings  whether to save what the reader has recognised in each clip, for a table that compares single clips
     """
 
     title: str
@@ -153,7 +157,11 @@ CURVE_METHODS = ("sgts", "phased", "stepwise")  # these methods are trained at e
 
 
 def at_equal_compute(label: str, guidance: float = 3.0) -> Variant:
-    """Return the variant of a row of UPDATES, trained by pdmd's recipe with this guidance scale."""
+    """Return the variant of a row of UPDATES, trained by pdmd's recipe with this guidance scale.
+
+    `generator_steps` is the number of student updates. `fits` is the number of critic updates for each of them, and
+    `image_fits` replaces it in the updates on single frames.
+    """
     method, _, finished = label.partition(", ")
     settings = ["fits=1", "image_fits=4", "ema=0.95", "pool=512"]
     if finished:

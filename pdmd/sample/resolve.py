@@ -1,8 +1,9 @@
 """Decides how a model is sampled: with which sampler, steps, guidance, size and LoRAs.
 
-The loader and the benchmark call `resolve` with a `ModelSource`, before any weights are loaded. It returns a
-`SamplingRecord` with the value of each setting. The record also notes who stated what, so that pdmd can print "4 steps
-(your options)". For that purpose, the settings of each source are kept as a `Layer`.
+The loader and the benchmark call `resolve` before any weights are loaded. Its argument `source` describes the model,
+and it returns a `SamplingRecord` with the value of each setting. The record also notes each setting's origin, so that
+pdmd can print "4 steps (your options)". For that purpose, what one origin states is kept as a `Layer`, which is a dict
+of settings with the origin's name.
 
 A few terms:
 
@@ -15,7 +16,7 @@ A few terms:
 - `source.teacher_of` is set for a student's teacher, which --with-teacher adds. `source.alias_of` is the base, if the
   source only adds settings or LoRAs to another model.
 
-The first source that states a setting wins:
+If several origins state a setting, the first in this list wins:
 
 1. The options, or the arguments of `load_model`.
 2. The student's training, for its teacher under --with-teacher.
@@ -25,10 +26,12 @@ The first source that states a setting wins:
 
 Some settings interact:
 
-- The LoRAs of all sources are merged. Under --with-teacher, the base shares only their size, noise and prompt suffix.
+- The lists of LoRAs from all origins are merged. If --with-teacher adds the base of a model with LoRAs, that base takes
+  over only the model's size, noise and prompt suffix.
 - The user's `call` replaces the model's whole `call`. An argument such as `num_inference_steps` counts as its setting.
-- `timesteps` and `sigmas` fix the number of steps, and rule out --shift. They replace the steps of a later source.
-- A LoRA's own noise levels are dropped if the steps change, or for a pdmd student also the shift or the scheduler.
+- `timesteps` and `sigmas` fix the number of steps, and rule out --shift. They replace the steps of a weaker origin.
+- A LoRA's own noise levels are dropped if the user changes the number of steps. The levels of a pdmd student's LoRA are
+  also dropped if the user sets a shift or another scheduler.
 - `scheduler`, `timesteps` and `prompt_suffix` in the model's own pdmd.json override the LoRA's.
 """
 
@@ -70,12 +73,15 @@ FEW_STEPS = 8
 
 @dataclass(frozen=True)
 class _Gathered:
-    """What all the sources state about a pipeline.
+    """What all the origins state about a pipeline.
 
-    overrides  the keys of the user's pdmd.json that training follows too, completed by a public student's settings
+    A pdmd.json has two sorts of keys. Some, such as `height`, apply to both training and sampling, and go into
+    `overrides` or `settings`. The others, such as `scheduler`, apply only to sampling, and go into `options`.
+
+    overrides  the keys of the user's pdmd.json, completed by a public student's official settings
     settings   the keys of the model's pdmd.json, with the `overrides` on top
-    options    what beats the `settings`: the options, and the keys that only sampling follows, such as `scheduler`
-    layers     what each source states, with the strongest source last
+    options    the command's options, and the keys that apply only to sampling. They take precedence over `settings`
+    layers     what each origin states, with the strongest origin last
     headers    the headers of those LoRA files that pdmd wrote
     public     the public student that the model or its LoRA is; None if it is not a known public student
     """
@@ -190,8 +196,11 @@ def _model_layer(model: ModelSource) -> Layer:
 def _record(values: Values, layers: Sequence[Layer], options: Values, overrides: Values) -> SamplingRecord:
     """Build the record from the final `values`, and from the `layers` that say who stated what.
 
-    The setting `scheduler` may be a configuration or only a name. A name is also the sampler, unless `values` has one.
-    The record keeps `options` and `overrides` apart, because a teacher's identity stores them separately.
+    The setting `scheduler` may be a configuration or only a name, such as "LCMScheduler". A name becomes a
+    configuration, and is also the default of the setting `sampler`. pdmd's own Euler steps need no configuration.
+
+    The record keeps `options` and `overrides` apart, because they are stored separately in a teacher's identity, which
+    is the description of its weights and settings.
     """
     scheduler = values.pop("scheduler", None)
     if isinstance(scheduler, str):
@@ -226,7 +235,7 @@ def _typed_options(source: ModelSource) -> Values:
 
 
 def _has_levels_in_users_file(source: ModelSource) -> bool:
-    """Return whether the user's pdmd.json states timesteps or sigmas, which replace the steps of its base."""
+    """Return whether the user's pdmd.json states timesteps or sigmas, which replace the base's number of steps."""
     keys = merge_layers([layer for layer in source.layers if layer.origin == Origin.YOUR_FILE])
     call = source.overrides.get("call") or {}
     return bool(keys.get("timesteps") or call.keys() & LEVELS)
@@ -263,7 +272,7 @@ def _check_shift(source: ModelSource, record: SamplingRecord, public: PublicStud
     """Raise UserError if the option --shift would have no effect."""
     if source.pipeline.predicts_noise:
         raise OptionError(f"{source.name} is not a flow model, so it has no time shift; leave out --shift")
-    is_shift_overruled = record.effective_shift != record.shift
+    is_shift_overruled = record.effective_shift != record.shift  # by stated noise levels, or the scheduler's own shift
     uses_fastwan_timesteps = public is FASTWAN and not record.scheduler
     if is_shift_overruled or uses_fastwan_timesteps:
         raise OptionError(f"{source.name} has its own timesteps, which --shift does not change; use --timesteps")
@@ -330,7 +339,8 @@ def _with_header(source: ModelSource, headers: Sequence[Header], trained: Layer)
     takes_euler_steps = values["scheduler"] == EULER
     keeps_grid = takes_euler_steps and not values.get("shift")
 
-    # The experts can take turns if none is missing, and each has a transformer, or a copy of it, to itself.
+    # The experts can take turns only if none is missing, and each is loaded into a transformer of its own. If several
+    # were trained on the same transformer, it may be possible to give each of them a copy.
     has_all_experts = _cover_all_steps(headers, steps)
     share_transformer = len({header.base_transformer for header in headers}) < len(headers)
     experts_take_turns = has_all_experts and not share_transformer
@@ -357,7 +367,8 @@ def _trained_options(source: ModelSource, trained: Layer) -> Values:
     strengths are put in the order in which the transformers take them."""
     defaults = {key: value for key, value in trained.values.items() if not _user_states(source, key)}
     options = defaults | source.options
-    if not source.options.get("scheduler"):  # pdmd's Euler steps take no timesteps, so these need the pipeline's loop
+    if not source.options.get("scheduler"):
+        # The default is pdmd's Euler steps. They cannot follow stated timesteps, which need the pipeline's scheduler.
         options["scheduler"] = None if options.get("timesteps") else EULER
     options["lora"], options["lora_strength"] = by_transformer(source, source.loras, options.get("lora_strength", 1.0))
     return options

@@ -50,8 +50,8 @@ class Trial:
 def trials(teacher: Runner, cond: Cond) -> list[Trial]:
     """Time every variant that the teacher's device supports, and return the outcomes, with plain torch first.
 
-    `cond` is the condition of one sample. flash3 is not tried: it is code from the hub, which runs only if the user
-    sets it.
+    `cond` is the condition of one sample. The backend flash3 is not tried, because it downloads code from the Hugging
+    Face hub. pdmd runs that code only if the user asks for it.
     """
     plain = teacher.compute
     block, args, kwargs = _block_and_inputs(teacher, cond)
@@ -97,7 +97,10 @@ class _BlockReachedError(Exception):
 
 
 def _block_and_inputs(teacher: Runner, cond: Cond) -> tuple[nn.Module, Any, Any]:
-    """Return the middle block of the teacher's first transformer, and its args and kwargs for a real-sized sample."""
+    """Return the middle block of the teacher's first transformer, and its args and kwargs for a real-sized sample.
+
+    The transformer is run on noise until it reaches that block. A hook then raises an exception that holds the inputs.
+    """
     net = teacher.experts[0]
     blocks = sharding.blocks_of(net)
     block = blocks[len(blocks) // 2]
@@ -117,11 +120,11 @@ def _block_and_inputs(teacher: Runner, cond: Cond) -> tuple[nn.Module, Any, Any]
 def _copy_of_block(block: nn.Module, compute: Compute) -> nn.Module:
     """Return a copy of the block that runs with the attention backend and the compile setting in `compute`."""
     block = copy.deepcopy(block).to(compute.device)
-    if backend := ATTENTION.get(compute.attention):
+    if backend := ATTENTION.get(compute.attention):  # diffusers' name for any backend but torch's default
         require("attention")
         from diffusers.models import attention_dispatch
 
-        sharding.keep_dtype(block)
+        sharding.keep_dtype(block)  # these backends need queries, keys and values of the same dtype
         for module in block.modules():
             processor: Any = getattr(module, "processor", None)
             if hasattr(processor, "_attention_backend"):

@@ -1,7 +1,8 @@
 """Finds a model by its name for `pdmd bench --dry-run`, without reading any weights.
 
-pdmd knows the architectures of some published models, so these need no download at all. Their sources have that
-architecture in `planned`, and no files.
+The result is a `ModelSource`, which says where a model's files are and which settings it has. pdmd knows the
+architectures of some published models, so these need no download at all. Their sources have that architecture in
+`planned`, and no files.
 """
 
 from __future__ import annotations
@@ -28,8 +29,8 @@ from pdmd.train.run_config import read_config, recorded_teacher, trains_module
 
 
 def find_without_weights(name: str, moved: MovedTeacher | None = None) -> ModelSource:
-    """Return the source of a model, a checkpoint or FILE.py:FUNCTION. This is the dry run's `find_trained`, and the
-    source is not meant to be loaded. `moved` is the new place of a student's teacher, from --teacher.
+    """Return the source of a model, a checkpoint or FILE.py:FUNCTION. A real run calls `find_trained` instead, since
+    this source is not meant to be loaded. `moved` is the new place of a student's teacher, from --teacher.
 
     Raises UserError if there is no such model.
     """
@@ -38,7 +39,7 @@ def find_without_weights(name: str, moved: MovedTeacher | None = None) -> ModelS
     if FUNCTION_NAME.fullmatch(name):
         return find_sampled(name)
     source = find_planned(name)
-    model = source.alias_of or source
+    model = source.alias_of or source  # an alias only adds settings to another model, which has the files
     # If a published model is on this machine after all, its real files are used.
     has_files = model.planned and (Path(model.name).exists() or hub.in_cache(model.name))
     return replace(find_model(name) if has_files else source, moved_teacher=moved)
@@ -51,12 +52,13 @@ def _checkpoint_source(checkpoint: Path, moved: MovedTeacher | None) -> ModelSou
     that model takes the same work as sampling the real student.
     """
     config, content = read_config(run_of_checkpoint(checkpoint))
-    if trains_module(content):
+    if trains_module(content):  # the teacher was the user's own Python module, which a checkpoint does not store
         raise needs_module(checkpoint)
     plan = config.plan()
     teacher = recorded_teacher(content)
     adapters = LoraFiles(config.teacher, files=[], on=[])
     student = StudentFile(list(plan.grid), list(plan.experts), teacher, adapters)
+    # Start from the teacher's source without its sampling options and its commit on the hub, and make it the student's.
     source = find_teacher(config.teacher, teacher, checkpoint, moved)
     source = replace(source.alias_of or source, layers=(), snapshot=None, moved_teacher=moved)
     return replace(source, name=str(checkpoint), spec=str(checkpoint), student=student, checkpoint=checkpoint)

@@ -21,8 +21,9 @@ from ...samples.sample_folder import SampleFolder
 def smaller_sizes(table: JointTable, side: int, formats: Sequence[Formats]) -> dict[str, Size]:
     """Return the size at which to measure each file of one side that is larger than its partner, by file name.
 
-    `side` is 0 for the base and 1 for the student. For each side, `formats` has a function that returns a file's size
-    and frame rate, or None if the file cannot be read.
+    `table` pairs the base's samples with the student's, and a file's partner is the other model's sample for the same
+    prompt. `side` is 0 for the base and 1 for the student. For each side, `formats` has a function that returns a
+    file's size and frame rate, or None if the file cannot be read.
 
     A file without a partner is downscaled like the other files of its size, so that all of them can be averaged.
     """
@@ -54,10 +55,11 @@ def media_of(saved: SavedResult, path: Path) -> SampleFolder:
     """
     if not any((saved.home / sample.file).exists() for sample in saved.samples):
         raise UserError(f"--downscale has to measure {path} again, but its samples are gone; name their folder instead")
-    generation = saved.result.generation
+    generation = saved.result.generation  # the record of how the samples were made
     model = generation.get("model", {})
-    if model.get("kind") != "media":  # pdmd sampled this model, which is remembered as "made_by"
+    if model.get("kind") != "media":  # pdmd made these samples; they now count as media that are "made_by" that model
         model = {"name": saved.name, "kind": "media", "domain": model.get("domain", "open"), "made_by": model}
+    # The files that the result has left out, each with its reason.
     left_out = {file: reasons["left out"] for file, reasons in saved.result.problems.items() if "left out" in reasons}
     left_out |= saved.not_samples
     return SampleFolder(
@@ -68,7 +70,7 @@ def media_of(saved: SavedResult, path: Path) -> SampleFolder:
         samples=saved.samples,
         prompts=saved.result.expected,
         seeds=len(generation.get("suite", {}).get("seeds", [])),
-        clips=any(row["frames"] not in ("0", "1") for row in saved.items),
+        clips=any(row["frames"] not in ("0", "1") for row in saved.items),  # whether any sample has several frames
         record={**generation, "model": {"matched": "by its own record", **model, "path": str(saved.home.resolve())}},
         left_out=left_out,
     )

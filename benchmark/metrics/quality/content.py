@@ -34,6 +34,7 @@ def prompt_discrimination(student: Sequence[BySeed], base: Sequence[BySeed]) -> 
     for i, (student_seeds, base_seeds) in enumerate(zip(student, base, strict=True)):
         several_seeds = len({*student_seeds, *base_seeds}) > 1
         same_prompt[i] = likeness(student_seeds, base_seeds) if several_seeds else student_means[i] @ base_means[i]
+    # The indices of the prompts to compare with. `wins_minus_losses` skips a prompt's own index among them.
     others = np.linspace(0, len(student) - 1, min(len(student), MAX_OTHER_PROMPTS)).round().astype(int)
 
     def wins_minus_losses(rows: np.ndarray, with_others: np.ndarray) -> np.ndarray:
@@ -43,7 +44,8 @@ def prompt_discrimination(student: Sequence[BySeed], base: Sequence[BySeed]) -> 
         losses = with_others > same_prompt[rows, None] + TIE
         return np.mean(1.0 * wins - losses, axis=1, where=rows[:, None] != others)
 
-    # This maps -1 to 1 onto 0 to 1, so a tie counts as half a win.
+    # `by_cosines` calls `wins_minus_losses` for a block of prompts at a time. The results lie between -1 and 1, and are
+    # mapped to between 0 and 1, so that a tie counts as half a win.
     return 0.5 + by_cosines(student_means, base_means[others], wins_minus_losses) / 2
 
 

@@ -1,8 +1,8 @@
 """PSNR, SSIM and LPIPS between a frame and the base model's frame from the same seed, as papers on caches report them.
 
-They need both samples, so no stored result has them, and they have no MetricSpec. `--same-seed` computes them
-(same_seed/check.py), and gives a clip the mean over its frames. This file describes all three, and has the formulas of
-PSNR and SSIM. LPIPS is in features/lpips.py.
+They need the samples of both models, so one model's stored result does not have them. That is why they are described
+by a PairMetric, and not by a MetricSpec like the other metrics. `--same-seed` computes them (same_seed/check.py), and
+gives a clip the mean over its frames. This file has the formulas of PSNR and SSIM. LPIPS is in features/lpips.py.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class PairMetric:
     """A metric of two samples from the same seed.
 
     title     its name for people
-    gate      the key under which a gates file can set a limit for it, such as "min_psnr"
+    gate      the key of its limit in a gates file, which has the rules for passing a comparison; such as "min_psnr"
     digits    the number of decimals that are printed
     interval  computes the confidence interval of its mean
     """

@@ -40,7 +40,8 @@ class Findings:
     failed_answers    the indices of the answers that are red
     failed_rows       the indices of the rows that are red
     wrapping_columns  the indices of the columns whose text may wrap
-    stacked           whether each interval stands below its value, in which case all columns may wrap
+    stacked           whether a cell such as "0.5 (0.4 to 0.6)" has its interval on a second line. All columns may then
+                      wrap
     """
 
     headline: str
@@ -77,7 +78,8 @@ def terminal(findings: Findings, width: int) -> Group:
 def _terminal_table(findings: Findings, width: int) -> Table:
     """Return the table of metrics for a terminal. Its first column has the metrics' titles.
 
-    If the table is too wide and no column may wrap, the gaps get narrower, and then the titles are cut short.
+    A table that is too wide usually wraps in its `wrapping_columns`. If it has none, the gaps get narrower, and then
+    the titles are cut short. If that would leave the titles no more than MIN_TITLE_WIDTH, the other columns wrap too.
     """
     widths = []
     for column in zip(findings.head, *findings.rows, strict=True):

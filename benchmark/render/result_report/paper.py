@@ -39,7 +39,8 @@ def _paper_rows(metrics: tuple[str, str], *rows: tuple[str, str, float, float]) 
     return tuple(table)
 
 
-#: The tables of the paper by suite: students with 4 steps, base models with 40.
+#: The paper's tables, by the suite of pdmd's benchmark that measures the same. Its students take 4 steps, and its base
+#: models take 40.
 PAPER: dict[str, tuple[PaperRow, ...]] = {
     "diversity": _paper_rows(
         ("dinov3_similarity", "lpips"),
@@ -77,14 +78,15 @@ PAPER_NOTES = {
     "and the paper measured optical flow with UniMatch, so compare a student with its teacher and not with the paper's "
     "rows.",
 }
-#: The paper's metrics, and what stands in for each if it did not run: the first of these that a result has.
+#: The paper's metrics, each with the metrics that can stand in for it. The first stand-in that a result has is used.
 STAND_INS = {
     "optical_flow": (f"optical_flow{DIS}",),
     "dynamic_degree": (f"dynamic_degree{DIS}",),
     "dinov3_similarity": ("sprites_similarity", "pictures_alike"),
     "lpips": ("sprites_distance", "pictures_alike"),
 }
-#: By `Causes.flow_chosen_by`: why DIS has measured the flow, and what to change for RAFT.
+#: Why DIS has measured the flow, and what to change to get RAFT. The key is what chose DIS: an option, the stored
+#: result of the base model, or the "gates", which are the limits by which a comparison passes or fails.
 CHOICES_OF_DIS = {
     "option": ("--flow chose DIS", "Leave out --flow"),
     "base": ("the base was measured by DIS", "The stored base has only DIS, so measure both models"),
@@ -98,7 +100,8 @@ def paper_rows(result: Result) -> tuple[PaperRow, ...]:
     It applies if the result has one of the paper's metrics, and used the suite's own prompts for real models.
     """
     prompts = result.generation.get("prompts", {})
-    # The domain "open" is that of real models, as opposed to the test worlds. A user's file of prompts has version 0.
+    # The prompts for real models have the domain "open", unlike those for toy models such as `sprites`. The suite's own
+    # prompts have a version above 0, and a user's file has version 0.
     on_suite_prompts = prompts.get("domain") == "open" and prompts.get("version")
     if on_suite_prompts and any(result.metric(name) for name in STAND_INS):
         return PAPER.get(result.suite, ())

@@ -1,8 +1,9 @@
 """Records and compares the calls that a pipeline makes to its denoiser, without running the denoiser.
 
-Several checks of the generic teacher (proof.py, untouched.py, unused.py) run a diffusers pipeline in two ways, and ask
-whether its network would get the same arguments. `RandomNetwork` takes the network's place in such a run. It gets the
-shapes of its outputs from a `Loop`, which describes one way to call the pipeline (loop.py).
+Before pdmd trains on a diffusers pipeline for which it has no code of its own, several checks (proof.py, untouched.py,
+unused.py) run the pipeline in two ways, and ask whether its denoiser would get the same arguments. `RandomNetwork`
+stands in for the denoiser in such a run. It gets the shapes of its outputs from a `Loop`, which describes one way to
+call the pipeline (loop.py).
 
 Arguments may be nested, so they are compared by place. A place is the path to one value in a call, such as "timestep"
 or "added_cond_kwargs['time_ids']".
@@ -40,7 +41,7 @@ class RandomNetwork:
 
     def __init__(self, loop: Loop) -> None:
         self.loop = loop
-        self.shapes = cycle(loop.outputs)
+        self.shapes = cycle(loop.outputs)  # a template of the output for each call in a step, repeated for every step
         self.rng = torch.Generator().manual_seed(0)
         self.calls: list[DenoiserCall] = []
 

@@ -1,10 +1,11 @@
 """Checks the generic teacher against its unmodified diffusers pipeline, step by step, before anything is trained.
 
-The teacher (teacher.py) gets its velocities by running single steps of the pipeline out of context, which could go
-wrong for an unknown pipeline. So `check_steps` lets the pipeline sample a prompt in the ordinary way, with its
-encoders, a first-order scheduler, and the teacher's number of steps. After each step, the teacher takes the same step
-from the same latent. It must call the denoiser with the same arguments, and from the same outputs it must reach the
-same latent.
+The generic teacher (teacher.py) serves the pipelines for which pdmd has no code of its own. It gets its velocities by
+running single steps of the pipeline out of context, which could go wrong for an unknown pipeline.
+
+So `check_steps` lets the pipeline sample a prompt in the ordinary way, with its encoders, a first-order scheduler, and
+the teacher's number of steps. After each step, the teacher takes the same step from the same latent. It must call the
+denoiser with the same arguments, and from the same outputs it must reach the same latent.
 
 Both would call the same denoiser, so the denoiser does not have to run. The pipeline gets random outputs, and `Echo`
 repeats them to the teacher. That takes seconds even for a large model. It also shows a wrong argument exactly, however
@@ -74,6 +75,7 @@ def check_steps(loop: Loop, velocity: Velocity, prompt: str, image: Image.Image 
         try:
             _check_start(sample, previous_latent)
             previous_latent = None  # free its memory
+            # Convert the scheduler's latents to pdmd's scale. For a flow model, the factor is 1.
             x_t = loop.levels.scale(t) * sample
             x_s = loop.levels.scale(s) * stepped[0]
             _check_step(velocity, Echo(network.calls, loop.device), x_t, x_s, t, s)
@@ -83,7 +85,7 @@ def check_steps(loop: Loop, velocity: Velocity, prompt: str, image: Image.Image 
         steps_taken += 1
         return stepped
 
-    scheduler.step = step
+    scheduler.step = step  # the checks happen while the pipeline runs
     loop.run_with_encoders(prompt, image, scheduler, network, steps)
     if steps_taken != steps:
         raise ValueError(f"its scheduler takes {steps_taken} of its {steps} steps")
