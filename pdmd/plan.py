@@ -6,6 +6,12 @@ trained together are called a stage in the code. Most methods train a critic, ca
 can begin with a warm start, in which the student learns by regression as in `path`. CausVid (arXiv 2412.07772) starts
 from regression, too. A method with one network can have two instead, which train together: see `with_two_networks`.
 
+A teacher may have several networks too, each for a range of noise levels, as Wan2.2 does. In this file they are called
+the teacher's networks, and an "expert" is always the student's. The levels at which the teacher switches are `bounds`.
+
+In the table, t is the noise level at which the student's samples are compared with the teacher's. The critic's targets
+are defined in loss.py.
+
 | method     | steps | phases | gradient through                | t drawn from          | critic's target |
 |------------|-------|--------|---------------------------------|-----------------------|-----------------|
 | dmd        | 1     | 1      | the step                        | (0, 1)                | exact           |
@@ -56,9 +62,9 @@ class Phase:
     """Consecutive steps of the sampling trajectory, and how they are trained.
 
     `times` are the phase's noise levels, from the end of the previous phase down to its own end s. The student's
-    samples are compared with the teacher's at noise levels t between `low` and `high`, which are clamped to at least
-    `floor`. `expert` is the index of the network that takes the steps. With a `boundary` it takes only that many, and
-    the next expert takes the rest.
+    samples are compared with the teacher's at noise levels t, which are drawn between `low` and `high`. A t below
+    `floor` is raised to it. `expert` is the index of the network that takes the steps. `boundary`, if set, is a number
+    of steps: the expert takes only that many, and the next expert takes the rest.
 
     By default only the last step carries gradient. With `full_graph` the gradient flows through all steps. With
     `each_step` every step gets a gradient, but it does not flow through later steps, so only one step's graph is in
@@ -124,11 +130,13 @@ class Plan:
     """A method: its phases, the critic's target and the weight of the student's gradient.
 
     Phases are trained one after the other. With `interleaved`, each training step picks a phase at random instead.
-    `fits` is the number of critic updates per student update. `ema` is the decay of the student's EMA, which is
-    exported in place of its latest weights; 0 turns the EMA off. `t_shift` is the time shift of the noise levels t;
-    with 1 they are uniform. `fake_samples` says which rollouts the critic learns from: those with the phase's random
-    stop, or finished rollouts, as at inference. With `reuse_sample` the last critic update follows the student's update
-    and reuses its samples, as in DMD2.
+
+    `fits` is the number of critic updates per student update. `fake_samples` says which rollouts the critic learns
+    from: those with the phase's random stop, or finished rollouts, as at inference. With `reuse_sample` the last critic
+    update follows the student's update and reuses its samples, as in DMD2.
+
+    `ema` is the decay of the student's EMA, which is exported in place of its latest weights; 0 turns the EMA off.
+    `t_shift` is the time shift of the noise levels t; with 1 they are uniform.
 
     A plan with `points` has no critic. Each of the student's steps is regressed on the guided teacher's mean velocity,
     evaluated at this many points `along` the student's straight line or the teacher's own path. With `unit_gradients`
@@ -197,9 +205,11 @@ class Plan:
         return self.reuse_sample and self.fits > 0 and same_samples
 
     def level(self, expert: int) -> float:
-        """The noise level that selects the teacher's network from which an expert is initialised, if the teacher has
-        several. It is 1 if the expert takes the first step, and otherwise the middle of the expert's first phase, or
-        its floor if that is higher."""
+        """The noise level that stands for an expert. The expert is initialised from the teacher's network for it.
+
+        For the expert that takes the first step, the level is 1. For a later expert it is the middle of the expert's
+        first phase, raised to that phase's `floor`.
+        """
         phase = next(phase for phase in by_expert(self.phases) if phase.expert == expert)
         return 1.0 if expert == self.experts[0] else max((phase.start + phase.end) / 2, phase.floor)
 
@@ -209,8 +219,11 @@ class Plan:
         return self.fake_levels(stage)[0]
 
     def fake_levels(self, stage: int, bounds: Sequence[float] = ()) -> list[float]:
-        """The middle of each part of the critic's range of noise levels, when that range is cut at `bounds`. These are
-        the boundaries between the teacher's experts, from the highest down."""
+        """A noise level for each of the teacher's networks that the critic's range of levels overlaps in this stage.
+
+        The range is cut at the teacher's `bounds`, given from the highest down, and the middle of each part is
+        returned. For example, the range from 0 to 1 with a bound at 0.8 gives [0.9, 0.4].
+        """
         phases = self.stages[stage]
         low, high = min(max(phase.low, phase.floor) for phase in phases), max(phase.high for phase in phases)
         inner_bounds = [bound for bound in bounds if low < bound < high]
@@ -232,6 +245,9 @@ def split(
     """Split N steps into K phases of nearly equal length, the longer phases first. With `boundary` the first phase has
     that many steps, and the other phases share the rest. With `shared` all phases use the same expert.
     `shift` is the steps' time shift: 5 suits large latents such as Wan's, and 1 suits small models.
+
+    `interval` says where a phase draws t: from its end up to 1 if "nested", or up to its start if "disjoint". The other
+    flags become the fields of each Phase.
 
     Raises ValueError unless 1 <= K <= N, or if the boundary leaves a phase without a step.
     """
@@ -379,10 +395,12 @@ def with_two_networks(plan: Plan, boundary: int) -> Plan:
 
 
 def with_floor(plan: Plan, floor: float) -> Plan:
-    """The plan with t clamped to at least `floor` in the phases before the last whose steps all start above it. On
-    Wan2.2, Phased DMD thus leaves its first phase to the teacher's high-noise expert.
+    """The plan with the noise levels t of its early phases clamped to at least `floor`.
 
-    Raises ValueError if there is no such phase.
+    A phase is clamped if all its steps start above `floor`. The last phase never is. On Wan2.2, Phased DMD thus leaves
+    its first phase to the teacher's high-noise network.
+
+    Raises ValueError if no phase is clamped.
     """
     *early, last = plan.phases
     clamped = [replace(phase, floor=floor) if phase.times[-2] > floor else phase for phase in early]
@@ -394,6 +412,7 @@ def with_floor(plan: Plan, floor: float) -> Plan:
 def on_grid(plan: Plan, grid: Sequence[float]) -> Plan:
     """Return the plan with its steps at the noise levels `grid`. Raises ValueError unless `grid` is as long as the
     plan's grid."""
+    # Each old noise level -> its new level. A range of t that reaches up to 1 now ends at the new grid's first level.
     moved = dict(zip(plan.grid, grid, strict=True)) | {1.0: grid[0]}
     phases = []
     for phase in plan.phases:

@@ -7,6 +7,9 @@ Read `_bench` for the steps in order.
 A model appears in two forms. A ModelSource is what the model's name stands for, and holds no loaded weights. A
 LazyModel is a row of the result table, and loads its weights when its turn comes. A "module" is the user's own network,
 wrapped in a FlowModel. The "base" is the model or result that the others are judged against.
+
+--teacher has two uses. As FILE.py:FUNCTION it names a module, called `own_teacher` here. Otherwise it says where a
+student's teacher is now, if that has moved since training (`moved_teacher`).
 """
 
 from __future__ import annotations
@@ -75,7 +78,7 @@ class Call:
 
     @property
     def modules(self) -> list[FlowModel]:
-        """Return the FlowModels that the program has passed, whether as the teacher or among the models."""
+        """Return the FlowModels that were passed to `pdmd.bench`, whether as the teacher or among the models."""
         modules = [self.teacher, *(source.module for source in self.in_memory.values())]
         return [module for module in modules if module is not None]
 
@@ -127,7 +130,7 @@ def _result_folders(options: Options, suites: Sequence[Suite]) -> list[tuple[Pat
     if options.action or options.dry_run:
         return []
     names = [suite.name for suite in suites]
-    if not options.suite:  # the models may turn out to take no prompts
+    if not options.suite:  # the models may turn out to take no prompts; their results then go under these names
         names += [UNCONDITIONAL, MIXTURE]
     return [(options.folder_of(name), name) for name in names]
 
@@ -164,7 +167,8 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     own_teacher, moved_teacher = read_teacher_option(call.teacher or options.teacher)
     sources = _find_models(options, call, own_teacher, moved_teacher)
 
-    # Models that take no prompts have separate benchmarks, and no suite.
+    # Models that take no prompts have separate benchmarks, and no suite. Only a Python caller who passes prompts can
+    # put such a model through a suite.
     forces_suite = is_from_python and options.prompts
     for kind, bench_of_kind in WITHOUT_PROMPTS.items():
         sources_of_kind = [source for source in sources if source.kind == kind]
@@ -177,7 +181,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
         show(f"loading {', '.join(names_to_load)}")  # it can take minutes
     models = _models_to_measure(options, sources, call, is_from_python) if sources else []
     requests = _with_length_and_batch_size(requests, options, sources, models)
-    if options.action:
+    if options.action:  # the only action is prepare-i2v
         _prepare_i2v(models[0].load(), requests[0], options.out or Path("bench/first-frames"))
         return Measured({}, [])
 
@@ -193,7 +197,8 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
         file = prompt_file(call.prompts, options.out or Path("bench", options.suite or ""))
         requests = [replace(request, prompts=file) for request in requests]
 
-    # 5. Run each suite. It gets the later requests too, so that their networks are fetched even if a download fails.
+    # 5. Run the suites one by one. Each call runs only the first request that it gets. If the download of a metric's
+    # network fails, the call still fetches the networks of the later requests before it raises the error.
     paths = []
     run_suite = partial(_run, sources=sources) if call.shows_results else _run_silently
     for index in range(len(requests)):
@@ -242,8 +247,7 @@ def _compute(options: Options) -> Compute:
 def _find_models(
     options: Options, call: Call, own_teacher: ModelSource | None, moved_teacher: MovedTeacher | None
 ) -> list[ModelSource]:
-    """Return the source of each model. `teacher` is the user's module if --teacher names one, and `moved` is the new
-    place of a student's teacher if --teacher names that.
+    """Return the source of each model in `options.model`.
 
     Raises UserError if there is no such model, if its samples are not pictures, or if --teacher or --with-teacher fits
     no model.
@@ -279,8 +283,8 @@ def _find_model(
 ) -> ModelSource:
     """Return the source of the model with this name.
 
-    A student of the user's module `teacher` can only be found with that module. The name is tried without the module
-    first, because the benchmark may also have the teacher itself, and models that have nothing to do with it.
+    A student of the module `own_teacher` can only be found with that module. But the benchmark may also have unrelated
+    models, so the name is first tried without the module. If the second try fails too, its error is raised.
     """
     from pdmd.train.trained import find_trained
 
@@ -318,14 +322,19 @@ def prompt_file(prompts: Sequence[str], out: Path) -> Path:
 
 
 def _with_default_batch_size(request: Request, models: Sequence[LazyModel]) -> Request:
-    """Return the request with the smallest default batch size of all ranks."""
+    """Return the request with the smallest default batch size of all ranks.
+
+    The ranks may have different GPUs, and so different defaults. They must agree, because the batch size is one of the
+    settings that identify a sample.
+    """
     from ..running.batch_size import default_batch_size
 
     sizes = request.shard.gather(default_batch_size(models, request.suite.frames, request.device))
-    return replace(request, batch_size=min(sizes))  # it is part of a sample's identity, and cards may differ
+    return replace(request, batch_size=min(sizes))
 
 
 def _with_base(request: Request, sources: Sequence[ModelSource], is_dry_run: bool) -> Request:
+    """Return the request with its base resolved. Raises UserError if there is no such base, or if it does not fit."""
     from .bench_base import with_base  # slow to import
 
     return with_base(request, {Path(source.name): _table_name(source) for source in sources}, is_dry_run)
@@ -335,6 +344,7 @@ def _table_name(source: ModelSource) -> str:
     """Return a model's name in the result table, provided that the model is sampled in only one way."""
     if source.module and not source.student:
         return source.module.name
+    # The kind FUNCTION is a function in the user's Python file that makes samples.
     return f"{source.folder.stem}-{source.spec}" if source.kind == FUNCTION else source.short_name
 
 
@@ -375,7 +385,8 @@ def _models_to_measure(
 def _newest_model(teacher_function: str | None) -> str:
     """Return the model to measure if the user names none, and print its name.
 
-    That is the newest finished run. Without a finished run it is the user's `teacher`, or else the built-in teacher.
+    That is the newest finished run. Without a finished run it is the FILE.py:FUNCTION that --teacher names, or else the
+    built-in teacher `sprites`.
     """
     from pdmd.train.run import newest_finished
 
@@ -398,6 +409,7 @@ def _requests(options: Options, suites: Sequence[Suite], command: str, call: Cal
     from ..running.load_user_metrics import load_metrics
     from ..running.request import Request  # slow to import, and not needed for a mixture
 
+    # A shard is this process's part of a distributed run. ALONE is the shard of a single process.
     shard = ALONE if options.dry_run else call.request.get("shard")
     # Most options have a field of the same name in a Request. The others are converted below.
     settings = {name: value for name, value in vars(options).items() if name in Request.__dataclass_fields__}
@@ -414,7 +426,7 @@ def _requests(options: Options, suites: Sequence[Suite], command: str, call: Cal
         "media_first": _names_media_first() and not (options.with_teacher or options.wants_untrained),
     }
     settings |= call.request
-    if lacks_gpu(options):  # a request checks the device of its metrics
+    if lacks_gpu(options):  # a dry run for another machine: the Request would refuse a GPU that is not here
         settings["device"] = "cpu"
     return [Request(**settings | {"suite": suite, "out": options.folder_of(suite.name)}) for suite in suites]
 

@@ -71,7 +71,7 @@ class QwenVL(Network):
             self.name = model_name(folder)
             self.processor, self.answer_token = load_processor(folder)
             self.digest, self.earlier_digest = folder_digests(folder)
-        self.problem = ""  # why the network cannot be loaded, unless the reason is a lack of memory
+        self.problem = ""  # the error message if loading has failed; see `net`
 
     def label(self, height: int, width: int) -> str:
         return f"VQAScore ({VERSION}) by {self.name}, weights {self.digest[:8]}"
@@ -81,14 +81,17 @@ class QwenVL(Network):
         return self.record(self.name, question=QUESTION, version=VERSION, **earlier)
 
     def load(self) -> None:
+        """Load the network now, by reading `net`. Raises UserError if that fails, unless memory was short."""
         if self.net is None and self.problem:
             raise UserError(self.problem)
 
     def try_on(self, frames: np.ndarray) -> None:
+        """Run once and discard the score, so that a fault shows before hours of sampling."""
         self.shows("a test", frames)
 
     def give_way(self) -> None:
-        """Free the network's memory for good, because the other networks have run out of memory."""
+        """Unload the network for good. This is called when scoring runs out of memory, to make room for the other
+        metrics' networks. Afterwards `shows` reports a lack of memory."""
         with NETWORK_LOCK:
             self.net = None
             gc.collect()
@@ -124,7 +127,7 @@ class QwenVL(Network):
         its repetition penalty. Raises ValueError if the network cannot be loaded, the device has too little memory, or
         the probability is not finite.
         """
-        with NETWORK_LOCK:
+        with NETWORK_LOCK:  # the first use loads the network, which only one thread may do
             net = self.net
         if net is None:
             if self.problem:
@@ -200,8 +203,9 @@ def load_processor(folder: Path) -> tuple[Any, int]:
 def folder_digests(folder: Path) -> tuple[str, str]:
     """Return one sha256 for all weights in a folder, and the digest that pdmd up to 0.10.0 recorded for them.
 
-    Those versions took the name of a link's target for its sha256, if the name looked like one. So the two digests
-    differ in a hub cache whose blobs link on to files that are named by their Xet hash.
+    The two are usually equal. In the hub's cache, a file is a link to a blob that is named by its sha256, and those
+    versions trusted such a name instead of hashing the file. But some caches link on to a file that is named by its Xet
+    hash, which only looks like a sha256. There the two digests differ.
 
     Raises an error if there are no weights, or if a file was cut short.
     """
@@ -210,7 +214,7 @@ def folder_digests(folder: Path) -> tuple[str, str]:
         raise ValueError("there are no weights in it")
     digest, earlier = hashlib.sha256(), hashlib.sha256()
     for file in files:
-        with safe_open(file, "pt"):  # checks the file's length
+        with safe_open(file, "pt"):  # opened only because this raises an error if the file was cut short
             pass
         checksum = cached_sha256(file)
         digest.update(bytes.fromhex(checksum))

@@ -2,6 +2,7 @@
 
 A `Result` is one model's measurements on one suite of prompts: the mean of each metric, the metrics that are missing,
 and how the samples were made and measured. The values of single samples are in CSV files beside it (saved.py).
+The samples come from a model that pdmd ran, or from a folder of another tool's files, which has the kind "media".
 
 With --until-decided, a benchmark samples the prompts in rounds, and stops as soon as the comparison with another model
 has a verdict. Such a result may have fewer prompts than were planned.
@@ -30,8 +31,8 @@ from .compat import counted_in_prompts, from_sets_file
 from .provenance import without_folders
 
 SCHEMA_VERSION = 1
-#: A key among a sample's problems, in place of a metric's name. Its text says why the sample's values, which items.csv
-#: still has, are not part of any mean.
+#: A special key in `Result.problems[sample]`, whose other keys are metrics. It marks a sample that is left out of all
+#: means, and its text says why. The sample's values are still in items.csv.
 NOT_AVERAGED = "not averaged"
 STALE = "stale.txt"  # the file beside a result that a later benchmark failed to replace (stale.py)
 STOPPED = "stopped"  # the key in the provenance that says why --until-decided has stopped the model
@@ -50,7 +51,8 @@ class Metric:
     missing                the number of further prompts that should have had a value
     interval               the confidence interval of the mean; None if n is too small
     estimator              what has measured the values, such as a network
-    comparable_with_paper  False in every new result, since the paper's prompts are not ours. The format needs the field
+    comparable_with_paper  always False in new results, because pdmd's prompts are not those of the Phased DMD paper.
+                           The field remains because the file format requires it
     details                further facts, such as the size of the frames
     """
 
@@ -70,7 +72,8 @@ class Metric:
 class Missing:
     """A metric of the suite that this result lacks, with the `reason` and the `command` that would measure it.
 
-    The subclasses are the causes that code tells apart. A saved result has them in its provenance (causes.py).
+    The subclasses add no fields, and only let code tell the causes apart. JSON does not keep the class, so a saved
+    result records the causes in its provenance (causes.py).
     """
 
     metric: str
@@ -101,7 +104,7 @@ class Result:
                 groups, which take the prompts' place (unpaired/saving.py)
     problems    what went wrong, by the name of the sample, prompt or file, and then by metric
 
-    Earlier versions refuse a result with a further field. So anything new goes into `provenance` or `generation`.
+    Do not add a field: earlier versions of pdmd would refuse the file. Put new facts into `provenance` or `generation`.
     """
 
     schema_version: int
@@ -184,7 +187,7 @@ def is_undistilled(result: Result) -> bool:
 def save(result: Result, path: Path) -> None:
     """Write result.json whole or not at all, without the absolute paths of this machine.
 
-    The new result is no longer stale, so that mark is removed. Raises ValueError for a number that is not finite.
+    A STALE file that marked the previous result is removed. Raises ValueError for a number that is not finite.
     """
     content = asdict(result)
     provenance = without_folders(content["provenance"])
@@ -194,7 +197,8 @@ def save(result: Result, path: Path) -> None:
     content["missing"] = without_folders(content["missing"])
     model = content["generation"].get("model", {})
     content["generation"] = without_folders(content["generation"])
-    if model.get("kind") == "media":  # reports show another tool's files from where they are, so keep the way there
+    if model.get("kind") == "media":
+        # Reports show another tool's files from their own folder. So store its path, relative to result.json.
         content["generation"]["model"]["path"] = relative_path(Path(model["path"]).resolve(), path.parent.resolve())
     write_text(path, json.dumps(content, indent=2, allow_nan=False) + "\n")
     path.with_name(STALE).unlink(missing_ok=True)
@@ -209,8 +213,10 @@ def media_folder(measured: Result, file: Path) -> Path | None:
     if model.get("kind") != "media":
         return None
     path = str(model.get("path", ""))
+    # The path is relative to result.json, or in older results to the working folder. `name_on_disk` restores a name
+    # whose bytes had to be stored as Latin-1 text.
     candidates = []
-    for start in (file.parent.resolve(), Path()):  # in older results, the path starts in the working folder
+    for start in (file.parent.resolve(), Path()):
         candidates += [start / path, start / name_on_disk(path)]
     for candidate in candidates:
         if candidate.exists():
@@ -224,7 +230,7 @@ def load(path: Path) -> Result:
 
 
 def load_all(path: Path) -> list[Result]:
-    """Read all results in a file. Only an older sets.json has several. Raises UserError like `load`."""
+    """Read all results in a file. Only sets.json, an older format, has several. Raises UserError like `load`."""
     return _results_in(_parse(path), path)
 
 
@@ -234,7 +240,7 @@ def _parse(path: Path) -> Any:
     except OSError as error:
         raise UserError(f"cannot read the result {path}: {error.strerror or error}") from error
     except ValueError as error:
-        refuse_pointers([path])
+        refuse_pointers([path])  # raises a clearer error if the file is only a Git LFS pointer
         raise UserError(f"{path} is not valid JSON ({first_line(error)}); run the benchmark again") from error
 
 

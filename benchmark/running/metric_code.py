@@ -4,9 +4,10 @@ load_user_metrics.py calls `code_in_file` or `code_in_memory`, and the MetricCod
 result. It covers what the metric's values depend on: its file, the user's modules that the file imports, and the files
 of weights that they name.
 
-The checksums are taken of syntax trees, so they stay the same after a new comment, docstring, type hint, layout or
-margin. Each file is cut into its top-level statements, and a statement that only defines names which the metric never
-uses is left out. For example, adding a second metric to the file does not change the first metric's checksums.
+The checksums are taken of syntax trees, so they stay the same after a new comment, docstring, type hint or layout.
+They also ignore the fields of a MetricSpec, the metric's declaration, that only say how values are shown or judged.
+Each file is cut into its top-level statements, and a statement that only defines names which the metric never uses is
+left out. For example, adding a second metric to the file does not change the first metric's checksums.
 
 There are two checksums, which differ in how much they leave out:
 
@@ -72,7 +73,8 @@ def code_in_file(file: Path, name: str, version: str) -> MetricCode:
 def _checksum_and_weights(file: Path, name: str, only_reached: bool) -> tuple[str, dict[str, str]]:
     """Return a checksum of the statements that the metric `name` needs, and the sha256 of the weights that they name,
     by file name. It is the checksum `reached` if `only_reached` is set, and otherwise `checksum`."""
-    # 1. The statements of the metric's own file, without those that the metric does not use.
+    # 1. The statements of the metric's own file, without those that the metric does not use. `fields` are the fields of
+    # a MetricSpec to ignore, and `defined` maps each statement to the names that it provides.
     root, fields = package_root(file), DESCRIPTIVE_FIELDS | {"version"} if only_reached else DESCRIPTIVE_FIELDS
     statements = _statements(syntax_tree(file), name, fields)
     defined = _names_set_up(statements) if only_reached else {each: _names_defined_by(each) for each in statements}
@@ -85,7 +87,9 @@ def _checksum_and_weights(file: Path, name: str, only_reached: bool) -> tuple[st
 
     helpers = users_imports(file, root, find, imports_in(statements), with_packages=False)
     by_file = {helper: _statements(syntax_tree(helper)) for helper in helpers}
-    if only_reached:  # a module's definition may be named in an import, as an attribute, or in a string
+    if only_reached:
+        # Drop the helpers' unused statements too. A helper's definition may be named in an import, as an attribute or
+        # in a string, so any word in the source of a needed statement counts as a use.
         reached = set(without_unused(ChainMap(*map(_names_set_up, by_file.values())), words_in(statements), words_in))
         for helper in helpers:
             by_file[helper] = [statement for statement in by_file[helper] if statement in reached]
@@ -101,14 +105,15 @@ def _checksum_and_weights(file: Path, name: str, only_reached: bool) -> tuple[st
 
 
 def code_in_memory(formula: Callable[..., Any], version: str) -> MetricCode:
-    """Return the checksums of a function, a partial or a callable object that a program has passed as a metric.
+    """Return the checksums of a function, a partial or a callable object that was passed from Python as a metric.
 
     A top-level definition of a module is treated like a metric in a file. Of any other definition, such as a nested
     function or a function in the main script, only its own source counts. Without any source, `version` serves as the
     checksum.
 
     The numbers and texts that are bound to the formula count too, such as the 0.5 in `partial(redness, threshold=0.5)`.
-    `reached` leaves out the variables that the function itself assigns to, because a counter of calls is no setting.
+    `reached` leaves out the outer variables that the function itself assigns to. Such a variable, for example a counter
+    of calls, changes while the metric runs, and is no setting.
     """
     definition, bound = definition_of(formula), _bound_values(formula)
     try:
@@ -116,15 +121,17 @@ def code_in_memory(formula: Callable[..., Any], version: str) -> MetricCode:
         is_importable = definition.__qualname__ == definition.__name__ and definition.__module__ != "__main__"
         if file and is_importable:
             code = code_in_file(Path(file), definition.__name__, version)
-        else:  # the rest of a script changes from run to run
+        else:
+            # Hash only the definition, because the rest of a script changes from run to run. A function's defaults and
+            # the global variables that it names then count as bound values.
             code = MetricCode(version, _checksum(_statements(ast.parse(textwrap.dedent(source)))))
             if inspect.isfunction(definition):
                 variables = inspect.getclosurevars(definition).globals
                 bound += [*enumerate(definition.__defaults__ or ()), *variables.items()]
-    except (OSError, TypeError, SyntaxError):  # it was typed at Python's prompt
+    except (OSError, TypeError, SyntaxError):  # there is no source, as for a function typed at Python's prompt
         code = MetricCode(version, version)
 
-    # Add the bound values: `checksum` gets all of them, and `reached` gets those that are not counters.
+    # Add the bound values: `checksum` gets all of them, and `reached` gets those that the function never assigns.
     instructions = dis.get_instructions(definition) if inspect.isfunction(definition) else ()
     assigned = {step.argval for step in instructions if step.opname in ("STORE_GLOBAL", "STORE_DEREF")}
     values = plain_values(value for _, value in bound)
@@ -264,20 +271,27 @@ def _names_set_up(statements: Sequence[ast.stmt]) -> dict[ast.stmt, set[str]]:
 
     This extends `_names_defined_by` to the statements that set up an object, such as `pipe = load()`, `pipe.to(device)`
     or `make.fps = 8`. Such a statement may change every object that it mentions, so it gets the names of all of them.
+    For example, if `net` is such an object, `missing = load(net, file)` gets the names `missing` and `net`. It is then
+    kept for a metric that uses only `net`.
     """
-    # `objects` collects the names to which the result of a call, or a dict, has been assigned so far.
+    # `objects` collects the names to which the result of a call, or a dict, has been assigned so far. `functions` has
+    # the file's functions and classes, and `imported` the names from its `from ... import` statements.
     names, objects = {each: _names_defined_by(each) for each in statements}, set[str]()
     functions = {each.name for each in statements if isinstance(each, Definition)}
     imported = set[str]().union(*(names[each] for each in statements if isinstance(each, ast.ImportFrom)))
     for statement in statements:
         if isinstance(statement, ast.Assign | ast.AnnAssign) and statement.value:
             targets = _targets(statement)
-            inputs = _names_in([statement]) - {_function_called(statement.value)}  # as in `missing = load(net, file)`
+            # The names that the statement mentions, except for the function that it calls.
+            inputs = _names_in([statement]) - {_function_called(statement.value)}
             if isinstance(targets[0], ast.Name | ast.Tuple) and isinstance(statement.value, ast.Call | ast.Dict):
                 objects |= _names_in(targets)
+            # An assignment that is no plain definition is setup if it assigns only to known objects or functions. It
+            # gets the names of its targets, of the objects that it mentions, and of its imported inputs.
             if not names[statement] and _names_in(targets) <= objects | functions:
                 names[statement] = _names_in(targets) | (objects & _names_in([statement])) | (imported & inputs)
         elif isinstance(statement, ast.Expr) and _function_called(statement.value).partition(".")[0] in objects:
+            # A call on a known object, such as `pipe.to(device)`.
             names[statement] = objects & _names_in([statement])
     return names
 

@@ -1,7 +1,8 @@
 """Keeps a new sample from failing only because its reference was saved in a lossy format, such as JPEG or H.264.
 
-Lossy saving removes grain and fine colour, so fresh frames seem to have added them. If a pair fails, the new frames are
-therefore compressed as the reference was, and judged again. check.py calls `damage_beyond_compression` for every pair.
+A pair is a stored sample, the reference, and a new sample from the same seed, which should look the same. Lossy saving
+removes grain and fine colour, so fresh frames seem to have added them. If a pair fails, the new frames are therefore
+compressed as the reference was, and judged again. check.py calls `damage_beyond_compression` for every pair.
 
 An outcome (a Damage, from artefacts/same_sample.py) is the result of one check, such as that for blur. Its `excess` is
 the difference divided by its limit, so an excess above 1 fails.
@@ -45,6 +46,7 @@ def damage_beyond_compression(
     failed = failures(outcomes)
     if not failed:
         return outcomes
+    # Another size counts even if `allow` names it, so this looks at all outcomes.
     has_other_size = any(outcome.fails and outcome.cause == SIZE for outcome in outcomes)
     if has_other_size or any(damage.cause in (LENGTH, SCENE) for damage in failed):
         return outcomes  # compression explains none of these

@@ -43,18 +43,18 @@ def dynamic_verdict(frames: Frames, fps: Fraction | None, raft: Raft, stop_early
     kept_frames = math.ceil(len(frames) / interval)
     threshold = still_threshold(height, width)
     needed = needed_pairs(kept_frames)
-    max_batch = max(1, needed) if stop_early else 0  # 0 sets no limit
+    max_batch = max(1, needed) if stop_early else 0  # small batches waste less on an early stop; 0 sets no limit
 
     scores = []
     moving = 0
     for pair in raft.pairs(islice(stream, 0, None, interval), max_batch=max_batch):
-        scores.append(pair_score(pair.padded))
+        scores.append(pair_score(pair.padded))  # the flow including the padding that RAFT adds to the frames
         if scores[-1] > threshold:
             moving += 1
         remaining = kept_frames - 1 - len(scores)
         if stop_early and (moving >= needed or moving + remaining < needed):
             break
-    for _ in stream:  # a file is still read to its end, which may be damaged
+    for _ in stream:  # decode the remaining frames, so that damage at the end of a file still raises an error
         pass
     is_dynamic = bool(scores) and moving >= needed
     return Dynamic(is_dynamic, tuple(scores), threshold, kept_frames, needed)

@@ -21,7 +21,8 @@ from .workers import TaskProgress, cores
 
 #: The function that scores one group of samples in the given metrics.
 ScoreGroup = Callable[[SampleFolder, Scorer, Sequence[ActiveMetric], Sequence[Sample], TaskProgress], PromptScore]
-#: One thread decodes while another waits for the GPU, also if torchrun has limited a process to one core.
+#: With a GPU, at least two threads score, even if torchrun has limited the process to one core. One thread then decodes
+#: while the other waits for the GPU.
 MIN_WORKERS_OF_GPU = 2
 #: The next prompt's images are read while the present prompt is scored.
 WORKERS_OF_IMAGES = 2
@@ -49,8 +50,12 @@ def cached_scores(
 
 
 def _merge(score: PromptScore, user_score: PromptScore) -> None:
-    """Add the values, problems and facts of a user's metrics to a group's `score`. A user's fact never replaces a fact
-    of pdmd's, because pdmd reads those columns of items.csv."""
+    """Add the values, problems and facts from the pass of a user's metrics to a group's `score`.
+
+    An item is one sample, and its facts are what the metrics have noted beside their values. Each fact is a column of
+    items.csv. pdmd reads its own facts from there, so they are never replaced. Raises MetricError if a user's metric
+    has the name of such a fact.
+    """
     score.values |= user_score.values
     score.problems |= user_score.problems
     for item, user_item in zip(score.items, user_score.items, strict=True):
@@ -90,21 +95,21 @@ def one_pass(
 def _cache_for(folder: SampleFolder, scorer: Scorer, metrics: Sequence[ActiveMetric]) -> ScoreCache:
     """Return the cache of the scores that these metrics give, in their present versions and with these networks."""
     versions = {metric.name: metric.user.cache_key if metric.user else metric.spec.version for metric in metrics}
-    # In a test world, the cache also holds the factors that the world's reader sees in each sample, such as a colour.
-    # `choices_name` names that set of factors.
+    # pdmd's toy models have a "reader", which recognises what a sample shows, such as its colour. The cache holds these
+    # readings too. `choices_name` changes whenever the reader reports other things, so it serves as their version.
     reader = folder.reader
     if reader and reader.choices_name != reader.name:
         versions[reader.name] = reader.choices_name
     seeds = 1 if scorer.scores_clips else folder.seeds
-    by_path = any(metric.user for metric in metrics)
+    by_path = any(metric.user for metric in metrics)  # a user's metric may read what lies beside a sample's file
     return ScoreCache(scorer.provenance(folder, metrics), versions, seeds, scorer.gathered, by_path)
 
 
 def _worker_count(scorer: Scorer, metrics: Sequence[ActiveMetric]) -> int:
     """Return how many threads score groups at the same time."""
     if any(metric.user and metric.user.directory for metric in metrics):
-        # Such a metric may be called in another working directory. All threads share that directory, so no other
-        # thread may open a sample meanwhile.
+        # This metric's file chose its own working directory, and the metric may be called there. All threads share the
+        # working directory, so no other thread may open a sample meanwhile.
         return 1
     if not scorer.scores_clips:
         return WORKERS_OF_IMAGES

@@ -3,8 +3,10 @@ model.
 
 The scores are measured against the "reference", a set of the teacher's images from the seeds 0, 1, 2 and so on. Their
 intervals come from a jackknife, which splits the images into groups, and computes each metric again with groups left
-out. These recomputed values are the "replicates". A stored result has a pseudo-value for each group, so that two
-results can be compared group by group, as others are compared prompt by prompt.
+out. These recomputed values are the "replicates". A stored result has a pseudo-value for each group, which is that
+group's contribution to the metric. So two results can be compared group by group, as others are prompt by prompt.
+
+An "identity" is a dict that describes a model: the checksum of its weights, and how it is sampled.
 """
 
 from __future__ import annotations
@@ -45,6 +47,7 @@ class Reference:
         `estimator` names the reference, so that results against different references are never compared.
         """
         embeddings = scores.images.embeddings
+        # The checksum covers everything that decides the reference's embeddings. 0 is its first seed.
         checksum = json_sha256(sampler_record(self.identity, self.encoder.digest, 0), sort_keys=True)
         estimator = f"DINOv2, {len(embeddings)} images against the {self.images.name} ({checksum[:12]})"
         metrics = {}

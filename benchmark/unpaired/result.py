@@ -50,8 +50,8 @@ class SetMetricSpec:
 
     @property
     def jackknife(self) -> Jackknife:
-        """Return the jackknife for this metric. The shares count nearest neighbours, and need a jackknife that leaves
-        out several groups at a time. The distances leave out one group."""
+        """Return the jackknife for this metric. Precision and coverage count nearest neighbours, and need COUNTING,
+        which leaves out several groups at a time. The distances use SMOOTH, which leaves out one group."""
         return COUNTING if self.share else SMOOTH
 
     def replicates(self, jackknife: Jackknife, reference: np.ndarray, samples: np.ndarray) -> np.ndarray:
@@ -133,8 +133,8 @@ class SetComparison(CheckedResult):
     """The outcome of comparing one or more sets with a reference. `summary` has the answer in words, `rows` has the
     scores of each set, and `details` has further entries for the JSON.
 
-    No gate limits the metrics of sets, so the verdict is usually "undecided". The comparison fails only for damaged
-    files, or for an artefact in nearly all images.
+    The metrics of sets have no threshold for passing or failing, so the verdict is usually "undecided". The comparison
+    fails only for damaged files, or for an artefact in nearly all images.
     """
 
     title: str

@@ -12,8 +12,8 @@ from dataclasses import dataclass, field
 from pdmd.errors import UserError
 from pdmd.libraries.installed import OPENCV, install_command, is_before, package_of, version_of
 
-#: The lowest supported version of each package, as in pyproject.toml. pdmd checks them itself, because an installation
-#: that is only meant for comparing has told pip only a few of them.
+#: The lowest supported version of each package, its "floor", as in pyproject.toml. pdmd checks them itself, because
+#: pip may not have: a user who only compares samples can install pdmd with just a few of these packages.
 FLOORS = {
     "torch": "2.10",  # in earlier ones, a file can run code in spite of `weights_only` (CVE-2026-24747)
     "diffusers": "0.35.1",

@@ -102,7 +102,8 @@ class Weightless(TorchDispatchMode):
         if not any(x.is_meta for x in inputs):
             return self._with_values(func, args, kwargs)
 
-        # Two kinds of operation need values that a meta tensor does not have.
+        # Two kinds of operation need values that a meta tensor does not have. Reading a number gives 0, and writing
+        # into a real tensor leaves that tensor as it is.
         if func is aten._local_scalar_dense.default:  # `.item()`
             return 0
         writes_into_real_tensor = func._schema.is_mutable and isinstance(args[0], Tensor) and not args[0].is_meta
@@ -204,6 +205,7 @@ class _CountAttention(TorchFunctionMode):
             return func(*args, **kwargs or {})
         named = dict(zip(("query", "key", "value"), args, strict=False)) | (kwargs or {})
         query, key, value = named["query"], named["key"], named["value"]
+        # Two matrix products, query x key and weights x value, at two FLOPs for each multiplication.
         self.counter.attention_flops += (
             2 * math.prod(query.shape[:-1]) * key.shape[-2] * (key.shape[-1] + value.shape[-1])
         )
@@ -236,12 +238,13 @@ class _CountedOnce:
     """
 
     def __init__(self, net: nn.Module, counter: Weightless) -> None:
+        # `weight` serves only to make new tensors on the network's device.
         self.forward, self.weight, self.counter = net.forward, next(net.parameters()), counter
         #: The shapes of a call's arguments -> (its peak bytes, the specs of its result and of its lists afterwards).
         self.calls: dict[str, tuple[int, Any]] = {}
 
     def __call__(self, x: Tensor, *args: Any, **kwargs: Any) -> Any:
-        if not x.is_meta:  # CogVideoX would enlarge a latent with values to the size of the clip
+        if not x.is_meta:  # drop the values: CogVideoX's decoder would really enlarge them to the size of the clip
             x = self._empty_tensor(_spec_of(x))
         key = str(tree_map_only(Tensor, _spec_of, (x, args, kwargs)))
         lists = [argument for argument in (*args, *kwargs.values()) if isinstance(argument, list)]
@@ -257,7 +260,7 @@ class _CountedOnce:
         peak, specs = self.calls[key]
         self.counter.peak = max(self.counter.peak, self.counter.live + peak)
         for argument in lists:
-            argument.clear()  # first, because the network frees each entry when it replaces it
+            argument.clear()  # before new tensors are made, so that old and new entries are not counted together
         result, contents = tree_map_only(_TensorSpec, self._empty_tensor, specs)
         for argument, content in zip(lists, contents, strict=True):
             argument.extend(content)
@@ -274,7 +277,8 @@ def _spec_of(x: Tensor) -> _TensorSpec:
 def _skip_repeated_work(vae: nn.Module, counter: Weightless) -> None:
     """Make an autoencoder quick to count: run each size of tile only once, and do not blend the tiles.
 
-    The autoencoder would blend them row by row, and in place.
+    Blending is slow to count, because it takes operations for each row of pixels. It works in place, so skipping it
+    hardly changes the memory.
     """
     for name, net in vae.named_children():
         if name in ("encoder", "decoder"):
@@ -289,7 +293,7 @@ def count(teacher: PipelineTeacher) -> Counts:
     The teacher must come from `empty_teacher`. Counting modifies it, so it is of no other use afterwards. Raises
     UserError if the teacher cannot run without weights.
     """
-    for part in teacher.encoders:
+    for part in teacher.encoders:  # add the encoders that the pipeline lacks, also without weights
         if getattr(teacher.pipeline, part) is None:
             setattr(teacher.pipeline, part, empty_encoder(teacher.pipeline_files, part))
     with (
@@ -308,12 +312,12 @@ def _count_stock(teacher: StockTeacher, counter: Weightless) -> Counts:
     surveyed = survey(teacher.loop(), teacher.settings, net)  # trial runs that find out what the pipeline does
     loop, example = surveyed.unguided, surveyed.example
     latent = torch.zeros(1, *loop.latent)
-    encoding = counter.peak_of(lambda: loop.record(example.prompt, example.image))
+    encoding = counter.peak_of(lambda: loop.record(example.prompt, example.image))  # `record` runs the encoders
     decoding = counter.peak_of(lambda: loop.decode(latent, example))
     if decoding > MOST_UNTILED_BYTES and enable_tiles(teacher.pipeline.vae):
         decoding = counter.peak_of(lambda: loop.decode(latent, example))
     pass_counts = _count_forward(counter, net, lambda: loop.model_output(net, latent, torch.tensor([0.5]), example))
-    prompt_elements = _elements(example.recordings[loop.name])
+    prompt_elements = _elements(example.recordings[loop.name])  # what the encoders returned for the example prompt
     is_guided = surveyed.guided.passes > 1
     latent_elements = math.prod(surveyed.guided.latent)
     return Counts(surveyed.settings, latent_elements, is_guided, *pass_counts, encoding, decoding, prompt_elements)
@@ -356,8 +360,9 @@ def _count_forward(counter: Weightless, net: Any, forward: Callable[[], Tensor])
         output_elements.extend(x.numel() for x in tree_leaves(output) if isinstance(x, Tensor))
         return output
 
+    # Nothing is checkpointed here. This only makes diffusers call `run_block` for each block.
     if net._supports_gradient_checkpointing:
-        net.enable_gradient_checkpointing(run_block)  # diffusers then calls `run_block` for each block
+        net.enable_gradient_checkpointing(run_block)
     net.requires_grad_(True)
     counter.flops = counter.attention_flops = 0
     with torch.enable_grad():

@@ -59,15 +59,17 @@ def _passes_of(config: Config, plan: Plan, phase: Phase, teacher_passes: int) ->
     """
     forward = 0.0
 
-    # Each rollout first takes the steps of the earlier phases, unless it starts from the pool.
+    # Each rollout first takes the steps of the earlier phases, unless it starts from the pool. By default, each update
+    # still takes these steps once, to add a batch to the pool.
     earlier_steps = sum(earlier.steps for earlier in plan.before(phase))
     if earlier_steps and has_pool(config, phase):
-        if config.pool_refresh is None:  # each update adds a batch to the pool
+        if config.pool_refresh is None:
             forward += earlier_steps
         earlier_steps = 0
 
-    if plan.has_fake:
-        # Each of the critic's `fits` updates runs the critic once, on a new rollout or on the student update's.
+    if plan.has_fake:  # the method has a critic
+        # The critic is updated `fits` times. Each time takes one pass of the critic and a new rollout, except that the
+        # last may reuse the rollout of the student's update.
         new_rollouts = plan.fits - 1 if plan.reuses_sample(phase) else plan.fits
         forward += plan.fits + new_rollouts * (earlier_steps + plan.rollout_steps(phase, of_fake=True))
         # The student's update takes a rollout, the teacher, and the critic.

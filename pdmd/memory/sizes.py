@@ -4,7 +4,10 @@ estimate.py computes a run's needs from these numbers. `size_of` finds them in o
 
 - Some families have tested formulas (`size_by_formulas`). A family is pdmd's class for one kind of pipeline, such as
   Wan. The formulas read a blueprint, which holds the configurations of the pipeline's parts.
-- Any other teacher is run without weights by counting.py, and `counted_size` converts the counts.
+- Any other teacher is run without weights by counting.py, and `counted_size` converts the counts. That includes
+  every "stock" teacher, which has no family and runs the sampling loop of its diffusers pipeline.
+
+A `Size` is about memory and compute. A run's setting `sizes` is something else: the resolutions that it trains on.
 """
 
 from __future__ import annotations
@@ -36,16 +39,16 @@ if TYPE_CHECKING:  # they load diffusers
 
 #: The length of a prompt in tokens, which the formulas assume.
 PROMPT_TOKENS = 512
-#: An autoencoder's memory while it decodes, in bytes for each pixel of a frame and each channel of its widest layer.
-#: Measured on the simulated GPU.
+#: An autoencoder's memory while it decodes, in bytes for each pixel of a frame and each channel of its layers of the
+#: highest resolution. Measured on the GPU that the tests simulate. PATCHED is for an autoencoder with a `patch_size`.
 DECODER_BYTES = {"AutoencoderKLWan": 213, "AutoencoderKLQwenImage": 72}
 DECODER_BYTES_DEFAULT, DECODER_BYTES_PATCHED = 24, 90
 #: The memory for encoding the first frame of image-to-video, as a share of the memory for decoding. The first share
 #: applies if the frame is encoded with grey frames after it, and the second if it is encoded by itself.
 ENCODER_SHARE, ENCODER_SHARE_ONE_FRAME = 0.7, 0.085
-#: A pair (a, b) says that a transformer block takes a * hidden size + b * feed-forward size bytes for each token. The
-#: three pairs are for what the block saves for the backward pass, what it takes during that pass, and what it takes
-#: without gradient. They were simulated on Wan2.1, and tests/memory/test_simulated_gpu.py checks them.
+#: The memory of a transformer block, by dtype. The three pairs are for what the block saves for the backward pass, what
+#: it takes during that pass, and what it takes without gradient. A pair (a, b) means a * hidden size + b * feed-forward
+#: size bytes for each token. They were simulated on Wan2.1, and tests/memory/test_simulated_gpu.py checks them.
 BLOCK_BYTES = {"bfloat16": ((46, 4), (58, 6), (15, 5)), "float32": ((60, 8), (84, 14), (30, 10))}
 #: The extra bytes for each token and channel if each token has its own noise level.
 LEVEL_BYTES = 68
@@ -92,10 +95,10 @@ class Size:
     domain: str = ""  # what its prompts are about: "open", or the name of a toy world
     frames: int = 1  # of a clip
     guided: bool = True  # whether a step of the teacher takes two passes
-    gains_from_batches: bool = False  # whether it runs its pipeline's own loop, on samples small enough to batch
+    gains_from_batches: bool = False  # whether it is a stock teacher whose samples are small enough to batch
     token_limits: Sequence[TokenLimit] = field(default=(), compare=False)  # of a counted teacher's text encoders
     smaller: tuple[Size, ...] = ()  # for a run with several resolutions: the sizes at all but the largest
-    needs_download: bool = field(default=False, compare=False)
+    needs_download: bool = field(default=False, compare=False)  # whether the model has yet to be downloaded
 
     def forward_flops(self, length: float = 1.0) -> float:
         """Return the floating-point operations of a forward pass, for a sample with `length` times the usual tokens."""
@@ -151,10 +154,12 @@ def size_by_formulas(blueprint: Blueprint, overrides: Mapping[str, Any] | None =
             first_frame_bytes = ENCODER_SHARE_ONE_FRAME * decoding
             level_bytes = LEVEL_BYTES * tokens * width
         else:
+            # The first frame is passed to the transformer as extra channels of the whole latent.
             first_frame_latent = extra_channels * math.prod(latent_shape[1:])
             first_frame_bytes = ENCODER_SHARE * decoding
 
-    # The layers that a built-in family adapts are the blocks' linear layers. A user's family may adapt fewer.
+    # `adapted_layers` get a LoRA, and `block_layers` make up the FLOPs. A built-in family adapts all linear layers of
+    # the blocks, so its pattern finds both. A user's family may adapt fewer, so the FLOPs prefer the built-in pattern.
     adapted_layers = _linear_layers(net, family.adapted_layers)
     block_layers = _linear_layers(net, WITH_FORMULAS.get(blueprint.pipeline, family).adapted_layers)
     weights_per_token = sum(
@@ -300,7 +305,8 @@ def counted_size(teacher: PipelineTeacher, counts: Counts) -> Size:
     is_stock = isinstance(teacher, StockTeacher)  # it runs its pipeline's own loop
     takes_image = settings.image if is_stock else teacher.first_frames
 
-    # Find the usual transformer that would save as much. Its feed-forward size is four times its hidden size.
+    # Find the `hidden` and `blocks` for which the formulas would give the counted bytes. They assume a usual
+    # transformer, whose feed-forward size is four times its hidden size.
     saved_per_hidden_element = block_activations("float32", hidden=1, feed_forward=4, blocks=1).saved
     hidden = counts.block_saved / saved_per_hidden_element
     blocks = counts.saved / counts.block_saved
@@ -317,7 +323,8 @@ def counted_size(teacher: PipelineTeacher, counts: Counts) -> Size:
         attention_flops=counts.attention_flops,
         latent=latent,
         prompt=counts.prompt,
-        first_frame_latent=counts.prompt if takes_image else 0,  # any tensor of the encoded prompt may be the image's
+        # It is unknown which tensors of the encoded prompt come from the image, so all of them count.
+        first_frame_latent=counts.prompt if takes_image else 0,
         encoder=sum(count_parameters(getattr(teacher.pipeline, part)) for part in teacher.encoders),
         autoencoder=count_parameters(teacher.pipeline.vae),
         decoding=counts.decoding,
@@ -334,10 +341,10 @@ def counted_size(teacher: PipelineTeacher, counts: Counts) -> Size:
 def read_size(
     source: ModelSource, warn: Callable[[str], object], overrides: Mapping[str, Any] | None = None
 ) -> Size | None:
-    """Return a pipeline's sizes for the checks before long work, or None if there are no sizes to check.
+    """Return a pipeline's sizes for the checks of memory, disk space and time before long work.
 
     A model that takes no prompts is small, and gets None. If the sizes cannot be found, this only calls `warn` and
-    returns None, because the model may still work. An error of the hub is raised.
+    returns None, because the model may still work. Only a HubError is raised.
     """
     if not source.takes_prompts:
         return None

@@ -21,7 +21,8 @@ FRAMES, CELLS, FPS = 6, 16, 8
 SHAPE = (FRAMES + 1, CELLS)
 #: The standard deviation of the spot, in cells.
 SPOT_WIDTH = 1.2
-#: The height of the scene's code. It is low so that CFG, which acts on the code, does not dominate the gradient.
+#: The value that stands for 1 in the scene's one-hot codes. It is low so that CFG, which acts on these codes, does not
+#: dominate the gradient.
 CODE_HEIGHT = 0.5
 #: This share of the clips stands still. The others pan left or right, at a constant speed of up to TOP_SPEED cells a
 #: frame.

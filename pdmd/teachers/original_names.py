@@ -21,7 +21,8 @@ ORIGINAL_RESIDUAL = {
     "norm1": "in_layers.0", "conv1": "in_layers.2", "time_emb_proj": "emb_layers.1", "norm2": "out_layers.0",
     "conv2": "out_layers.3", "conv_shortcut": "skip_connection",
 }  # fmt: skip
-#: A layer's original name -> the layers of diffusers that its rows go to, in their order. A fused qkv goes to three.
+#: A layer's original name -> its names in diffusers. Most layers have one. A fused layer such as qkv has several, in
+#: the order in which its weight's rows are split among them.
 Layers = dict[str, tuple[str, ...]]
 
 IMAGE_QKV = ("attn.to_q", "attn.to_k", "attn.to_v")
@@ -119,6 +120,7 @@ def original_name(unet: Any, name: str) -> str:
     place_in_block = 1 if kind == "attentions" else 0
     if side == "mid_block":
         return f"middle_block.{2 * index + place_in_block}.{sublayer}.{part}"
+    # A level has as many blocks on the way down, counting its downsampler, as it has residual blocks on the way up.
     blocks_per_level = len(unet.up_blocks[0].resnets)
     if kind == "downsamplers":  # a block of its own, which ends the level
         return f"input_blocks.{(level + 1) * blocks_per_level}.0.op.{part}"

@@ -49,7 +49,7 @@ def guided_flow(
     """
     for t, s in counted(pairwise(grid), progress):
         if settle:
-            teacher.keep_on_device((), (), t)
+            teacher.keep_on_device((), (), t)  # keeps the teacher's network for noise level t
         x = euler(x, teacher.guided(x, x.new_full((len(x),), t), cond), t, s)
     return x
 
@@ -70,6 +70,7 @@ def expert_flow(
     experts fit on the device, only the current expert stays there.
     """
     for t, s, k in counted(zip(grid, grid[1:], expert_of_step, strict=False), progress):
+        # The first argument stays on the device, and the rest of the second is offloaded.
         teacher.keep_on_device(nets if teacher.experts_fit_on_device else [nets[k]], nets)
         x = euler(x, teacher.velocity(nets[k], x, x.new_full((len(x),), t), cond), t, s)
     return x

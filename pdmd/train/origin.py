@@ -2,14 +2,17 @@
 
 The "origin" of a pdmd student is its teacher, set up as it was in training. That includes the teacher's "fine-tune",
 the LoRA files that were merged into it. The origin of any other model is its "base": the model without the LoRAs or the
-folder of settings that were put on top of it.
+folder of settings that were put on top of it. Such a folder has only a pdmd.json, which names another model and changes
+its settings.
 
-If a student still lies in its run, the run's config.json says where the teacher and its fine-tune are. A student that
-has left its run records only names and checksums, so its teacher is looked for on the hub, in the working folder, and
-beside the student. In both cases the user can name the teacher's new place with --teacher.
+A "run" is the output folder of a training. If a student still lies in its run, the run's config.json says where the
+teacher and its fine-tune are. A student that has left its run records only names and checksums, so its teacher is
+looked for on the hub, in the working folder, and beside the student. In both cases the user can name the teacher's new
+place with --teacher.
 
 Models are described by a ModelSource, and no weights are loaded here. A source's `overrides` change the model's own
 settings, such as its size. Its `layers` are options for sampling, each with a label that says where it comes from.
+That label is an `Origin`, which has nothing to do with the origin of a model.
 """
 
 from __future__ import annotations
@@ -53,14 +56,14 @@ def origin_of(source: ModelSource) -> ModelSource:
     """
     if not source.student:
         return _base_of(source)
-    if source.module:
+    if source.module:  # the teacher is the user's own network, a FlowModel
         guidance = Layer(Origin.TRAINING, source.student.teacher).only("guidance", "negative_prompt")
         return replace(of_module(source.module), settings=source.settings, layers=(guidance,), teacher_of=source)
     try:
         teacher = _teacher_of(source, source.student)
     except (AttributeError, TypeError, ValueError) as error:
         raise UserError(f"{source.folder / STUDENT_FILE} is damaged; export or train the student again") from error
-    if teacher.kind != PIPELINE:  # it has no settings
+    if teacher.kind != PIPELINE:  # only a diffusers pipeline takes options for sampling
         return replace(teacher, layers=(), teacher_of=None)
     return teacher
 
@@ -81,7 +84,9 @@ def _teacher_of(source: ModelSource, student: StudentFile) -> ModelSource:
 
     overrides = teacher.overrides
     is_named_by_run = run is not None and teacher.name == setup.name
-    if not is_named_by_run:  # training may have had a folder of settings on top of this model
+    if not is_named_by_run:
+        # Training may have reached this model through a folder of settings, which only the run names. So apply the
+        # settings that the student has recorded.
         overrides = {**overrides, **recorded_overrides(student)}
     lora_settings = {"lora": setup.loras, "lora_strength": setup.lora_strength} if setup.loras else {}
     merged_loras = Layer(Origin.TRAINING, lora_settings)
@@ -131,7 +136,8 @@ def _base_of(source: ModelSource) -> ModelSource:
     if size_arguments:
         overrides["call"] = {**(base.settings.get("call") or {}), **size_arguments}
 
-    # The options for sampling: the base's scheduler, but the prompts, the noise and the size of `source`.
+    # The options for sampling: the base's scheduler, but the prompt suffix, the noise and the size of `source`. If
+    # `source` is a published few-step model that pdmd knows, its official prompt suffix applies too.
     public_student = recognise_public_student(base.name, base.files.class_name, source.loras)
     layers = [layer.only("scheduler", "timesteps") for layer in base.layers]
     if public_student:
@@ -148,6 +154,8 @@ def check_unchanged(teacher: Teacher, origin: ModelSource) -> None:
     source = origin.teacher_of
     assert source
     assert source.student
+    # An identity is a dict that describes a teacher, with the checksums of its weights and its fine-tune. The student
+    # has recorded the identity that its teacher had in training.
     recorded, identity = source.student.teacher, teacher.identity()
     checksum = recorded.get("sha256")
     identities = chain([identity], teacher.earlier_identities())  # earlier versions hashed the same files differently

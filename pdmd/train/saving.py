@@ -8,8 +8,9 @@ has taken. The resumed run repeats that update with the same random numbers, and
 user's subclass of Trainer is saved as it was before the update.
 
 Sometimes a run cannot save when it stops: validation may kill the process, and an update without a critic changes the
-student several times. So the run writes a "spare" checkpoint beforehand, into a separate folder. The spare checkpoint
-joins the others only if the run stops, since it would displace one of those that the setting `keep` asks for.
+student several times. So the run writes a "spare" checkpoint beforehand. It goes into a separate folder, because a run
+keeps only its newest `keep` checkpoints, and a spare one should not push out a regular one. Usually the next checkpoint
+replaces the spare one. If the run stops before that, the spare checkpoint is moved in among the regular ones.
 """
 
 from __future__ import annotations
@@ -28,7 +29,8 @@ from pdmd.train.run import Run
 from pdmd.train.run_trainer import RunTrainer
 from pdmd.train.subclass_checks import Group, changed_settings, group_settings
 
-#: The next checkpoint may be this many times as large as the spare one, with a critic and the optimisers' moments.
+#: The next checkpoint may be this many times as large as the spare one, which may lack a critic and the optimisers'
+#: moments.
 MAX_GROWTH = 8
 #: Copying a subclass's state takes about a second per GB. Above this many bytes, it is not done for a short update.
 LARGE_STATE = 2**24
@@ -46,17 +48,17 @@ class Saver:
         self.spare_folder = run.checkpoints / checkpoints.SPARE
         self.keep = keep
         self._recover_spare()
-        #: The step of the newest checkpoint, spare or not.
+        #: The number of finished updates in the newest checkpoint, spare or not.
         self.step: int = processes.broadcast(checkpoints.last_step(self.folder))
         #: How long that checkpoint took to write.
         self.seconds = 0.0
         #: The number of the critic's optimiser steps in the current update so far.
         self.critic_steps = 0
-        #: How many of those steps the checkpoint that the run resumed from has already. They are skipped.
+        #: After resuming within an update: how many of the critic's steps were already taken, and are skipped.
         self.saved_critic_steps = 0
         #: Whether stopping now would lose finished updates. loop.py then finishes the update in spite of a signal.
         self.must_finish_update = False
-        #: The state of the user's subclass before the current update; empty without a subclass.
+        #: The state of the user's subclass before the current update; empty if there is no subclass or no copy.
         self._subclass_bytes = b""
         self._has_large_state = False
 
@@ -71,7 +73,8 @@ class Saver:
             self._copy_subclass_state(trainer, is_short)
 
         def before_student_step(*_: object) -> None:
-            # Once the student changes, the finished updates can no longer be saved without this update.
+            # From here on the student holds part of this update, so its earlier weights can no longer be saved. If
+            # earlier updates are unsaved, this update must therefore be finished.
             self.must_finish_update = self._has_unsaved_updates(trainer)
 
         with ExitStack() as hooks:
@@ -89,7 +92,10 @@ class Saver:
         return trainer.done > self.step
 
     def _copy_subclass_state(self, trainer: RunTrainer, is_short: bool) -> None:
-        """Copy the subclass's state before an update. If the state is large, a short update is finished instead."""
+        """Copy the subclass's state before an update, so that it can be saved if the update is interrupted.
+
+        If the state is large and the update is short, the copy is skipped, and the update may not be interrupted.
+        """
         self.must_finish_update = processes.any_rank(is_short and self._has_large_state)
         if not self.must_finish_update:
             self._subclass_bytes = subclass_state.packed(trainer, verify=False)
@@ -114,7 +120,8 @@ class Saver:
         def after_step(optimizer: Optimizer, *_: object) -> None:
             nonlocal depth
             depth -= 1
-            # A user's optimiser may change its groups' settings in a step. A skipped step would not do the same.
+            # A user's optimiser may change its own settings in a step, such as the learning rate. A resumed run would
+            # skip this step and miss that change, so the update must be finished.
             if depth == 0 and self._subclass_bytes and any(changed_settings(optimizer, settings_before_step)):
                 self.must_finish_update = True
 
@@ -127,7 +134,7 @@ class Saver:
         With `spare`, they go into the spare checkpoint.
         """
         if not self._has_unsaved_updates(trainer):
-            if not spare:  # they may be saved only in the spare checkpoint
+            if not spare:  # if only the spare checkpoint has the updates, make it a regular checkpoint
                 self.keep_spare()
             return
         start = time.monotonic()
@@ -142,7 +149,10 @@ class Saver:
         self.seconds = time.monotonic() - start
 
     def _make_room(self) -> None:
-        """Remove the spare checkpoint early if the disk is nearly full: a run asks for room for only `keep` + 1."""
+        """Remove the spare checkpoint before the next checkpoint is written, if the disk may not hold both.
+
+        A run asks for disk space for only `keep` + 1 checkpoints, which leaves none for the spare one.
+        """
         if processes.rank() > 0 or not self.spare_folder.is_dir():
             return
         size = sum(file.stat().st_size for file in self.spare_folder.rglob("*"))

@@ -6,7 +6,8 @@ does not save. Attributes and saved state are compared as sets of the numbers in
 
 A "late schedule" is a learning rate scheduler that the subclass makes in its first update and does not save. The
 subclass will make it again after resuming, so subclass_state.py must know of it to restore the learning rate correctly.
-A "role" names an optimiser: "expert" is the student's, and "fake" is the critic's.
+A "role" names an optimiser: "expert" is the student's, and "fake" is the critic's. A "stage" is a part of the run that
+has optimisers of its own, and `trainer.done` counts the finished updates.
 """
 
 from __future__ import annotations
@@ -46,8 +47,7 @@ class SubclassWatch:
         self._initial_values = self._values() if self.is_active else {}
         #: The attributes that a warning has named already.
         self._reported: set[str] = set()
-        #: The late schedules by attribute: the stage's first update has assigned them, and no later update has replaced
-        #: them.
+        #: The late schedules, by the name of the attribute that holds each.
         self._late_schedules: dict[str, object] = {}
 
     @contextmanager
@@ -63,7 +63,8 @@ class SubclassWatch:
             return
 
         # Before each optimiser step, `note_rates` records the learning rates. At a role's first step, it also records
-        # the factors by which this update has changed them so far.
+        # the factors by which this update has changed them so far. After resuming, subclass_state.py uses the factors
+        # to continue the trend of a late schedule.
         rates_before = {role: learning_rates_of(trainee.optimizer) for role, trainee in trainer.trainees.items()}
         factors: dict[str, list[float]] = {}
 
@@ -90,10 +91,13 @@ class SubclassWatch:
                     "the seed nor resuming would repeat it; draw in draw_batch, from its rng"
                 )
         self._note_late_schedules(attributes, is_first_update)
-        if not is_first_update:  # the first update starts from the initial rates, and not from the last ones
+        # A first update starts from the initial learning rates, so its factors do not show a schedule's trend.
+        if not is_first_update:
             trainer._pdmd_rate_factors = factors
         if trainer.done == self._first_done + 1:
-            subclass_state.packed(trainer)  # refuses now what the first checkpoint would refuse after hours
+            # Serialise the subclass's state once, and discard the result. If it cannot be saved, the error comes now,
+            # and not at the first checkpoint after hours.
+            subclass_state.packed(trainer)
 
     def _note_late_schedules(self, before: dict[str, object], is_first_update: bool) -> None:
         """Update the record of late schedules after an update, and tell the trainer whether there are any.
@@ -119,6 +123,7 @@ class SubclassWatch:
         has_optimizer = isinstance(getattr(value, "__dict__", {}).get("optimizer"), Optimizer)
         if not has_optimizer and rates.isdisjoint(values_in(value)):
             return False
+        # It counts as saved if all its numbers appear somewhere in the `state_dict`.
         saved_values = values_in(subclass_state.added_state(self.trainer), is_saved=True)
         return not (saved_values and values_in(value) <= saved_values)
 

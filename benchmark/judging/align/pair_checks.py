@@ -6,7 +6,7 @@ two sides might still be compared as unpaired sets.
 
 The two sides are the base and the student, always in this order, also in `paths`, `folders` and `formats`. A
 `JointTable` says which of their samples belong together. Its `pairs` hold one `Unit` from each side, which is a prompt
-with its samples. A format is a sample's size and frame rate.
+with its samples. A format is a sample's size and frame rate, and `FormatPairs` has the two formats of each pair.
 """
 
 from __future__ import annotations
@@ -79,6 +79,8 @@ def check_enough_pairs(pairs: JointTable) -> None:
 
 def check_more_than_counters(pairs: JointTable, folders: Sequence[Path], formats: Sequence[Formats]) -> None:
     """Raise OnlyCountersError if the files are merely numbered and hardly any pair has the same format.
+
+    Files are merely numbered if, on each side, all names are the same apart from their digits.
 
     For example, 0001.png may be a data set's photograph on one side, and an unrelated sample of a model on the other.
     """

@@ -38,7 +38,7 @@ class Aligned:
 
     results      the base and the student, with their samples paired
     values       the paired values of each metric that both results have
-    noise_notes  the note on optical flow that was measured again at equal noise, if there is any
+    noise_notes  a note if the optical flow was corrected for grain in one side's clips, which would count as motion
     notes        lines that name the samples that were left out or look wrong
     background   lines that say how the other samples were compared
     first        the student's alignment with the first baseline, or the reason why the two cannot be compared;
@@ -83,13 +83,15 @@ def first_of(baseline: Path) -> Path | None:
 def align_saved(base: SavedResult, student: SavedResult, same_noise: bool, by_prompt: bool = True) -> Aligned:
     """Line up two results that are already loaded. Raises UserError if they cannot be compared.
 
-    Without `by_prompt`, their means must also be over samples of the same size and frame rate.
+    Turn `by_prompt` off to compare the two results' means instead of single prompts. The means must then be over
+    samples of the same size and frame rate.
     """
     results = check_comparable(base, student, same_noise, by_prompt)
     all_values, noise_notes = [], list[str]()
     for values in pair_all(results):
         values = replace(values, same=results.same_files)
         if values.metric.removesuffix(DIS) in (FLOW, "steadiness"):
+            # The metrics of motion (DIS marks OpenCV's estimator) need to know which prompts' clips hardly move.
             values = replace(values, nearly_still=results.nearly_still, moving_visibly=results.moving_visibly)
         is_toy_world = base.result.metric("fidelity") is not None  # only pdmd's built-in toy models have that metric
         if values.is_flow and not is_toy_world:  # a toy world's clips have no grain
@@ -102,6 +104,7 @@ def align_saved(base: SavedResult, student: SavedResult, same_noise: bool, by_pr
         *_notes_on_odd_files(results),
     ]
     notes += other_libraries(base.result, student.result)
+    # `readings` are lines that say what was assumed about the files' names to pair them.
     background = [*noise_notes, *_notes_on_method(results), *results.pairs.readings]
     return Aligned(results, all_values, noise_notes, notes, background)
 

@@ -2,10 +2,11 @@
 
 A single result gets a small table of its metrics, followed by the samples that are not part of the means. Several
 models get their `Overview` (overview.py): a verdict for each student, and one table that compares all models with the
-first, the base.
+first, the base. A column such as "sharpness kept" is a "share": the model's value as a percentage of the base's. A
+"head" is the title of a column. "The paper" is Phased DMD, whose metrics pdmd measures if it has their networks.
 
 A terminal is narrow and short, so columns and remarks are dropped until the output fits. Output to a pipe or a file,
-such as a CI log, is complete.
+such as a CI log, is complete. `visible` escapes the control characters in a text.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ from .visible_artefacts import unpaired_table
 MAX_NAMED_SAMPLES = 3  # how many of the samples without a value are listed by name
 MAX_LINES = 14  # the height of the overview of a base and one student, at 80 columns
 COLUMN_GAP = 2  # characters
-MAX_WRAPPED_REMARKS = 2  # if there are more, each is cut to one line, so that the table stays on the screen
+MAX_WRAPPED_REMARKS = 2  # below the table; if there are more, each is cut to one line to save height
 ONLY_REPORTS = "This command only reports. To fail a CI job, use pdmd compare."
 VERDICT_STYLES = {"passed": "green", "FAILED": "bold red", "undecided": "yellow"}
 
@@ -82,7 +83,8 @@ def show_results(paths: Sequence[Path], overview: Overview | None, out: Path, ad
     results = [load(path) for path in paths]
     if overview:
         hints = [advice] if advice else []
-        if how_to := how_to_run(results[0]):  # the table's head already says which metrics stand in for the paper's
+        # Say only how to get the paper's metrics. The table's heads already say which metrics stand in for them.
+        if how_to := how_to_run(results[0]):
             hints.append(f"The paper's metrics did not all run. {how_to}")
         show_overview(overview, hints=hints, report=out / "report.html")
         return
@@ -100,8 +102,9 @@ def show_overview(
 ) -> None:
     """Print the verdicts with their remarks, the table of several models, the advice, and the path of the `report`.
 
-    `hints` are further advice of less importance. With one student, a terminal shows only the remarks that fit into
-    MAX_LINES, since the report has the rest.
+    `hints` are further advice of less importance. A terminal shows only the first hint, and only if the overview has no
+    advice of its own. With one student and a report, a terminal also drops notes and remarks until the output fits into
+    MAX_LINES, since the report has them all.
     """
     console = console or Console()
     verdict_remarks = [list(answer.remarks) for answer in overview.answers]
@@ -113,7 +116,7 @@ def show_overview(
         reports_a_failure = any(row.has_answer and row.status == FAILED for row in overview.rows)
         if reports_a_failure:
             advice.append(ONLY_REPORTS)
-        notes += [Text(visible(line)) for line in overview.script_lines]
+        notes += [Text(visible(line)) for line in overview.script_lines]  # the words that users' scripts search for
 
     def screen(dropped: int) -> Group:
         """Lay out the output with the remarks and notes that are left, after `dropped` of them were removed."""
@@ -165,8 +168,11 @@ def _height(screen: Group, console: Console) -> int:
 
 
 def _captioned_table(overview: Overview, console: Console) -> list[RenderableType]:
-    """Return the table of models between its caption and its footnotes. The marks ? and * are only explained if a
-    visible cell has them."""
+    """Return the table of models between its caption and its footnotes.
+
+    In a cell, ? marks an unreliable time, and * marks a gain that artefacts may have caused. Each mark is only
+    explained if a column that is shown has it.
+    """
     base = overview.base.saved.result
     columns = _columns_for(console, overview)
     cells = list(chain.from_iterable(columns.values()))
@@ -219,8 +225,9 @@ def _columns(overview: Overview, interval: str = " ({})") -> dict[str, list[str]
 def _least_needed_first(overview: Overview, columns: Mapping[str, list[str]]) -> list[str]:
     """Return the heads of the columns that a narrow terminal may drop, in the order of dropping them.
 
-    The first share of the base is the one that the suite asks about, so it stays longer than the other shares. Only the
-    share of sharpness outlasts it, because sharpness has no other column.
+    The first share column is about the suite's own topic, such as motion, so it is dropped after the other shares. The
+    share of sharpness goes later still, because no other column shows sharpness. A head may be listed twice, or be
+    absent from the table; `_fitted` skips such entries.
     """
     accuracy, sharpness = "prompt accuracy", "sharpness kept"
     shares = [head for head in overview.shares_head if head != sharpness]
@@ -230,7 +237,7 @@ def _least_needed_first(overview: Overview, columns: Mapping[str, list[str]]) ->
     if all_equally_accurate:
         heads.append(accuracy)
     heads += [SPEEDUP, *overview.distance_head, *reversed(other_shares), accuracy, *main_share, sharpness]
-    if overview.to_base_head:  # the columns of --same-seed matter more than the metrics' means
+    if overview.to_base_head:  # --same-seed adds columns that matter more, so the metrics' means may be dropped too
         heads += reversed(overview.metrics.values())
     return heads
 
@@ -273,7 +280,8 @@ def left_out(result: Result, path: Path) -> Iterator[str]:
     for sample, problems in result.problems.items():
         if NOT_AVERAGED in problems:
             other_format_count += 1
-        elif problems and sample != "prompts":  # that entry is about prompts without a sample, which the table counts
+        elif problems and sample != "prompts":
+            # The entry "prompts" is skipped. It is about the prompts without a sample, which the table already counts.
             reasons[sample] = next(iter(problems.values()))
 
     for sample, reason in list(reasons.items())[:MAX_NAMED_SAMPLES]:

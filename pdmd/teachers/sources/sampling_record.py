@@ -3,6 +3,9 @@
 `pdmd.sample.resolve` makes a `SamplingRecord` from the model's files and the user's options. Samplers follow it, and
 comparisons read it. Besides the final values, the record keeps every `Setting` that was stated, with its origin. So
 `in_words` can tell the user where each value comes from, and which stated values were overridden.
+
+A "source" is a place that states settings, such as the model's file pdmd.json or the user's options. A `Layer` holds
+the settings of one source, and an `Origin` names the source to the user. A stronger source overrides a weaker one.
 """
 
 from __future__ import annotations
@@ -39,8 +42,9 @@ class Setting:
 class SamplingRecord:
     """How a model is sampled.
 
-    Most fields are named like the keys of a pdmd.json (see model_files.py) and of a model's stored identity. None
-    stands for the model's default. A loaded model has a `record` in which those defaults are filled in.
+    Most fields are named like the keys of a pdmd.json (see model_files.py) and of a model's identity, the
+    description that is stored with its samples. None stands for the model's default. A loaded model has a `record` in
+    which those defaults are filled in.
     """
 
     sampler: str | None = None  # EULER, or the class of a scheduler
@@ -63,14 +67,15 @@ class SamplingRecord:
     noise: str | None = None  # the order in which a seed's noise fills a latent, such as AS_PIPELINE
     lora: Sequence[str] = ()
     lora_strength: Strength = 1.0
-    domain: str | None = None
-    image: bool | None = None
+    domain: str | None = None  # what its prompts are about: "open", or the name of a toy world
+    image: bool | None = None  # whether each prompt comes with an image, for a pipeline that can do both
     call: Mapping[str, Any] | None = None  # the pipeline's arguments that have no field above
     #: What any source has stated, whether or not it is used, with the strongest source last.
     stated: Sequence[Setting] = ()
-    #: `overrides` are the settings that replace those in the model's own pdmd.json. `option_names` are the fields that
-    #: options have set on top of them. A teacher's identity stores the two separately.
+    #: The settings that replace those in the model's own pdmd.json.
     overrides: Mapping[str, Any] = field(default_factory=dict)
+    #: The fields that sampling options, such as --steps, have set on top of `overrides`. The two are kept apart because
+    #: a teacher's identity stores them separately.
     option_names: Collection[str] = ()
 
     def values(self, *names: str) -> dict[str, Any]:
@@ -78,7 +83,7 @@ class SamplingRecord:
         return {name: getattr(self, name) for name in names if getattr(self, name) is not None}
 
     def options(self, *names: str) -> dict[str, Any]:
-        """Return the fields with these names that an option has set, without those that are None."""
+        """Return the fields with these names that a sampling option has set, without those that are None."""
         return self.values(*(name for name in names if name in self.option_names))
 
     @property
@@ -108,7 +113,7 @@ class SamplingRecord:
         if not uses_guidance(self.guidance or 1):
             del values["negative_prompt"]
 
-        # A value that no source states is a default.
+        # Give each value the origin of the last source that states it, or else DEFAULT. == ignores the origin.
         used = []
         for setting in settings_in(Layer(Origin.DEFAULT, values)):
             statements = [stated for stated in self.stated if stated == setting]
@@ -122,7 +127,7 @@ class SamplingRecord:
         overridden: list[Setting] = []
         for setting in self.stated:
             if setting in overridden:
-                overridden[overridden.index(setting)] = setting
+                overridden[overridden.index(setting)] = setting  # the same value, but with the stronger origin
             elif setting not in used:
                 overridden.append(setting)
         return overridden

@@ -1,4 +1,6 @@
-"""Translates between the scheduler of a diffusers pipeline and pdmd's flow (flow.py), for the generic teacher.
+"""Translates between the scheduler of a diffusers pipeline and pdmd's flow (flow.py).
+
+This serves the generic teacher, which runs the sampling loop of any diffusers pipeline.
 
 pdmd takes Euler steps. So it replaces the pipeline's scheduler by the first-order scheduler for the same kind of
 network: FlowMatchEulerDiscreteScheduler for a flow model, and DDIMScheduler for a variance-preserving model.
@@ -77,7 +79,7 @@ class FlowLevels:
         """Return a scheduler for each of two kinds of pipeline, and then the teacher's scheduler as the fallback.
 
         Most pipelines pass evenly spaced levels to their scheduler, which only has to shift them. The other pipelines
-        pass no levels, and need `stretched_scheduler`.
+        pass only the number of steps, and need `stretched_scheduler`, which arrives at the grid from that number alone.
         """
         schedulers = [FlowMatchEulerDiscreteScheduler(self.config["num_train_timesteps"], shift_of(grid))]
         with suppress(UserError):  # the shift is too large for it
@@ -122,8 +124,9 @@ class DiffusionLevels:
 
     def _timesteps_up_to(self, ratio: float) -> int:
         """Return the number of training timesteps at which computing x0 multiplies an error by at most this ratio."""
-        if self.schedule.prediction != NOISE:
+        if self.schedule.prediction != NOISE:  # only an error in predicted noise is amplified
             return len(self.betas)
+        # The noise level is sigma / (alpha + sigma), so sigma / alpha = ratio at the level ratio / (1 + ratio).
         return int((self.schedule.levels <= ratio / (1 + ratio)).sum())
 
     def _ddim(self, timestep_count: int, steps: int) -> DDIMScheduler:
@@ -190,7 +193,7 @@ def _diffusion_levels(scheduler: Any, shift: float) -> DiffusionLevels:
     name, config = type(scheduler).__name__, dict(scheduler.config)
     options = signature(type(scheduler)).parameters
     clipping = [option for option in CLIPPING_OPTIONS if option in options and config[option]]
-    if clipping and not name.startswith("CogVideoX"):  # its schedulers have the option, but ignore it
+    if clipping and not name.startswith("CogVideoX"):  # CogVideoX's schedulers have such an option, but ignore it
         raise ValueError(f"its scheduler has {clipping[0]}, which a student cannot follow; set it to false")
     if shift:
         raise ValueError("it is not a flow model, so it has no time shift; leave out shift")
