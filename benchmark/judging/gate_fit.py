@@ -115,7 +115,8 @@ def _why_unjudged(gate: Gate, results: AlignedResults) -> str:
 
     if gate.optional:
         student_should_have_it = is_custom(results.base.result, metric) or _version_knew_metric(results.student, metric)
-        if not in_base or not student_should_have_it:
+        can_be_skipped = not in_base or not student_should_have_it
+        if can_be_skipped:
             return ""
     lacking = results.student if in_base else results.base
     stored_name = MISSING_REASON_FROM.get(metric, metric)
@@ -138,10 +139,10 @@ def check_planned_gates(
     lacking = []
     for metric, metric_spec in user_metrics_of(base.result).items():
         name = metric.removesuffix(DIS)
-        has_gate_already = metric_spec.margin or metric in in_gates_file
-        if has_gate_already and name not in codes:
+        is_gated_by_base_or_file = metric_spec.margin or metric in in_gates_file
+        if is_gated_by_base_or_file and name not in codes:
             lacking.append(name)
-        if has_gate_already or name in gated:
+        if is_gated_by_base_or_file or name in gated:
             difference = code_difference(base, metric, codes.get(name))
             if difference:
                 advice = advice_to_measure_again(base, codes[name])

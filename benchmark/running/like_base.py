@@ -55,7 +55,8 @@ def with_chosen_flow(request: Request, folders: Sequence[SampleFolder], gates: G
 
     # A run that is quiet or only scores files need not mention the DIS that it would have used anyway.
     is_talkative = request.models and not request.quiet
-    is_worth_saying = is_talkative or flow != usual_dis or request.fetch or find("raft", request.weights)
+    is_unusual = flow != usual_dis
+    is_worth_saying = is_talkative or is_unusual or request.fetch or find("raft", request.weights)
     if request.shard.rank == 0 and is_worth_saying:
         reason = f"as in {base.path}" if base and base_flow else "which the gates name"
         log(f"flow is measured by {flow}, {reason}")
@@ -70,7 +71,8 @@ def _report_conflict(request: Request, base: SavedResult, asked_flow: str, base_
     """
     option = f"--flow {asked_flow}" if request.flow else "--dynamic-degree vbench"
     problem = f"{base.path} was measured by {base_flow}; leave out {option}, or measure that result again with it"
-    if RAFT in (asked_flow, base_flow) or request.until_decided or not request.reports:
+    compares_in_this_run = request.until_decided or not request.reports  # a comparison writes no benchmark reports
+    if RAFT in (asked_flow, base_flow) or compares_in_this_run:
         raise UserError(f"not comparable: {problem}")
     warn(problem)
 
@@ -181,7 +183,10 @@ def _how_to_get(names: Sequence[str]) -> str:
 def _stored_base(request: Request) -> SavedResult | None:
     """Return the base's earlier result; None if there is no base, or if this run measures the base itself."""
     file = request.base_file
-    if file is None or request.base in request.names:
+    if file is None:
+        return None
+    measures_base_itself = request.base in request.names
+    if measures_base_itself:
         return None
     if request.base and suite_in(file.parent) is None:  # the base's folder in `out` holds no readable result
         return None

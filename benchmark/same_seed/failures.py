@@ -52,7 +52,8 @@ class FailureFiles:
         `checked` is None if the reference is missing, and only the new sample is written then. A file that cannot be
         written gets a line instead of raising an error, because that error must not hide the verdict.
         """
-        new = checked.pair.new if checked and len(golden.pairs) > 1 else golden.new
+        is_batch = len(golden.pairs) > 1
+        new = checked.pair.new if checked and is_batch else golden.new
         if new is None:
             return []
         has_picture = bool(checked and checked.distances)  # frames were compared

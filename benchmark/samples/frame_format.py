@@ -113,13 +113,17 @@ def how_to_match(pairs: FormatPairs, folders: Sequence[Path]) -> str:
     samples_by_side = {"base": [base for base, _ in pairs], "student": [student for _, student in pairs]}
     commands = {}  # by the folder that they convert
     for index, (side, samples) in enumerate(samples_by_side.items()):
-        if all(sample.fits(FrameFormat(conversion.size or sample.size, conversion.fps)) for sample in samples):
+        fits_already = all(
+            sample.fits(FrameFormat(conversion.size or sample.size, conversion.fps)) for sample in samples
+        )
+        if fits_already:
             continue
         source = to_compare[index]
         to_compare[index] = f"{new_parent}/{side}"
         commands[source] = _ffmpeg_loop(source, to_compare[index], samples, conversion.ffmpeg_options)
     advice = f"convert {' and '.join(commands)} to {conversion.in_words}, then compare {' with '.join(to_compare)}"
-    return f"{advice}. To convert, run: {'; '.join(commands.values())}" if all(commands.values()) else advice
+    ffmpeg_reads_all = all(commands.values())
+    return f"{advice}. To convert, run: {'; '.join(commands.values())}" if ffmpeg_reads_all else advice
 
 
 def _unused_folder_name() -> str:
@@ -157,10 +161,12 @@ def _conversion(samples: Sequence[FrameFormat], differing: FormatPairs) -> _Conv
         goals.append(f"{size} (scale down and crop)")
         filters += [f"scale={size}:flags=lanczos:force_original_aspect_ratio=increase", f"crop={width}:{height}"]
 
-    other_rates = [(base, student) for base, student in differing if not replace(base, size=student.size).fits(student)]
-    if other_rates:
+    rate_mismatches = [
+        (base, student) for base, student in differing if not replace(base, size=student.size).fits(student)
+    ]
+    if rate_mismatches:
         rates = {sample.fps for sample in samples if sample.fps}
-        have_same_lengths = all(nearly(base.frames, student.frames, apart=1) for base, student in other_rates)
+        have_same_lengths = all(nearly(base.frames, student.frames, apart=1) for base, student in rate_mismatches)
         if have_same_lengths:  # so the files probably just state different rates
             fps = min(rates)
             otherwise = f"if the models really make other frame rates, replace -r with the filter fps={fps:.5g}"

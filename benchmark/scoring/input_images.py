@@ -57,7 +57,8 @@ def input_signatures(clips: Sequence[Item], images: Mapping[str, Path]) -> dict[
     """
     signatures = {}
     for clip in clips:
-        if clip.id not in images or clip.frames < 2 or not clip.signature:
+        is_video = clip.frames >= 2
+        if clip.id not in images or not is_video or not clip.signature:
             continue
         try:
             image = Image.fromarray(read_video(images[clip.id]).frames[0])

@@ -125,8 +125,9 @@ def _teacher_experts_per_device(size: Size, config: Config, processes: int) -> f
     """Return how many of the teacher's experts each device holds during a step. With sharding it is a fraction."""
     if processes != 1:
         return (len(size.bounds) + 1) / processes
-    if size.bounds and not (config.checkpointing or config.offload):
-        return 2  # autograd keeps the weights of both until the backward pass
+    has_several_experts = bool(size.bounds)
+    if has_several_experts and not (config.checkpointing or config.offload):
+        return 2  # autograd keeps the weights of two experts until the backward pass
     return experts_on_device(size, config)
 
 
@@ -143,19 +144,20 @@ def _gathered_bytes(size: Size, config: Config, processes: int) -> int:
     if processes == 1:
         return 0
     parameters = trained_parameters(size, config)
-    trained = 0
+    gathered_trained = 0
     for network, is_full in _fully_fine_tuned(config).items():
-        trained += 2 * size.block if is_full else parameters[network]
-    return 8 * trained + 2 * bytes_per_weight(config) * size.block
+        gathered_trained += 2 * size.block if is_full else parameters[network]
+    teacher_blocks = 2 * bytes_per_weight(config) * size.block
+    return 8 * gathered_trained + teacher_blocks
 
 
 def _temporary_bytes(size: Size, config: Config, processes: int) -> float:
     """Return the bytes that a step takes only for a while: in its passes or in AdamW's update, whichever is more."""
-    rows = config.rows_at_once(processes)
-    samples = rows / config.context  # ranks may share a sample's tokens
+    micro_batch = config.rows_at_once(processes)
+    samples = micro_batch / config.context  # with context parallelism, a process has only a share of each sample
     graph = _graph_bytes(size, config, samples)
-    latents = 4 * size.latent * (2 * config.batch + LATENTS_PER_SAMPLE * rows)
-    embeddings = 4 * size.prompt * (config.batch + 3 * rows)
+    latents = 4 * size.latent * (2 * config.batch + LATENTS_PER_SAMPLE * micro_batch)
+    embeddings = 4 * size.prompt * (config.batch + 3 * micro_batch)
     in_passes = graph + _cast_bytes(size, config) + latents + embeddings + samples * size.level_bytes
 
     per_parameter = ADAMW_TEMPORARIES if processes == 1 else SHARDED_ADAMW_TEMPORARIES

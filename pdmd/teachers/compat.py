@@ -58,6 +58,7 @@ def earlier_settings(spec: str, version: str) -> dict[str, Any]:
     changed = {}
     for key in "guidance", "negative_prompt":
         value = getattr(earlier_in_effect, key)
-        if value == getattr(earlier_defaults, key) and value != getattr(todays_defaults, key):
+        is_earlier_default = value == getattr(earlier_defaults, key)  # pdmd.json has not overridden it
+        if is_earlier_default and value != getattr(todays_defaults, key):
             changed[key] = value
     return changed

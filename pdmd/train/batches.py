@@ -60,8 +60,8 @@ class Batches:
         self.encoded_prompts: dict[Bucket, EncodedPrompts] = {}
         show_progress = bool(warn) and processes.rank() == 0
         for frames, prompts in prompts_by_frames.items():
-            for size, sized_teacher in enumerate(self.sized_teachers):
-                self.encoded_prompts[Bucket(frames, size)] = self._encode(prompts, sized_teacher, show_progress)
+            for size_index, sized_teacher in enumerate(self.sized_teachers):
+                self.encoded_prompts[Bucket(frames, size_index)] = self._encode(prompts, sized_teacher, show_progress)
         #: The bucket of each step so far.
         self._step_buckets: list[Bucket] = []
         #: Makes a progress bar while a large pool is sampled.
@@ -106,7 +106,8 @@ class Batches:
         numbers in `step` identify the step, and seed the choice. Returns None unless the teacher has several experts
         and the critic has a network for each of them.
         """
-        if not (self.config.fake_experts and self.teacher.bounds):
+        has_critic_per_expert = self.config.fake_experts and self.teacher.bounds
+        if not has_critic_per_expert:
             return None
         rng = random_stream(self.config.seed, Stream.TEACHER_EXPERT, *step)
         # The drawn t is float32, which rounds a floor such as 0.9 down, so the floor is applied again.

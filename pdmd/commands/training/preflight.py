@@ -79,7 +79,8 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
         torch.set_num_threads(1)
     job.own_trainer.check(config.plan())
     _check_settings(config, source, has_begun)
-    if source.module and not source.module.has_pixels and config.probe_every:
+    has_validation = bool(config.probe_every)
+    if source.module and not source.module.has_pixels and has_validation:
         config = replace(config, probe_every=0)
         warn_on_rank_0(
             f"samples of the shape {source.module.shape} are not images, so the run has no validation and no "
@@ -224,7 +225,9 @@ def _advise_longer_prompts(task: Task) -> None:
     from pdmd.prompt_files.prompt_summary import LONG_CAPTION_TOKENS, short_warning
 
     teacher = task.teacher
-    if not task.config.prompts or teacher.domain != "open" or teacher.first_frames or teacher.kind == MODULE:
+    takes_any_prompt = teacher.domain == "open"
+    takes_images = teacher.first_frames
+    if not task.config.prompts or not takes_any_prompt or takes_images or teacher.kind == MODULE:
         return
     reads_long_captions = all(limit.tokens >= LONG_CAPTION_TOKENS for limit in teacher.token_limits())
     warning = short_warning(task.batches.main_prompts.prompts.texts)
