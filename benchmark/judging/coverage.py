@@ -49,12 +49,12 @@ def coverage_of(results: AlignedResults) -> Coverage | None:
     base, student = content_embeddings(results)
     if len(base) < MIN_CONTENT_PROMPTS:
         return None
-    reference = np.concatenate([list(by_seed.values()) for by_seed in base.values()])
-    samples = np.concatenate([list(by_seed.values()) for by_seed in student.values()])
+    base_vectors = np.concatenate([list(by_seed.values()) for by_seed in base.values()])
+    student_vectors = np.concatenate([list(by_seed.values()) for by_seed in student.values()])
     seeds_per_prompt = [len(by_seed) for by_seed in base.values()]
     seeds = int(np.median(seeds_per_prompt))
     neighbours = min(NEIGHBOURS, max(1, seeds // 2))  # a wider neighbourhood would hold all seeds of its prompt
-    is_covered = covered(reference, samples, neighbours)
+    is_covered = covered(base_vectors, student_vectors, neighbours)
     by_prompt = np.split(is_covered, np.cumsum(seeds_per_prompt)[:-1])
     shares = [float(reached.mean()) for reached in by_prompt]
     expected = expected_coverage(seeds, seeds, neighbours) if seeds > 1 else None

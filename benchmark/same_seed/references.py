@@ -79,12 +79,12 @@ def save(file: Path, new: Any, fps: Fraction) -> None:
 def frame_rate(samples: Sequence[Any]) -> Fraction:
     """Return the frame rate of the first of these samples that is a file with a frame rate, or else DEFAULT_FPS."""
 
-    def stated(frames: Frames, fps: Fraction | None) -> Fraction | None:
+    def stated_rate(frames: Frames, fps: Fraction | None) -> Fraction | None:
         return fps if isinstance(frames, Clip) and len(frames) > 1 and not frames.still else None
 
     for sample in samples:
-        may_state_one = isinstance(sample, Path) and os.path.isfile(sample) and not holds_array(sample)
-        fps = measure_clip(sample, stated) if may_state_one else None
+        is_media_file = isinstance(sample, Path) and os.path.isfile(sample) and not holds_array(sample)
+        fps = measure_clip(sample, stated_rate) if is_media_file else None
         if fps:
             return fps
     return DEFAULT_FPS

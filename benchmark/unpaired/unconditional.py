@@ -65,8 +65,10 @@ class TeacherSamplers:
 
     def by_name(self) -> dict[str, Guided]:
         """Return the samplers that draw from the second range of seeds, keyed by the names of their sets."""
-        named = {f"teacher, {steps} steps": rung for steps, rung in self.euler.items() if rung is not self.reference}
-        named |= {f"best solver, {steps} steps": rung for steps, rung in self.best_solver.items()}
+        named = {
+            f"teacher, {steps} steps": sampler for steps, sampler in self.euler.items() if sampler is not self.reference
+        }
+        named |= {f"best solver, {steps} steps": sampler for steps, sampler in self.best_solver.items()}
         return named | {SECOND_NAME: self.reference}
 
 
@@ -148,24 +150,25 @@ def bench(
 
     # Measure the sets, and place each model on the ladders.
     second_draw = sets.teacher[samplers.reference].embeddings if samplers.converged else None
-    rows = [score_set(sets.reference.embeddings, image_set, second_draw) for image_set in sets.models]
-    teacher_rows = {}
+    model_scores = [score_set(sets.reference.embeddings, image_set, second_draw) for image_set in sets.models]
+    teacher_scores = {}
     for sampler, image_set in sets.teacher.items():
-        teacher_rows[sampler] = score_set(sets.reference.embeddings, image_set, second_draw)
-    ladders = _ladders(samplers, teacher_rows)
+        teacher_scores[sampler] = score_set(sets.reference.embeddings, image_set, second_draw)
+    ladders = _ladders(samplers, teacher_scores)
     standings: dict[str, dict[str, EquivalentSteps]] = {}  # by the ladder's key, and then by the model's name
     for key, ladder in ladders.items():
-        standings[key] = {row.images.name: ladder.standing(row) for row in rows}
+        standings[key] = {scores.images.name: ladder.standing(scores) for scores in model_scores}
 
     # Save a result for each model, which can be compared with that of another benchmark.
     reference = Reference(sets.reference, samplers.reference.identity, encoder)
-    for row, name, folder in zip(rows, models, folders, strict=True):
-        save(reference.as_result(row, name, sets.identities[name], sets.speeds[name]), folder)
+    for scores, name, folder in zip(model_scores, models, folders, strict=True):
+        save(reference.as_result(scores, name, sets.identities[name], sets.speeds[name]), folder)
     teacher_identity = identity_without_path(teacher.identity) | pin_record(teacher.pin)
-    save(reference.as_result(teacher_rows[teacher], teacher.name, teacher_identity, sets.teacher_speed), teacher_folder)
+    teacher_result = reference.as_result(teacher_scores[teacher], teacher.name, teacher_identity, sets.teacher_speed)
+    save(teacher_result, teacher_folder)
 
     # Put the result into words.
-    summary = _summary(rows, ladders, standings, sets)
+    summary = _summary(model_scores, ladders, standings, sets)
     notes = _notes(samplers, models, bool(sets.shipped))
     notes += [f"{name}: {speed.in_detail()}." for name, speed in {**sets.speeds, "teacher": sets.teacher_speed}.items()]
     details = {
@@ -181,7 +184,8 @@ def bench(
         "shipped": sets.shipped,
     }
     title = f"{images} images of each model against {teacher.name}"
-    return SetComparison(title, summary, sets.reference, [*rows, *teacher_rows.values()], details, notes=notes)
+    all_scores = [*model_scores, *teacher_scores.values()]
+    return SetComparison(title, summary, sets.reference, all_scores, details, notes=notes)
 
 
 def _sample_sets(
@@ -219,18 +223,18 @@ def _sample_sets(
     return SampledSets(reference, model_sets, teacher_sets, identities, speeds, teacher_speed)
 
 
-def _ladders(samplers: TeacherSamplers, rows: Mapping[Guided, SetScores]) -> dict[str, Ladder]:
+def _ladders(samplers: TeacherSamplers, scores: Mapping[Guided, SetScores]) -> dict[str, Ladder]:
     """Return the ladders. Each is keyed by the entry of the JSON that holds the models' places on it."""
-    euler = {steps: rows[sampler] for steps, sampler in samplers.euler.items()}
+    euler = {steps: scores[sampler] for steps, sampler in samplers.euler.items()}
     ladders = {"standings": Ladder("Euler", 1, euler)}
     if samplers.best_solver:
-        best = {steps: rows[sampler] for steps, sampler in samplers.best_solver.items()}
+        best = {steps: scores[sampler] for steps, sampler in samplers.best_solver.items()}
         ladders["best_solver_standings"] = Ladder("the best solver", 2, best)
     return ladders
 
 
 def _summary(
-    rows: Sequence[SetScores],
+    model_scores: Sequence[SetScores],
     ladders: Mapping[str, Ladder],
     standings: Mapping[str, Mapping[str, EquivalentSteps]],
     sets: SampledSets,
@@ -238,17 +242,17 @@ def _summary(
     """Return a line with each model's places on the ladders and its speed-up, and then a line that compares each later
     model with the first."""
     lines = []
-    for row in rows:
-        name = row.images.name
+    for scores in model_scores:
+        name = scores.images.name
         places = [ladder.in_words(standings[key][name]) for key, ladder in ladders.items()]
         lines.append(f"{name}: {' and '.join(places)}; {speedup(sets.teacher_speed, sets.speeds[name])}")
-    return lines + [_against_the_first(row, rows[0]) for row in rows[1:]]
+    return lines + [_against_the_first(later, model_scores[0]) for later in model_scores[1:]]
 
 
-def _against_the_first(row: SetScores, first: SetScores) -> str:
+def _against_the_first(later: SetScores, first: SetScores) -> str:
     """Return a line such as "b is closer to the teacher than a: its kernel distance differs by -8.0 (-12.1 to
     -3.9)"."""
-    difference = row.minus(first)
+    difference = later.minus(first)
     if difference.high < 0:
         relation = "is closer to the teacher than"
     elif difference.low > 0:
@@ -256,7 +260,7 @@ def _against_the_first(row: SetScores, first: SetScores) -> str:
     else:
         relation = "cannot be told from"
     numbers = f"{difference.value:+z.1f} ({difference.low:z.1f} to {difference.high:z.1f})"
-    return f"{row.images.name} {relation} {first.images.name}: its kernel distance differs by {numbers}"
+    return f"{later.images.name} {relation} {first.images.name}: its kernel distance differs by {numbers}"
 
 
 def _notes(samplers: TeacherSamplers, models: Mapping[str, ModelSource], any_shipped: bool) -> list[str]:

@@ -54,7 +54,7 @@ def user_file(
 
     modules = _locate_absolute_imports(imports, search_path)
     for folder in folders:  # the package around the file, from which it imports relatively
-        if folder in file.parents[1:] and any(level for _, level in imports_of(file)):
+        if folder in file.parents[1:] and any(leading_dots for _, leading_dots in imports_of(file)):
             modules |= _locate(file.relative_to(folder).parts[:1], [folder])
 
     # An import outside any function or block has run already. Any other import may still come.
@@ -75,7 +75,7 @@ def _search_path_if_alone(folders: Sequence[Path], earlier: Sequence[UserFile]) 
 def _locate_absolute_imports(imports: Sequence[Import], search_path: Sequence[Path]) -> dict[str, Path]:
     """Return the path of each imported module or package, by name. pdmd and the standard library are left out."""
     modules: dict[str, Path] = {}
-    absolute_names = dict.fromkeys(parts for parts, level in imports if not level)
+    absolute_names = dict.fromkeys(parts for parts, leading_dots in imports if not leading_dots)
     for parts in absolute_names:
         top_name = parts[0]
         if top_name != "pdmd" and top_name not in sys.stdlib_module_names and top_name not in modules:

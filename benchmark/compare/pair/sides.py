@@ -152,8 +152,9 @@ def pair(
         to_measure = dict(zip(inputs.unmeasured, request.match_media(), strict=True))
     if not to_measure:  # --downscale has found nothing to downscale
         return Sides(paths)
-    if saved and paths[0] not in saved:
-        gates = NO_GATES  # only the student is saved, and optional gates are skipped if the base lacks their metric
+    only_student_is_saved = bool(saved) and paths[0] not in saved
+    if only_student_is_saved:
+        gates = NO_GATES  # optional gates are skipped if the base lacks their metric
     return _sides_to_measure(paths, to_measure, request, gates, inputs)
 
 
@@ -161,7 +162,8 @@ def _sides_to_measure(
     paths: Sequence[Path], to_measure: dict[Path, SampleFolder], request: Request, gates: Gates | None, inputs: _Inputs
 ) -> Sides:
     """Return the finished plan, with the adjustments for samples that have been measured before."""
-    if to_measure.keys() != inputs.unmeasured.keys():  # a usable result is downscaled, and must not be overwritten
+    downscales_usable_result = to_measure.keys() != inputs.unmeasured.keys()
+    if downscales_usable_result:  # the new results go into a subfolder, so that they do not overwrite that result
         folders = [media.path for media in to_measure.values()]
         request = replace(request, media=folders, name_patterns=(), out=request.out / "downscaled")
     for folder, outdated in inputs.replaced.items():

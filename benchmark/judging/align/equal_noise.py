@@ -81,13 +81,13 @@ class NoisyFrames:
     def __iter__(self) -> Iterator[np.ndarray]:
         rng = np.random.default_rng(0)
         grains: list[np.ndarray] = []
-        for turn, frame in zip(cycle(range(NOISE_IMAGES)), self.frames, strict=False):
+        for grain_index, frame in zip(cycle(range(NOISE_IMAGES)), self.frames, strict=False):
             if len(grains) < NOISE_IMAGES:
                 grain = rng.normal(0, self.noise, frame.shape[:2]).astype(np.float32)
                 if halved(grain).std() > MAX_NOISE:
                     raise UserError("noise hides the motion")
                 grains.append(cv2.merge([grain.round().astype(np.int16)] * 3))
-            yield cv2.add(frame, grains[turn], dtype=cv2.CV_8U)
+            yield cv2.add(frame, grains[grain_index], dtype=cv2.CV_8U)
 
 
 def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[PairedValues, list[str]]:
@@ -99,9 +99,13 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
     """
     clips = list(_paired_clips(paired, results))
     pure_noise = [clip for clip in clips if clip.is_pure_noise]
-    still = {(clip.side, key_of(clip.row)) for clip in pure_noise}
-    noisier = [clip for clip in clips if clip.extra_noise and (clip.partner_side, key_of(clip.partner)) not in still]
-    if not (noisier or pure_noise) or paired.same:
+    pure_noise_keys = {(clip.side, key_of(clip.row)) for clip in pure_noise}
+    noisier = []  # the clips whose partners have to be measured again
+    for clip in clips:
+        if clip.extra_noise and (clip.partner_side, key_of(clip.partner)) not in pure_noise_keys:
+            noisier.append(clip)
+    have_same_files = paired.same
+    if not (noisier or pure_noise) or have_same_files:
         return paired, []
 
     # A prompt's flow is a mean over its clips, so a change of one clip is divided by their number.
@@ -153,12 +157,12 @@ def _equalised_flow(flow: float, partner_flow: float, partner_with_noise: float,
 def _note(noisier: list[PairedClip], left_out: set[str]) -> str:
     """Return a note that counts the prompts that were measured again, and the prompts that were left out."""
     remeasured = {clip.row["id"] for clip in noisier} - left_out
-    steps = []
+    phrases = []
     if remeasured:
-        steps.append(f"for {len(remeasured)} of the pairs, noise was made equal before the flow was compared")
+        phrases.append(f"for {len(remeasured)} of the pairs, noise was made equal before the flow was compared")
     if left_out:
-        steps.append(f"the flow of {len(left_out)} of the prompts was left out")
-    return f"noise counts as motion: {', and '.join(steps)}"
+        phrases.append(f"the flow of {len(left_out)} of the prompts was left out")
+    return f"noise counts as motion: {', and '.join(phrases)}"
 
 
 def _paired_clips(paired: PairedValues, results: AlignedResults) -> Iterator[PairedClip]:

@@ -106,7 +106,8 @@ def pair_all(results: AlignedResults) -> list[PairedValues]:
     shared.sort(key=lambda name: name not in PROMPT_FIDELITY_METRICS)
     paired = []
     for metric in shared:
-        if metric == PICTURES_ALIKE or (metric == SHARPNESS and not is_custom(base.result, SHARPNESS)):
+        is_built_in_sharpness = metric == SHARPNESS and not is_custom(base.result, SHARPNESS)
+        if metric == PICTURES_ALIKE or is_built_in_sharpness:
             paired.append(pair_over_shared_samples(results, metric))
         elif metric == "factor_diversity":
             paired.append(pair_entropy(results, metric))
@@ -136,7 +137,8 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
     # Find out whether the metric can be judged. Other formats are only a problem if pdmd generated both sides.
     user_spec = user_metrics_of(results.student.result).get(metric)
     problems, left_out = _explain_missing_values(results, metric, base, student, user_spec)
-    if not (results.base.may_lack_prompts or results.student.may_lack_prompts):
+    both_made_by_pdmd = not (results.base.may_lack_prompts or results.student.may_lack_prompts)
+    if both_made_by_pdmd:
         problems += [results.other_format[prompt] for prompt in shared if prompt in results.other_format]
     problem = None
     if problems:
@@ -221,7 +223,8 @@ def _lacks_too_many(results: AlignedResults, saved: SavedResult, missing: Set[Ke
     lost = sum(_lost_samples(results, saved, key) for key in missing)
     if is_user_metric and saved is results.base:
         return False
-    allowed_share = MAX_DAMAGED_SHARE if saved.may_lack_prompts or is_user_metric else 0
+    made_by_other_tool = saved.may_lack_prompts
+    allowed_share = MAX_DAMAGED_SHARE if made_by_other_tool or is_user_metric else 0
     return lost > allowed_share * len(saved.items)
 
 

@@ -46,8 +46,8 @@ class FastWanScheduler(FlowMatchEulerDiscreteScheduler):
         timesteps = timesteps or TIMESTEPS
         table = FlowMatchEulerDiscreteScheduler(shift=TABLE_SHIFT)
         levels = []
-        for t in timesteps:
-            nearest = (table.timesteps - t).abs().argmin()
+        for timestep in timesteps:
+            nearest = (table.timesteps - timestep).abs().argmin()
             levels.append(table.sigmas[nearest].item())
         self.timesteps = torch.tensor(timesteps, dtype=torch.float32, device=device)
         self.sigmas = torch.tensor([*levels, 0.0], device=device)

@@ -138,7 +138,8 @@ class ModuleTeacher(Teacher):
 
     def differences(self) -> list[str]:
         """Return warnings about a module that may give a poor student. A built-in module is known to be right."""
-        if self.domain != OPEN:
+        is_built_in = self.domain != OPEN
+        if is_built_in:
             return []
         warnings = [self._convention_warning(), *self.gradient_warnings]
         return [warning for warning in warnings if warning]

@@ -65,19 +65,19 @@ def projections(tensors: Iterable[Tensor]) -> list[float]:
     Integers, such as class labels, are first scattered by a cosine, so that neighbouring labels lie as far apart as any
     others.
     """
-    parts = []
+    flattened = []
     for x in tensors:
         values = x.detach().cpu().double().flatten().numpy()
         if x.is_floating_point():
-            parts.append(np.nan_to_num(values, posinf=0, neginf=0))
+            flattened.append(np.nan_to_num(values, posinf=0, neginf=0))
         else:
-            parts.append(np.cos(2.4 * values))
-    values = np.concatenate(parts)
+            flattened.append(np.cos(2.4 * values))
+    all_values = np.concatenate(flattened)
     rng = np.random.RandomState(0)  # numpy never changes this generator's numbers
     sums = []
     for _ in range(PROJECTIONS):
-        signs = 2.0 * rng.randint(2, size=len(values), dtype=np.int8) - 1
-        sums.append(values @ signs)
+        signs = 2.0 * rng.randint(2, size=len(all_values), dtype=np.int8) - 1
+        sums.append(all_values @ signs)
     return _rounded(sums, digits=6)
 
 
