@@ -1,8 +1,11 @@
-"""A signature is what a result keeps of a sample, so that the sample can be compared even after its file is gone.
+"""A signature is a small summary of a sample. A benchmark result keeps it, to compare the sample once its file is gone.
 
-It has two parts. The key frames, which are the first, the middle and the last frame, are kept as coarse grids of cells
-(cells.py). Every frame adds four numbers to a timeline. clip_statistics.py makes a signature while a sample is scored,
-and differences.py compares the signatures of two samples from the same seed.
+It has two parts. The key frames, which are the first, the middle and the last frame, are kept as coarse grids of cells,
+each with its mean colour and its amount of detail (cells.py). A timeline has four numbers for every frame: its mean
+red, green and blue, and its "step", the mean difference from the frame before.
+
+clip_statistics.py makes a signature while a sample is scored, and differences.py compares the signatures of two samples
+from the same seed.
 """
 
 from __future__ import annotations
@@ -48,8 +51,7 @@ class Timeline:
         return preview
 
     def values(self) -> np.ndarray:
-        """Return float32 (frames, 4) in grey levels: each frame's mean red, green and blue, and its step, which is its
-        mean difference from the frame before."""
+        """Return each frame's mean red, green and blue and its step, float32 (frames, 4), from 0 to 255."""
         return np.array(self.rows, np.float32)
 
 

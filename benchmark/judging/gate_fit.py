@@ -1,12 +1,15 @@
 """Checks that a set of gates fits the two results that it is to judge.
 
-A gate limits how much the student, the model being judged, may lose against the base in one metric. judge.py asks this
-module which gates apply by default, which are refused, and which cannot be judged. A user's metric is one that was
-given with --metric.
+A gate limits how much the student, the model being judged, may lose against the base in one metric. That limit is its
+margin. judge.py asks this module which gates apply by default, which are refused, and which cannot be judged. A suite
+is a named set of prompts, and has default gates. A user's metric is one that was given with --metric.
 
 A gate that somebody asked for must never be skipped silently. If it has no comparable values, either `check_gates`
 refuses it with an error, or `unjudged_gates` makes it fail. The exception is an optional gate. It is skipped if the
 base lacks its metric, or if the student was measured by a version of pdmd that did not have the metric yet.
+
+A few metrics have no value in a single result, since a comparison computes them from the embeddings of both results.
+They are the keys of MISSING_REASON_FROM. Its values are the names under which a result records why it lacks them.
 """
 
 from __future__ import annotations
@@ -69,9 +72,9 @@ def check_gates(gates: Gates, results: AlignedResults) -> None:
     base, student = results.base.result, results.student.result
     check_suite(gates, base.suite)
     available = {metric.name for metric in (*base.metrics, *student.metrics)}
-    # The keys of MISSING_REASON_FROM are the metrics that a comparison computes from stored embeddings.
-    available |= {name for name in MISSING_REASON_FROM if can_compare(results.base, name)}
-    # Every gates file gets the gates on fidelity to the prompt, so a result may lack them unless measuring failed.
+    available |= {name for name in MISSING_REASON_FROM if can_compare(results.base, name)}  # computed from embeddings
+    # pdmd adds the gates on fidelity to the prompt to every gates file, whether the results have their metrics or not.
+    # Such a gate is refused only if measuring its metric failed. All other gates are the "main" gates.
     main_gates = [gate for gate in gates.gates if gate.metric not in PROMPT_FIDELITY_METRICS]
 
     failures = _failed_measurements(student)
@@ -91,8 +94,8 @@ def check_gates(gates: Gates, results: AlignedResults) -> None:
 
 
 def _failed_measurements(result: Result) -> dict[str, str]:
-    """Return the reason, by metric, for each network that failed and each user's metric that could not use the
-    files."""
+    """Return why measuring failed, by metric. Either the metric's network failed, or it is a user's metric that could
+    not use the sample files."""
     causes = causes_of(result)
     user_metrics = [name for name in causes.unusable_files if name in user_metrics_of(result)]
     return reasons_of(result, [*causes.failed_network, *user_metrics])
@@ -110,9 +113,10 @@ def _why_unjudged(gate: Gate, results: AlignedResults) -> str:
     in_base, in_student = can_compare(results.base, metric), can_compare(results.student, metric)
     if in_base and in_student:
         return why_incomparable(results, metric)
-    if not in_base and not in_student:  # `check_gates` has refused the gate if it is required
+    if not in_base and not in_student:  # skip it: if that were an error, `check_gates` would have raised it
         return ""
 
+    # Only one of the two results has the metric.
     if gate.optional:
         student_should_have_it = is_custom(results.base.result, metric) or _version_knew_metric(results.student, metric)
         can_be_skipped = not in_base or not student_should_have_it
@@ -130,15 +134,16 @@ def _why_unjudged(gate: Gate, results: AlignedResults) -> str:
 def check_planned_gates(
     base: SavedResult, gates: Gates | None, codes: Mapping[str, MetricCode], gated: Sequence[str]
 ) -> None:
-    """Raise UserError before a benchmark starts, if a gate on a user's metric of the stored base could not be judged.
+    """Raise UserError before a benchmark starts, if a gate on one of the base's user metrics could not be judged.
 
-    That is so if the student will lack the metric, or will measure it with other code. `codes` identifies the code of
-    each user's metric that the student will have, and `gated` names those of them that state a margin.
+    `base` is the result of an earlier benchmark. A gate could not be judged if the student will lack the metric, or
+    will measure it with other code. `codes` identifies the code of each user's metric that the student will have, and
+    `gated` names those of them that state a margin.
     """
     in_gates_file = {gate.metric for gate in gates.gates} if gates else set()
     lacking = []
     for metric, metric_spec in user_metrics_of(base.result).items():
-        name = metric.removesuffix(DIS)
+        name = metric.removesuffix(DIS)  # a result adds this suffix if DIS estimated the metric's optical flow
         is_gated_by_base_or_file = metric_spec.margin or metric in in_gates_file
         if is_gated_by_base_or_file and name not in codes:
             lacking.append(name)
@@ -159,8 +164,9 @@ def _option_for(metric: str) -> str:
 def _version_knew_metric(saved: SavedResult, metric: str) -> bool:
     """Return whether the version of pdmd that wrote this result already had the metric.
 
-    Such a result either has the metric or records why it is missing. The metrics of CONTENT are never listed, but they
-    were added in the same version as the column `look` of items.csv.
+    If it did, the result either has the metric or records why it is missing. That test is not enough for the metrics
+    of CONTENT, for which a single result never has a value. They were added in the same version as the column `look`
+    of the result's items.csv, so a result with that column counts too.
     """
     stored_name = MISSING_REASON_FROM.get(metric, metric)
     measured = {entry.name for entry in saved.result.metrics}

@@ -2,10 +2,12 @@
 
 The base is the result that the others are judged against, and a stored base is a base that an earlier run has measured.
 A gate is a limit on how much worse than the base one metric may be. Values can be compared only if they come from the
-same estimator and the same weights. Optical flow, for example, is estimated either by RAFT or by a version of DIS.
+same estimator and the same weights. Optical flow, for example, is estimated either by the network RAFT or by a version
+of OpenCV's DIS, which needs no weights. Throughout, a `flow` is the name of such an estimator.
 
-So a stored base chooses the estimators, or else the gates do. Only if neither chooses does it matter which weights a
-machine has. This is the one rule for `pdmd bench`, `pdmd compare` and Python. Nothing is downloaded here.
+So a run uses the estimators of its stored base. Without one, it uses those that the gates' metrics name. Only if
+neither decides does the choice depend on which weights a machine has. The same rule holds for `pdmd bench`,
+`pdmd compare` and calls from Python. Nothing is downloaded here.
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ def with_chosen_flow(request: Request, folders: Sequence[SampleFolder], gates: G
     UserError if the options, the base and the gates call for different estimators.
     """
     base = _stored_base(request)
-    asked_flow = RAFT if request.dynamic_degree == "vbench" else request.flow
+    asked_flow = RAFT if request.dynamic_degree == "vbench" else request.flow  # VBench's dynamic degree needs RAFT
     base_flow = flow_of(base) if base else None
     if base and asked_flow and base_flow and asked_flow != base_flow:
         _report_conflict(request, base, asked_flow, base_flow)
@@ -50,10 +52,11 @@ def with_chosen_flow(request: Request, folders: Sequence[SampleFolder], gates: G
         _check_gate_names(flow_gates, flow, origin)
     elif _gates_call_for_dis(flow_gates):
         flow = usual_dis
-    if flow in (None, RAFT, asked_flow):
+    if flow in (None, RAFT, asked_flow):  # no DIS is called for, or the request names it already
         return request
 
-    # A run that is quiet or only scores files need not mention the DIS that it would have used anyway.
+    # A run that generates samples logs the choice, unless it is quiet. Any run logs it if it would otherwise have used
+    # another estimator: the usual DIS, or RAFT if its weights are at hand or would be fetched.
     is_talkative = request.models and not request.quiet
     is_unusual = flow != usual_dis
     is_worth_saying = is_talkative or is_unusual or request.fetch or find("raft", request.weights)
@@ -64,10 +67,10 @@ def with_chosen_flow(request: Request, folders: Sequence[SampleFolder], gates: G
 
 
 def _report_conflict(request: Request, base: SavedResult, asked_flow: str, base_flow: str) -> None:
-    """Raise UserError because the options ask for another estimator of flow than the base has.
+    """Report that the options ask for another estimator of flow than the base has, usually by raising UserError.
 
-    A plain benchmark gets only a warning if both are versions of DIS, because `pdmd compare` can still measure the
-    clips again with the base's version.
+    It is only a warning if both are versions of DIS and this run does not compare with the base yet. A later
+    `pdmd compare` can then still measure the clips again with the base's version.
     """
     option = f"--flow {asked_flow}" if request.flow else "--dynamic-degree vbench"
     problem = f"{base.path} was measured by {base_flow}; leave out {option}, or measure that result again with it"
@@ -107,17 +110,19 @@ def _gates_call_for_dis(flow_gates: Sequence[Gate]) -> bool:
 def check_weights(
     request: Request, folders: Sequence[SampleFolder], networks: Mapping[str, Any], gates: Gates | None
 ) -> None:
-    """Raise UserError unless the loaded `networks` include those that the stored base and the gates call for, with the
-    same weights as the base. Also print which of the paper's metrics a model will lack.
+    """Check the loaded `networks` of the metrics against the stored base and the gates.
 
-    In SOURCES, the networks of the paper's metrics are marked as `required`.
+    Raises UserError if a network that they call for is lacking, or has other weights than it had for the base. Also
+    prints which of the metrics from the Phased DMD paper a model will lack.
+
+    SOURCES describes the weights of each network. There, `required` marks the networks of the paper's metrics.
     """
     wanted = networks_of_metrics(request, folders)
     lacking = [name for name in SOURCES if name in wanted and name not in networks]
     if base := _stored_base(request):
         _check_against_base(base, networks, lacking, gates)
 
-    for metric in request.needed:  # the metrics that have gates
+    for metric in request.needed:  # the metrics with gates that are not optional
         name = spec(metric).network
         if name in lacking and SOURCES[name].required and not metric.endswith(DIS):
             raise UserError(f"there is a gate for {metric!r}, but {missing_reason(name)}; {_how_to_get([name])}")
@@ -136,8 +141,8 @@ def _check_against_base(
     """Compare this run's networks with those that have measured the base. `lacking` names the networks that this run
     wants but has not loaded.
 
-    Raises UserError if a required network is lacking, or has other weights. A lacking optional network gets a warning
-    if a gate needs it.
+    Raises UserError if a network of the paper's metrics has other weights, or if the comparison needs it and it is
+    lacking. If any other network is needed and lacking, there is only a warning that its gate will fail.
     """
     to_match = networks_to_match(base, gates)
     _check_alternatives(base, networks, to_match.intersection(lacking))
@@ -163,8 +168,11 @@ def _has_other_weights(networks: Mapping[str, Any], name: str, record: Mapping[s
 
 
 def _check_alternatives(base: SavedResult, networks: Mapping[str, Any], lacking: Collection[str]) -> None:
-    """Raise UserError if the base was measured with a network's alternative, such as VGG-16, and this run would not be.
-    `lacking` are the networks that this run needs and has not loaded."""
+    """Raise UserError if the base was measured with an alternative network, and this run would not be.
+
+    An alternative is a network that the user may choose in place of a metric's default, such as VGG-16. `lacking` are
+    the networks that this run needs and has not loaded.
+    """
     for name, record in networks_behind(base).items():
         alternative = alternative_in(record)
         if alternative is None:

@@ -1,7 +1,8 @@
 """Saves the evidence of a failed `assert_same_sample`: the new sample, and a picture of the difference.
 
 assertion.py calls `FailureFiles.keep` for each pair that fails, and adds the returned lines to the assertion's message.
-A Golden (batches.py) is a reference with its new sample, and a CheckedPair (check.py) is the outcome for one pair.
+A pair is a stored reference and the new sample that is compared with it, and a CheckedPair (check.py) is its outcome. A
+Golden (batches.py) holds one reference with its pairs: usually one pair, but several if the reference is a batch.
 
 By default the files are named after the test and the reference, such as test_fox-fox.new.png and
 test_fox-fox.difference.png.
@@ -64,6 +65,7 @@ class FailureFiles:
             return [f"no picture and no new sample: cannot write {error.filename}: {error.strerror}"]
 
         def write_sample(file: Path) -> None:
+            # The frame rate is that of the new sample's file, or else that of the reference, if it exists.
             may_state_rate = [new, *golden.files] if checked else [new]
             save(file, new, frame_rate(may_state_rate))
 
@@ -110,7 +112,8 @@ def _as_name(text: str) -> str:
 
 
 def _ending(golden: Golden, new: Any) -> str:
-    """Return the extension under which to save the new sample without loss."""
+    """Return the extension under which to save the new sample without loss: .npy if the reference is an array file,
+    and otherwise .mp4 for a clip or .png for an image."""
     if golden.files and holds_array(golden.files[0]):
         return ARRAY
     return measure_clip(new, lambda frames, _: ".mp4" if len(frames) > 1 else ".png")
@@ -119,7 +122,7 @@ def _ending(golden: Golden, new: Any) -> str:
 def _claim(files: tuple[Path, ...]) -> bool:
     """Create all these files, empty, and return True. If one of them exists, leave none behind and return False.
 
-    Creating the files at once keeps two processes from choosing the same name.
+    Creating the files, instead of only testing whether they exist, keeps two processes from choosing the same name.
     """
     for index, file in enumerate(files):
         try:

@@ -20,7 +20,9 @@ from .check import CheckedPair
 
 CAPTIONS = "reference", "new", "difference"
 MIN_SIDE, MAX_SIDE = 240, 720  # pixels on the short side
-FULL_DIFFERENCE = 96  # grey levels that get the lightest colour; one scale for all pairs keeps drift dark
+#: The difference, in grey levels, that gets the heat map's lightest colour. It is the same for all pairs, so that a
+#: slight difference stays dark instead of being stretched over the whole scale.
+FULL_DIFFERENCE = 96
 MARK_SHARE, MARK_COLOUR = 0.25, (0, 255, 255)  # the marked square, as a share of the short side
 CAPTION_HEIGHT, GAP = 28, 6  # pixels
 
@@ -37,6 +39,7 @@ def pictures_of(checked: CheckedPair) -> list[np.ndarray]:
     pictures = [_for_viewing(reference), _for_viewing(new), heat_bgr[..., ::-1]]
     if not difference.any():
         return pictures
+    # Mark the place of the main reason why the pair failed, if it has a place. Otherwise mark the largest difference.
     damaged_place = checked.damage[0].place if checked.damage else None
     place = damaged_place or _most_different(difference)
     return [_marked(picture, place) for picture in pictures]

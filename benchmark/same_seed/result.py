@@ -3,6 +3,10 @@
 In such a comparison, each new sample of the student is checked against its reference, the base's sample from the same
 seed (check.py). SameSeedComparison collects the outcomes of all these pairs. `pdmd.compare` returns it to the user, and
 formats.py turns it into reports.
+
+A pair fails if it has `damage`, a list of the differences that exceed their limits. Each has a `cause`, such as "blur",
+and a `fault`, a finer kind that comes with advice. If the user has allowed a cause with --allow, its differences are
+listed in `allowed` instead, and do not fail the pair.
 """
 
 from __future__ import annotations
@@ -32,8 +36,9 @@ class Mean:
 class SameSeedComparison(CheckedResult):
     """The outcomes of all pairs, the worst first. As a boolean, the comparison is true if it has passed.
 
-    `base` and `student` are the names of the two sides. `of_files` is true if they are two single files. The `checks`,
-    one for each pair, and the `verdict` and the `caveats` are inherited from CheckedResult.
+    `base` and `student` are the names of the two sides, and `rule` has the settings by which the pairs were checked.
+    `of_files` is true if the sides are two single files. The `verdict`, the `caveats` and the `checks` are inherited
+    from CheckedResult. There is a check for each pair, which carries the CheckedPair as its evidence.
     """
 
     base: str
@@ -101,7 +106,8 @@ class SameSeedComparison(CheckedResult):
     def next_step(self) -> str:
         """Return the advice for the worst failed pair; empty if the comparison has passed.
 
-        A pair whose objects were merely redrawn only gives the advice if all failed pairs are like that.
+        A pair is "redrawn" if its objects merely look different in an otherwise equal scene. Any other failed pair
+        takes precedence over such a pair.
         """
         if self.passed:
             return ""

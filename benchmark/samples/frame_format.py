@@ -4,8 +4,11 @@ Optical flow is measured in pixels per frame, so it depends on both the size and
 in both are averaged (scoring/prompts.py) or compared. The modules in judging/align/ check this before scoring
 (pair_checks.py), for whole results (comparable.py), and pair by pair (aligned_results.py).
 
-The two models of a comparison are the base and the student. If their formats differ, `how_to_match` writes the advice
-for the error message, usually with an ffmpeg command.
+Two formats "match" if they have the same size and frame rate. "Fit" is the slightly looser test that decides whether
+they can be compared: it also accepts a clip that is no longer a GIF, but still has a GIF's rounded frame rate.
+
+The two models of a comparison are the base and the student. If their formats do not fit, `how_to_match` writes the
+advice for the error message, usually with an ffmpeg command. items.csv is a result's table with a row for each sample.
 """
 
 from __future__ import annotations
@@ -75,8 +78,10 @@ class FrameFormat:
             return True
         if self.gif == other.gif:
             return nearly(self.fps, other.fps)
+        # Just one of the two is a GIF, which stores a frame's duration in whole hundredths of a second. The program
+        # that wrote it may have truncated or rounded that duration, so 15 fps may have become 16.7 or 14.3.
         gif_fps, exact_fps = (self.fps, other.fps) if self.gif else (other.fps, self.fps)
-        duration = 100 / exact_fps if 1 <= exact_fps <= 100 else 1  # in 1/100 s, which programs round or truncate
+        duration = 100 / exact_fps if 1 <= exact_fps <= 100 else 1  # in 1/100 s
         return any(nearly(gif_fps, rate) for rate in (exact_fps, 100 / int(duration), 100 / round(duration)))
 
 
@@ -109,6 +114,7 @@ def how_to_match(pairs: FormatPairs, folders: Sequence[Path]) -> str:
 
     conversion = _conversion(list(chain.from_iterable(pairs)), differing)
     new_parent = _unused_folder_name()
+    # The folders that the user should compare next. A folder that needs converting is replaced by its converted copy.
     to_compare = [os.path.realpath(folder).removeprefix(os.getcwd() + os.sep) for folder in folders]
     samples_by_side = {"base": [base for base, _ in pairs], "student": [student for _, student in pairs]}
     commands = {}  # by the folder that they convert
@@ -175,7 +181,8 @@ def _conversion(samples: Sequence[FrameFormat], differing: FormatPairs) -> _Conv
         else:
             fps, how = _lower_rate(rates)
             goals.append(f"{fps:.5g} fps ({how})")
-            filters.append(f"fps={fps:.5g}:eof_action=pass")  # or rounding drops one side's last frame
+            # Without eof_action=pass, rounding may drop the last frame of only one of the two sides.
+            filters.append(f"fps={fps:.5g}:eof_action=pass")
 
     filter_option = f" -vf {','.join(filters)}" if filters else ""
     return _Conversion(size, fps, " and ".join(goals), f'{rate_option}-i "$f"{filter_option}')
@@ -211,7 +218,8 @@ def _ffmpeg_loop(folder: str, new_folder: str, samples: Sequence[FrameFormat], o
     output = f'{encoding} "$to/${{f%.*}}{suffix}"'
     loop = f'for f in {patterns}; do mkdir -p "$to/${{f%/*}}"; ffmpeg -n -v error {options} {output}; done'
     if Path(folder, "manifest.jsonl").is_file():
-        # The manifest pairs the files, so it is copied too. But the copies have other checksums and endings.
+        # A comparison needs the folder's manifest to pair the files, so the manifest is copied too. The converted files
+        # have other checksums and endings, so sed renames the key "sha256" and changes the ending of each "file".
         edits = rf's/"sha256"/"source_sha256"/; s/("file": *"[^"]*)[.][^."]*"/\1{suffix}"/'
         loop = f'mkdir -p "$to" && sed -E {shlex.quote(edits)} manifest.jsonl >"$to/manifest.jsonl" && {loop}'
     return f"(to=$PWD/{new_folder}; cd {shlex.quote(os.path.join('.', folder))} && {loop})"

@@ -29,13 +29,14 @@ from .items import Item
 
 
 def with_inputs(media: SampleFolder, folder: Path) -> SampleFolder:
-    """Return another tool's clips with their input images from `folder`, and warn of the clips that have none.
+    """Return `media`, a folder of another tool's clips, with each clip's input image looked up in `folder`. Warn of the
+    clips that have none.
 
     An image is named like its clip or like its prompt's id. For example, the clip cat.mp4 of prompt m001 takes cat.png,
     or else m001.png, or else a file such as m001-0.png.
     """
     files = sorted(file for file in folder.rglob("*") if file.suffix.lower() in IMAGES)
-    by_name = {file.stem.rpartition("-")[0]: file for file in files}  # the ID of ID-SEED.png
+    by_name = {file.stem.rpartition("-")[0]: file for file in files}  # m001-0.png is also found as m001
     by_name |= {file.stem: file for file in files}
     inputs = {}
     lacking = []

@@ -62,7 +62,7 @@ class Sprites(Domain):
     reader = SpritesReader()
     renderer = SpritesRenderer()
     encoder = "sprites"
-    flow = "dis-1"  # the default version of DIS misses objects that are this small
+    flow = "dis-1"  # a version of the optical flow estimator DIS; its default version misses objects this small
 
     def check_prompts(self, texts: Sequence[str], where: str) -> None:
         check_words(texts, where, grammar.parse, grammar.EXAMPLE, grammar.VOCABULARY)

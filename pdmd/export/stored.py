@@ -50,8 +50,10 @@ def base_of(source: ModelSource, download_weights: bool = True) -> PipelineTeach
     if download_weights:
         check_base(teacher, source.folder, student)
         warn_of_other_configuration(teacher, source.folder, student)
-    teacher.card_folders.append(source.folder)  # this copy of the base may lack the model card that it had in training
-    teacher.fine_tune = student.teacher.get("fine_tune")
+    # Restore from the student's folder what was known about the base in training. This copy of the base may lack the
+    # model card that states its licence, so the student's card is consulted too.
+    teacher.card_folders.append(source.folder)
+    teacher.fine_tune = student.teacher.get("fine_tune")  # the record of any LoRAs that were merged into the teacher
     teacher.restore_from_student(student, source.folder)
     return teacher
 
@@ -72,7 +74,7 @@ def without_weights(
     else:
         teacher = empty_teacher(source, family_of(source, overrides), overrides)
     if download_weights:
-        source.downloaded()
+        source.downloaded()  # fetches the files of the weights, but does not load them
     if student:  # one empty network stands in for each of the student's experts
         teacher.set_experts([teacher.experts[0]] * student.expert_count, student.bounds)
     return teacher

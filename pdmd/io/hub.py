@@ -2,15 +2,15 @@
 
 `look_up` turns a hub id, such as "owner/name" or "owner/name@branch", into a `Snapshot`: one commit and the list of its
 files. `Snapshot.download` then fetches the files that the caller needs. `in_cache` returns a snapshot without asking
-the hub. A file counts as absent only if the list lacks it. If the hub refuses or does not answer, that is a `HubError`
-with what the hub said.
+the hub. If the hub refuses or does not answer, that is a `HubError` with what the hub said. A failed download is never
+taken to mean that a file does not exist: only the list of files decides that.
 
 Some mirrors of the hub serve single files, but do not list them. For such a mirror, pdmd builds the list by asking for
 each file that models usually have.
 
 huggingface_hub takes a second to import, so it is imported inside the functions. It limits the time of each request and
-resumes broken downloads. It repeats only some requests after some errors, so the other transient errors are retried
-here. Files are downloaded one by one, because its `snapshot_download` returns a partial folder when the listing fails.
+resumes broken downloads. But it retries only some transient errors, such as timeouts, so this module retries the rest.
+Files are downloaded one by one, because its `snapshot_download` returns a partial folder when the listing fails.
 """
 
 from __future__ import annotations
@@ -156,6 +156,7 @@ def _should_retry_download(error: Exception) -> bool:
     """Return whether a download has failed transiently, in a way that huggingface_hub has not retried already."""
     from huggingface_hub.errors import LocalEntryNotFoundError
 
+    # Recent versions of huggingface_hub retry a failed request for the file's metadata, a timeout and a rate limit.
     lacks_metadata = isinstance(error.__cause__, LocalEntryNotFoundError)
     if hub_retries_downloads() and (lacks_metadata or is_timeout(error) or status_of(error) == TOO_MANY_REQUESTS):
         return False
@@ -167,7 +168,8 @@ def look_up(name: str) -> Snapshot:
     repository, revision = split(name)
 
     def should_retry(error: Exception) -> bool:
-        # Behind a firewall that drops all packets, every command with a cached model would wait for each attempt.
+        # A timeout is not retried if the model is cached, since the caller can use the cache. Behind a firewall that
+        # drops all packets, every command would otherwise wait for all attempts to time out.
         return is_transient(error) and not (is_timeout(error) and in_cache(name))
 
     try:
@@ -176,8 +178,8 @@ def look_up(name: str) -> Snapshot:
         if error.status not in NO_LISTING:
             raise
         refusal = error
-    # The server may be a mirror that lists no files. Inside the `except` block, a new error would have the refusal
-    # among its causes.
+    # The server has refused to list the files, so it may be a mirror that serves only single files. That is tried
+    # outside the `except` block, or Python would chain any new error to the refusal, which is not its cause.
     snapshot = _without_listing(repository, revision)
     if snapshot is None:
         raise refusal
@@ -265,8 +267,8 @@ def _commit_of_file(repository: str, revision: str, file: str) -> str | None:
 def _files_named_in(snapshot: Snapshot, file: str) -> list[str]:
     """Return the further files that a mirror should be asked for because it has `file`.
 
-    A pipeline's index leads to the usual files of each part, an index of weights to its shards, and a student's SUMS to
-    the student's files. Such a file is downloaded to be read. Any other file leads to nothing.
+    Three kinds of files name others, and are downloaded to be read. A pipeline's index leads to the usual files of each
+    part, and an index of weights to its shards. SUMS, a student's list of checksums, leads to the student's files.
     """
     is_pipeline_index = file in (INDEX, MODULAR_INDEX)
     is_shard_index = file.endswith(".index.json")

@@ -2,13 +2,15 @@
 
 advice.py turns these numbers into warnings and into the dry run. Most functions take the teacher's `size` (its
 parameter counts, activations and FLOPs), the run's `config`, and the number of `processes`, one for each GPU. Start
-with `step_memory`; `needs` puts all memory together. A bare factor of 4 is usually the bytes of a float32.
+with `step_memory`; `needs` puts all memory together. A bare factor of 4 is usually the bytes of a float32. Counts in
+`size`, such as `block`, `encoder` or `latent`, are numbers of parameters or of elements, not bytes.
 
 - An expert is one of a model's networks, each of which serves a range of noise levels. `size.bounds` are the noise
   levels between the teacher's experts, so the teacher has `len(size.bounds) + 1` of them.
+- A phase is a stretch of the student's sampling steps. `config.plan()` lists the phases and the expert of each step.
 - A stage is a part of the run in which the same experts of the student are trained, while the others are frozen.
 - The critic is the fake score network, which settings call `fake`.
-- The pool caches samples of the frozen experts, from which a later phase of the student's steps starts.
+- The pool caches samples of the student's frozen experts, from which a later phase starts.
 """
 
 from __future__ import annotations
@@ -56,7 +58,8 @@ FACTOR_A, DENSE_CHANGE = re.compile(r"lora[._](A|down)\."), re.compile(r"dora_sc
 def experts_on_device(size: Size, config: Config) -> int:
     """Return the most experts of the teacher that a single process keeps on its device. The others are offloaded.
 
-    A stage needs the expert for the critic's noise levels, and the expert under each adapter that the student trains.
+    A stage needs the teacher's expert for the critic's noise levels. If the student consists of LoRA adapters, the
+    stage also needs each of the teacher's experts whose adapter it trains.
     """
     plan = config.plan()
     counts = []
@@ -108,7 +111,7 @@ def step_memory(size: Size, config: Config, processes: int = 1) -> dict[str, flo
     parameters = trained_parameters(size, config)
     trained_experts, frozen_experts = student_expert_counts(config)
     student = TRAINED_BYTES * trained_experts * parameters["student"]
-    if processes != 1:  # a single process offloads the student's frozen experts
+    if processes != 1:  # the student's frozen experts stay on the devices too; only a single process offloads them
         student += 4 * frozen_experts * parameters["student"]
     return {
         FROZEN: _teacher_experts_per_device(size, config, processes) * expert_bytes(size, config),
@@ -139,7 +142,8 @@ def _fully_fine_tuned(config: Config) -> dict[str, bool]:
 def _gathered_bytes(size: Size, config: Config, processes: int) -> int:
     """Return the bytes of the weights that a process gathers from the shards in order to run them.
 
-    These are two blocks of the teacher and of each fully fine-tuned network, and the whole of an adapter.
+    It holds two blocks of the teacher at a time, and two blocks of each fully fine-tuned network. A LoRA adapter is
+    gathered whole.
     """
     if processes == 1:
         return 0
@@ -152,7 +156,10 @@ def _gathered_bytes(size: Size, config: Config, processes: int) -> int:
 
 
 def _temporary_bytes(size: Size, config: Config, processes: int) -> float:
-    """Return the bytes that a step takes only for a while: in its passes or in AdamW's update, whichever is more."""
+    """Return the peak of the bytes that a step takes only for a while.
+
+    That peak lies either in the forward and backward passes, or in AdamW's update.
+    """
     micro_batch = config.rows_at_once(processes)
     samples = micro_batch / config.context  # with context parallelism, a process has only a share of each sample
     graph = _graph_bytes(size, config, samples)
@@ -162,18 +169,19 @@ def _temporary_bytes(size: Size, config: Config, processes: int) -> float:
 
     per_parameter = ADAMW_TEMPORARIES if processes == 1 else SHARDED_ADAMW_TEMPORARIES
     in_update = per_parameter * max(trained_parameters(size, config).values()) / processes
-    # `step_memory` adds the gathered weights in any case, although they are needed only in the passes.
+    # `step_memory` always adds the gathered weights. AdamW's update does not need them, so they are taken off here.
     return max(in_passes, in_update - _gathered_bytes(size, config, processes))
 
 
 def _graph_bytes(size: Size, config: Config, samples: float) -> float:
     """Return the bytes of activations on the device during the backward pass of this many samples."""
     activations = size.activations[config.dtype]
-    running_block = samples * activations.block_backward
+    running_block = samples * activations.block_backward  # the block whose gradient is being computed
     steps_in_graph = max(phase.steps if phase.full_graph else 1 for phase in config.plan().phases)
     if config.checkpointing:  # the inputs of all blocks are kept, and one block at a time is recomputed
         inputs = steps_in_graph * samples * size.block_inputs * bytes_per_weight(config)
-        attention = inputs if keeps_attention(config) else 0  # as large as a block's input, and never offloaded
+        # The kept output of attention is as large as a block's input, and is never offloaded.
+        attention = inputs if keeps_attention(config) else 0
         inputs_on_device = 0 if config.offload else inputs
         return running_block + attention + inputs_on_device
     if config.offload:
@@ -241,15 +249,16 @@ def peak(size: Size, config: Config, processes: int = 1) -> float:
 def host_memory(size: Size, config: Config, processes: int = 1) -> dict[str, float]:
     """Return the bytes of host memory that each process takes, by what they hold."""
     offloaded_networks = swapped_experts = 0
-    if processes == 1:  # several processes shard the networks, and do not offload them
+    if processes == 1:  # only a single process offloads networks; several processes shard them instead
         resident = experts_on_device(size, config)
         offloaded = len(size.bounds) + 1 - resident
         _, frozen_experts = student_expert_counts(config)
         frozen_student = 4 * frozen_experts * trained_parameters(size, config)["student"]
         offloaded_networks = offloaded * expert_bytes(size, config) + frozen_student
-        if offloaded > 0:
+        if offloaded > 0:  # the experts take turns on the device, so the resident ones need room on the host too
             swapped_experts = resident * expert_bytes(size, config)
 
+    # The offloaded activations are those that the device would hold in addition without `offload`.
     all_activations = step_memory(size, dataclasses.replace(config, offload=False), processes)[ACTIVATIONS]
     device_activations = step_memory(size, config, processes)[ACTIVATIONS]
     return {
@@ -263,9 +272,9 @@ def host_memory(size: Size, config: Config, processes: int = 1) -> dict[str, flo
 
 
 def start_from_bytes(size: Size, config: Config) -> int:
-    """Return the bytes of host memory that the student named by `start_from` takes until the first step.
+    """Return the bytes of host memory for the initial weights, if `start_from` names a student to take them from.
 
-    They hold each expert's weights in float32, and one more set of weights that is being read.
+    They are held until the first step: each expert's weights in float32, and one more set that is being read.
     """
     experts = 1 + max(config.plan().experts)
     return 4 * (experts + 1) * trained_parameters(size, config)["student"] if config.start_from else 0
@@ -351,19 +360,23 @@ def on_disk(size: Size, config: Config) -> tuple[float, float]:
 
 
 def teacher_lora_parameters(size: Size, config: Config) -> float:
-    """Return the parameters that the LoRAs of `teacher_lora` add to each LoRA file of a student.
+    """Return the parameters that the teacher's own LoRAs add to the LoRA file of each of a student's experts.
 
-    Only files that are on the disk already are counted.
+    The setting `teacher_lora` names LoRAs that are merged into the teacher, and a LoRA student's files include them.
+    Only LoRAs that are on the disk already are counted.
     """
     count = 0
     for name in config.lora_files:
         with suppress(UserError, OSError, SafetensorError):  # the run reports an unreadable file when it merges it
             count += _saved_parameters(name, size)
-    return count / (len(size.bounds) + 1)  # the teacher's experts take the files in turn
+    return count / (len(size.bounds) + 1)  # the files are shared out among the teacher's experts
 
 
 def _saved_parameters(lora_name: str, size: Size) -> int:
-    """Return the parameters that a LoRA file takes as part of a student's file, which may be more than it has."""
+    """Return the parameters that one of the teacher's LoRAs takes in a student's file.
+
+    That may be more than the LoRA's own file has, because its layers are padded or saved as dense matrices.
+    """
     with safe_open(local_lora_file(lora_name) or lora_name, "pt") as opened:
         shapes = {key: opened.get_slice(key).get_shape() for key in opened.keys()}  # noqa: SIM118
     as_stored: int = sum(math.prod(shape) for shape in shapes.values())

@@ -38,8 +38,8 @@ def requirements(source: ModelSource, config: Config) -> dict[str, Any]:
     No weights are downloaded. Raises UserError if the teacher's configuration cannot be read, or if the teacher cannot
     have the student that the settings describe.
     """
-    teacher = ddpm.blank(source, replace(config.compute, compile=False))
-    plan, per_sample = config.plan(), passes(config, guided=False)
+    teacher = ddpm.blank(source, replace(config.compute, compile=False))  # it has random weights
+    plan, per_sample = config.plan(), passes(config, guided=False)  # the passes of a training step, for one sample
     teacher.check_student(plan.grid, lora="lora" in (config.student, config.fake))
 
     # Make a small batch to measure with.
@@ -51,6 +51,7 @@ def requirements(source: ModelSource, config: Config) -> dict[str, Any]:
     net = teacher.network()
 
     def forward_and_backward() -> Tensor:
+        """Run both passes. Return a gradient, which `_seconds` reads in order to wait for the backward pass."""
         teacher.velocity(net, x, t, None).mean().backward()
         gradient = next(net.parameters()).grad
         assert gradient is not None
@@ -61,6 +62,7 @@ def requirements(source: ModelSource, config: Config) -> dict[str, Any]:
     backward_seconds = _seconds(forward_and_backward) / rows - forward_seconds
     backward_passes = per_sample.student_backward + per_sample.critic_backward
     step_seconds = config.batch * (per_sample.forward * forward_seconds + backward_passes * backward_seconds)
+    # Outside its steps, a run validates, and fills the pools: the cached samples that its later phases start from.
     passes_outside_steps = _validation_passes(config, teacher.steps) + first_pools(config)
 
     # Measure the activations of one image. The whole network counts as a single block.
@@ -68,7 +70,9 @@ def requirements(source: ModelSource, config: Config) -> dict[str, Any]:
     saved = _saved_activation_bytes(net, lambda: teacher.velocity(net, x, t, None)) / rows
     activations = Activations(saved=saved, block_saved=saved, block_backward=saved, block_forward=0)
     size = Size(parameters, block=parameters, latent=math.prod(shape), activations={config.compute.dtype: activations})
-    checkpoint, _ = estimate.on_disk(size, config)  # it is assembled in memory, beside the float32 teacher
+
+    # Add the memory for a checkpoint, which is assembled before it is written, and for the teacher in float32.
+    checkpoint, _ = estimate.on_disk(size, config)
     memory = estimate.needs(size, config)[config.device] + checkpoint + 4 * parameters
     return {
         "teacher": config.teacher,

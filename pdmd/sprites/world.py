@@ -56,9 +56,9 @@ MARGIN = 1.0  # minimum distance from an object to the frame's edge
 GAP = 8.0  # distance between two objects; less if the frame is too small for it
 OBJECT_TEXTURE = (0.32, 12.0)  # relative amplitude, period
 GROUND_TEXTURE = 16.0  # amplitude in levels of 255
-GROUND_PERIOD = 8  # the cell size of the autoencoder's grid, which makes the ground easy to encode
+GROUND_PERIOD = 8  # the pixels that the teacher's autoencoder turns into one latent cell, so the ground encodes easily
 
-# Extents of each shape from its centroid: to either side, above, below. In units of the area-equivalent radius.
+# How far each shape reaches from its centroid: to either side, above, below. The unit is `Scene.radius`.
 EXTENTS = {
     "circle": (1.0, 1.0, 1.0),
     "square": (0.8862, 0.8862, 0.8862),
@@ -126,13 +126,14 @@ def _place(rng: np.random.Generator, factors: Mapping[str, str | None], radius: 
     # Move the whole track by a random shift that keeps every object away from the edges.
     min_shift = MARGIN - track.min((0, 1)) + np.array([side, above])
     max_shift = SIZE - MARGIN - track.max((0, 1)) - np.array([side, below])
-    return track + rng.uniform(min_shift, np.maximum(min_shift, max_shift))  # equal if the objects fill the frame
+    # If the objects fill the frame, there is no room to choose, and the shift is min_shift.
+    return track + rng.uniform(min_shift, np.maximum(min_shift, max_shift))
 
 
 def _path(rng: np.random.Generator, motion: str, speed: str | None) -> tuple[np.ndarray, int]:
     """Return a random path (FRAMES, 2) from the origin, and the axis (0 for x, 1 for y) along which two objects stand.
 
-    The axis lies across the motion. It is random for a still scene, which has no `speed`.
+    Two objects stand side by side, at right angles to their motion. A still scene has no `speed`, and a random axis.
     """
     time = np.arange(FRAMES, dtype=float)[:, None]
     random_axis = int(rng.integers(2))

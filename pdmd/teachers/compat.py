@@ -1,6 +1,6 @@
 """Keeps two things about teachers working as they did in earlier versions of pdmd.
 
-`Pictured` is how programs written for version 0.1.0 attach an image to a prompt. `earlier_settings` returns the
+`Pictured` is how Python code written for version 0.1.0 attaches an image to a prompt. `earlier_settings` returns the
 defaults that a teacher had in an earlier version, so that a run which began in that version resumes unchanged.
 """
 
@@ -41,15 +41,15 @@ def earlier_settings(spec: str, version: str) -> dict[str, Any]:
     """Return the default `guidance` and `negative_prompt` that an earlier version of pdmd had for a teacher.
 
     `spec` is a built-in name, a folder or a hub id. A setting is left out if its default is the same today, or if the
-    teacher's pdmd.json gives it another value. If the folder is gone, the result is empty. Raises UserError if the
-    teacher cannot be read.
+    teacher's own file of settings, pdmd.json, overrides it. If the folder is gone, the result is empty. Raises
+    UserError if the teacher cannot be read.
     """
     if spec in EMBEDDED or version not in OTHER_DEFAULTS:
         return {}
     if not Path(spec).exists() and not HUB_ID.fullmatch(spec):
         return {}
     source = find_model(spec)
-    name = source.published
+    name = source.published  # the published model with the same architecture, whose default settings it takes
     if name is None:
         return {}
     todays_defaults = PUBLISHED[name].settings

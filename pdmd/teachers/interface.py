@@ -6,7 +6,8 @@ diffusers stay inside this package.
 
 A noise level t runs from 1 (pure noise) to 0 (data), and a "grid" is the sequence of noise levels of a sampler's steps.
 An "expert" is a network that covers one range of noise levels. Most teachers have one expert, and Wan2.2 A14B has two.
-A model's "identity" is a dict that identifies it, which runs and results store to recognise the model later.
+The "critic" is the fake score network, which is trained along with the student. A "run" is one training run. A model's
+"identity" is a dict of its checksums and settings, which runs and benchmark results store to recognise it later.
 
 The file also has `Compute`, which says in what precision and on what device networks run.
 """
@@ -38,10 +39,11 @@ if TYPE_CHECKING:  # commands refuse bad input before they load torch
 References: TypeAlias = "np.ndarray | tuple[np.ndarray, ...]"
 #: The images of some prompts; None if the prompts have none.
 Images = Sequence[References] | None
-#: The built-in teachers other than `pans`, which is a torch module (BUILT_IN_MODULES). They need no download.
+#: The names of built-in teachers, which need no download. The built-in `pans` is a torch module, so it is listed in
+#: BUILT_IN_MODULES instead.
 EMBEDDED = ("sprites", "sprites-i2v", "mixture")
 #: The kinds of models: the built-in Gaussian mixture, an unconditional U-Net, a diffusers pipeline, and a torch module
-#: wrapped in a FlowModel. The first two take no prompts, and their `domain` is the name of their kind.
+#: wrapped in a FlowModel. The first two take no prompts, and their `Teacher.domain` is the name of their kind.
 MIXTURE, UNCONDITIONAL, PIPELINE, MODULE = "mixture", "unconditional", "pipeline", "module"
 #: The key in a teacher's identity for the hash of its configuration files. Runs and caches of earlier versions lack it.
 CONFIGURATION = "configuration"
@@ -50,12 +52,12 @@ Guidance = float | Sequence[float]
 #: The guidance scales that mean "no guidance". Model cards write either number, although w = 0 taken literally would
 #: drop the prompt.
 GUIDANCE_OFF = (1.0, 0.0)
-#: The order in which a seed's random numbers fill a latent: as the pipeline itself does, token by token, or as the
-#: pixels of an unpacked latent. Results record it.
+#: The three orders in which a seed's random numbers may fill a latent: the pipeline's own order; token by token; and
+#: pixel by pixel, before the latent is packed into tokens. Results record the order.
 AS_PIPELINE, AS_TOKENS, AS_PIXELS = "pipeline", "tokens", "pixels"
 Dtype = Literal["float32", "bfloat16"]
 DTYPES = get_args(Dtype)
-#: A Trainer without a run keeps this many default prompts in memory. Each takes about 10 MB for a large model.
+#: How many default prompts `training_conditions` encodes and keeps in memory. Each takes about 10 MB for a large model.
 PROMPTS_IN_MEMORY = 256
 #: An image has the shape of the samples if their aspect ratios differ by at most this factor.
 SAME_SHAPE = 1.1
@@ -178,15 +180,16 @@ class Compute:
 
     @property
     def stated(self) -> dict[str, str]:
-        """The dtype and device for a model's identity, unless they are the defaults: float32 on the CPU."""
+        """The entries "dtype" and "device" for a model's identity. A default, float32 or the CPU, is left out."""
         settings = {"dtype": self.dtype, "device": self.device}
         return {key: value for key, value in settings.items() if value != getattr(Compute, key)}
 
     def stated_with(self, weights: Mapping[str, Any]) -> dict[str, str]:
-        """Return the entries that these settings add to the identity of a model, given the identity of its `weights`.
+        """Return `stated`, with a further entry "rounding" for a model into which a LoRA is merged in bfloat16.
 
-        These are the entries of `stated`. A model with a merged LoRA in bfloat16 also gets "rounding". Version 0.4.0
-        lost a part of each LoRA that it merged in bfloat16, and this entry keeps its samples from being reused.
+        `weights` is the identity of the model's weights, which has the key "fine_tune" if a LoRA is merged into them.
+        Version 0.4.0 lost a part of each LoRA that it merged in bfloat16. The further entry gives such a model a new
+        identity, so that the samples which that version made are not reused.
         """
         is_rounded = "fine_tune" in weights and self.dtype == "bfloat16"
         return self.stated | ({"rounding": "stochastic"} if is_rounded else {})
@@ -194,15 +197,14 @@ class Compute:
 
 def check_device(device: str) -> None:
     """Raise UserError if the device is unknown or not available."""
-    #: The kind of model, which decides how its students are saved and initialised (see family.py).
-    kind = device.partition(":")[0]
+    kind = device.partition(":")[0]  # "cuda" for "cuda:1"
     check_known(f"device {device!r} cannot be used here", kind, DEVICES)
     if device == "cpu":
         return
     import torch
 
     try:
-        float(torch.zeros(1, device=device))
+        float(torch.zeros(1, device=device))  # raises an error if the device does not work
     except (RuntimeError, AssertionError, NotImplementedError) as error:
         reason = first_line(error)
         if kind == "cuda" and not torch.backends.cuda.is_built():
@@ -235,11 +237,15 @@ def faster_dtype(device: str) -> Dtype:
 
 
 class Teacher(protocol.Teacher, Protocol):
-    """What a run and the sampler need from a model family, in addition to the trainer's protocol.
+    """What a run and the sampler need from a model family.
+
+    It extends `protocol.Teacher`, the few methods that the trainer needs. Among them are `velocity`, which calls a
+    trainable network without CFG, and `guided`, which returns the teacher's own velocity with CFG.
 
     `frames` is the length of its clips (1 for images) and `fps` their frame rate. `domain` names the kind of prompts
-    that it understands. `guidance` is the guidance scale w; `steps` and `shift` are the teacher's own sampling
-    settings. Networks run on `device`, and a batch's latents and conditions are there too.
+    that it understands, which is "open" if any prompt will do. `guidance` is the guidance scale w; `steps` and `shift`
+    are the teacher's own sampling settings. Networks run on `device`, and a batch's latents and conditions are there
+    too.
 
     Latents x are float32 (n, *shape(frames)). `cond` is the result of `encode`, or some of its rows.
     """
@@ -251,11 +257,11 @@ class Teacher(protocol.Teacher, Protocol):
     guidance: Guidance
     steps: int
     device: torch.device
-    #: Its kind of model, whose `Family` saves and starts its students.
+    #: The kind of model, which decides how its students are saved and initialised (see family.py).
     kind: str = PIPELINE
     #: For a model from the hub, owner/name@commit. It is not part of the identity, since a copy is the same model.
     pin: str = ""
-    #: Whether the timing of one block shows the fastest attention backend for the whole network.
+    #: Whether pdmd can choose the fastest attention backend for the whole network by timing just one of its blocks.
     tunable: bool = False
     #: Whether each prompt needs an image: the image to edit, or the first frame of a clip of `frames` frames.
     first_frames: bool = False
@@ -281,11 +287,11 @@ class Teacher(protocol.Teacher, Protocol):
 
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
-        alias_teacher_members(cls)
+        alias_teacher_members(cls)  # a user's subclass may still use the earlier names of renamed members
 
     @property
     def edits(self) -> bool:
-        """Whether it makes an image from a prompt's images."""
+        """Whether it is a model for image editing, which makes one image from a prompt and its images."""
         return self.first_frames and self.frames == 1
 
     def check_parity(self) -> None:
@@ -293,7 +299,7 @@ class Teacher(protocol.Teacher, Protocol):
         return
 
     def differences(self) -> list[str]:
-        """Return warnings about where the teacher departs from its pipeline in a way that changes its samples much."""
+        """Return a warning for each way in which the teacher's samples differ greatly from its pipeline's."""
         return []
 
     @property
@@ -337,7 +343,7 @@ class Teacher(protocol.Teacher, Protocol):
         return self.from_noise(z.to(self.device), t)
 
     def check_student(self, grid: Sequence[float], lora: bool) -> None:
-        """Raise UserError if a student with these noise levels cannot be saved, or if `lora` is not supported."""
+        """Raise UserError if a student with this grid cannot be saved, or if `lora` is true but not supported."""
 
     @abstractmethod
     def network(self, t: float = 1.0, lora: Lora | None = None) -> nn.Module:
@@ -380,7 +386,7 @@ class Teacher(protocol.Teacher, Protocol):
         return
 
     def store(self, prompts: Sequence[str], images: Images, progress: Update | None) -> bool:
-        """Add the prompts that are missing from the disk cache. Returns whether `encode` reads from that cache."""
+        """Encode the prompts that the disk cache lacks, and add them to it. Return whether `encode` uses that cache."""
         return False
 
     def token_limits(self) -> list[TokenLimit]:
@@ -439,13 +445,14 @@ class Teacher(protocol.Teacher, Protocol):
     def write_student(
         self, experts: Sequence[nn.Module], grid: Sequence[float], steps: Sequence[int], folder: str | Path
     ) -> None:
-        # Found by name, as the families are, because the code that saves depends on this interface.
+        """Write a student into a new folder. `grid` has its noise levels, and `steps` the expert of each step."""
+        # The function is looked up by name, because its module depends on this interface.
         resolve_name("pdmd.teachers.load:save_new_student")(self, experts, grid, steps, folder)
 
     def for_saving(self, on_cpu: Teacher) -> Teacher:
-        """Return the teacher that saves the student of a sharded run.
+        """Return the teacher that saves the student of a run whose networks are sharded over several processes.
 
-        `on_cpu` is this teacher loaded a second time, on the CPU and without `check_parity`.
+        By default that is `on_cpu`: this teacher loaded a second time, on the CPU and without `check_parity`.
         """
         return on_cpu
 

@@ -2,7 +2,7 @@
 
 The programs that train LoRAs name layers in different ways. Some use diffusers' names, some those of the model's
 original code, and kohya's scripts write underscores for dots. A layer of the original code may also be several layers
-in diffusers: the rows of one fused `qkv` go to `to_q`, `to_k` and `to_v`.
+in diffusers: the rows of one fused `qkv` go to `to_q`, `to_k` and `to_v`. A layer's "rows" are its output channels.
 
 fine_tune.py uses `LayerNames` for a denoiser (a transformer or U-Net), and `EncoderNames` for the text encoders.
 """
@@ -33,7 +33,8 @@ ENCODER_WRAPPERS = re.compile(r"^((text_|language_)?model_)+")
 NOT_CONVERTED = (LookupError, TypeError, ValueError, StopIteration, RuntimeError, AssertionError, UnboundLocalError)
 #: A pipeline's `lora_state_dict`, which translates the tensors of a plain LoRA into diffusers' names.
 Convert = Callable[[dict[str, Tensor]], Any]
-#: Where a layer of a file goes: the names of parameters, each with the indices of that layer's rows which it gets.
+#: Where the rows of one layer in an adapter file go. Each key is a parameter of the network, and its value has the
+#: indices of the rows that it gets. For a fused `qkv`, the weight of `to_q` gets the first third of the rows.
 Targets = dict[str, Tensor]
 
 
@@ -98,7 +99,10 @@ class LayerNames:
         return targets
 
     def _by_checkpoint_converter(self, name: str, rows: Tensor) -> Targets:
-        """Return the targets according to diffusers' converter of original checkpoints; empty if it fails."""
+        """Return the targets according to diffusers' converter of original checkpoints; empty if it fails.
+
+        The converter gets a checkpoint whose only tensor holds the row numbers, and renames or splits that tensor.
+        """
         try:
             convert = SINGLE_FILE_LOADABLE_CLASSES[type(self.net).__name__]["checkpoint_mapping_fn"]
             return dict(convert({name: rows}))
@@ -181,7 +185,8 @@ class EncoderNames:
     def _encoders_for_prefix(self, number: str, comfyui_name: str | None) -> list[str]:
         """Return the encoders that a prefix may stand for, given the number or ComfyUI's name in that prefix.
 
-        kohya's scripts give T5 the number 3, even in FLUX.1, which has only two encoders.
+        Usually the number 2 stands for "text_encoder_2", and so on. But kohya's scripts give T5 the number 3 even in
+        FLUX.1, which has only two encoders. Such a 3 stands for any encoder that is not a CLIP model.
         """
         if comfyui_name == "clip_g":
             return self.clips[1:]

@@ -2,7 +2,8 @@
 
 The student's sampling steps are split into phases, and each phase has a network, its "expert". The first phase starts
 from noise. A later phase starts from what the earlier experts make of noise. Those samples usually come from a cache,
-the "pool" (pool.py). If the earlier experts are still in training, new samples are generated for each batch.
+the "pool" (pool.py). If the earlier experts are still in training, new samples are generated for each batch. The
+teacher may have experts too, one for each range of noise levels; only `level` and `expert_range` deal with those.
 
 A run may train on several sizes, and on single frames as well as clips. A "bucket" is one such shape of samples
 (sizes.py), and each step trains on one bucket. Throughout, `rows` holds the index of each sample's prompt.
@@ -70,8 +71,8 @@ class Batches:
     def _encode(self, prompts: Prompts, sized_teacher: Teacher, show_progress: bool) -> EncodedPrompts:
         """Return the encoded prompts of a bucket.
 
-        Buckets with equal prompts share one encoding. Prompts with first frames are the exception in a run with
-        `sizes`, because their images are cropped to each bucket's size.
+        Buckets with equal prompts usually share one encoding. But if the prompts have images and the run sets `sizes`,
+        the images are cropped to each bucket's size, so each bucket is encoded by itself.
         """
         if prompts.images and self.config.sizes:
             cropped = Cropped(prompts.images, *sized_teacher.size)
@@ -100,17 +101,18 @@ class Batches:
         return self._step_buckets[:step].count(bucket)
 
     def level(self, phase: Phase, *step: int) -> float | None:
-        """Pick one of the teacher's experts for a step at random, and return a noise level in that expert's range.
+        """Return a random noise level, which chooses the one expert of the teacher that a training step uses.
 
-        All t of the step are then drawn from that range (`expert_range`), so no other expert has to be loaded. The
-        numbers in `step` identify the step, and seed the choice. Returns None unless the teacher has several experts
-        and the critic has a network for each of them.
+        All t of the step are then drawn from that expert's range (`expert_range`), so no other expert has to be loaded.
+        The numbers in `step` identify the step, and seed the choice. Returns None unless the teacher has several
+        experts and the critic (the fake score network) has a network for each of them.
         """
         has_critic_per_expert = self.config.fake_experts and self.teacher.bounds
         if not has_critic_per_expert:
             return None
         rng = random_stream(self.config.seed, Stream.TEACHER_EXPERT, *step)
-        # The drawn t is float32, which rounds a floor such as 0.9 down, so the floor is applied again.
+        # `phase.floor` is the lowest t that the phase trains on, and `draw_t` already raises t to it. But it does so in
+        # float32, where 0.9 becomes 0.89999998, so the floor is applied again.
         return max(float(draw_t(self.plan, phase, torch.empty(1), rng)), phase.floor)
 
     def own_rows(self, batch: Batch) -> Batch:
@@ -140,8 +142,9 @@ class Batches:
     ) -> Tensor:
         """Run the noise z (n, ...) through the phases `before`, and return the resulting samples (n, ...).
 
-        All samples pass through one expert before the next, since an expert may be offloaded. A sample's last digits
-        can depend on the batch that it is in, so each block of `block_size` samples stays together.
+        All samples pass through one expert before the next, so an offloaded expert moves to the device only once.
+        Each block of `block_size` samples is run by itself. Rounding can depend on the other samples in a batch, and
+        this way a block gives the same result whichever other blocks are sampled with it.
         """
         prompts = self.encoded_prompts[bucket]
         block_count = math.ceil(len(z) / block_size)
@@ -165,10 +168,13 @@ class Batches:
     def refill_pool(self, cached: Pool | None, trainer: Trainer, before: tuple[Phase, ...], bucket: Bucket) -> Pool:
         """Return the pool that the trainer's next update draws from.
 
+        A pool consists of blocks of samples, and each block's noise comes from its own random stream. `pool.streams`
+        says which stream each block should have at a step. A block that was sampled from another stream is outdated.
+
         `cached` is the bucket's pool so far, whose outdated blocks are sampled again and replaced in place. If `cached`
         is None, all blocks are sampled. `before` are the phases that make the samples.
         """
-        # Find the blocks whose random stream is no longer the right one for this step.
+        # Find the outdated blocks. `trainer.done` is the number of steps so far.
         earlier_draws = self._count_earlier_steps(bucket, trainer.done)
         streams = pool.streams(self.config, trainer.done, earlier_draws)
         block_sizes = pool.block_sizes(self.config)
@@ -176,8 +182,9 @@ class Batches:
         if cached and not outdated:
             return cached
 
-        # Sample these blocks, each from the noise of its stream.
-        bucket_key = bucket if bucket.size else (bucket.frames,)  # the first size has the seeds of a run with one size
+        # Sample these blocks, each from the noise of its stream. `bucket.size` is an index into the run's sizes. The
+        # index 0 is left out of the seed, so that the first size gets the same noise as in a run with only one size.
+        bucket_key = bucket if bucket.size else (bucket.frames,)
         noise_blocks, row_blocks = [], []
         for i in outdated:
             rng = random_stream(self.config.seed, Stream.POOL, trainer.stage, *bucket_key, *streams[i])

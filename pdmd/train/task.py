@@ -37,7 +37,7 @@ class Task:
     start          each expert's initial weights from `start_from`; emptied once the experts have taken them
     source         where the teacher was loaded from
     changes        the settings that changed during the run, which the student records
-    earlier_rules  whether version 0.5.0 or an earlier one began the run, which then continues as it began
+    earlier_rules  whether the run began in version 0.5.0 or earlier; if so, it keeps that version's way of training
     trainer        Trainer, or the user's subclass of it
     autocast       the caller's autocast state, in which the updates of that subclass run
     """
@@ -54,14 +54,18 @@ class Task:
 
     @property
     def keeps_small_updates(self) -> bool:
-        """Whether the run is in bfloat16, and guards its small updates against rounding (rounding.py)."""
+        """Whether the run dithers its weights, so that bfloat16 does not round small updates away (rounding.py)."""
         return self.config.compute.dtype == "bfloat16" and not self.earlier_rules
 
 
 def teacher_of(
     config: Config, compute: Compute, check_parity: bool = True, source: ModelSource | None = None
 ) -> Teacher:
-    """Load the run's teacher at its first size. `source` is the teacher, if its name is resolved already."""
+    """Load the run's teacher, set to the first of the run's resolutions.
+
+    `source` says where to load it from; by default, `config.teacher` is looked up. `check_parity` checks that the
+    teacher computes what its original pipeline does.
+    """
     source = source or find_model(config.teacher)
     return load_teacher(
         source,
@@ -77,7 +81,10 @@ def teacher_of(
 
 
 def teacher_for_inference(config: Config, source: ModelSource, device: str) -> Teacher:
-    """Load a run's teacher on a device, with the identity that it had in training, but without the run's prompts."""
+    """Load a run's teacher on a device, without reading the run's prompts.
+
+    It gets the dtype and aspect ratio that it had in training, so that the run recognises it as the same teacher.
+    """
     teacher = teacher_of(config, Compute(config.compute.dtype, device=device), source=source)
     if config.aspect_ratio:
         teacher.set_aspect_ratio(config.aspect_ratio)
@@ -87,15 +94,16 @@ def teacher_for_inference(config: Config, source: ModelSource, device: str) -> T
 def write_student(task: Task, trainer: Trainer, to: Path, gap: float | None = None) -> None:
     """Write the student and its checksums atomically into the new folder `to`. All ranks must call this.
 
-    `gap` is given for a best student of validation, and is stored with it. It says how far the student's validation
-    metrics are from the teacher's. Raises UserError if the folder cannot be written.
+    `gap` says how far the student's validation metrics are from the teacher's. It is given when a student is saved for
+    being the best in validation so far, and is stored with it. Raises UserError if the folder cannot be written.
     """
     config, teacher, experts = task.config, task.teacher, trainer.experts
     plan = config.plan()
     if processes.world_size() > 1:
         weights = [sharding.weights_of(net) for net in experts]
         if processes.rank() > 0:
-            processes.barrier()  # writing can take longer than the timeout of a collective on GPUs
+            # Wait here for rank 0. In the next collective on GPUs, this rank could time out while rank 0 still writes.
+            processes.barrier()
             return
         # The networks in training are sharded, so rank 0 builds whole copies on the CPU, and writes those.
         on_cpu = replace(config.compute, device="cpu")
@@ -108,7 +116,7 @@ def write_student(task: Task, trainer: Trainer, to: Path, gap: float | None = No
             save_student(teacher, experts, plan.grid, plan.experts, temporary, task.changes)
             if gap is not None:
                 (temporary / PROBE_FILE).write_text(json.dumps({"step": trainer.done, "gap": gap}))
-            write_sums(temporary, CARD)
+            write_sums(temporary, CARD)  # of all files except the model card
     except OSError as error:
         advice = "move it away" if isinstance(error, FileExistsError) else "make room"
         raise UserError(f"cannot write {to}: {error.strerror}; {advice} and use --resume") from error

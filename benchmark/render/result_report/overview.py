@@ -1,9 +1,12 @@
 """The table that compares several models, with the sentences above and below it.
 
 The first row is the base, usually the teacher, and every other model is compared with it. A row shows what the model
-costs, its main metrics, the share of the base that it keeps in each topic, and its verdict. A topic is a property such
-as "motion" or "diversity", which one of several metrics measures. The verdict comes from the gates, which limit how
-much a model may lose in each metric.
+costs, its main metrics, how much it keeps in each topic, and its verdict. A topic is a property such as "motion" or
+"diversity", which one of several metrics measures. What a model keeps is its value as a share of the base's, such as
+93 %. The verdict comes from the gates, which limit how much a model may lose in each metric.
+
+A "head" is the heading of a column. Motion may have two columns: "mean motion" compares the means over all prompts, and
+"typical motion" is the geometric mean of the prompts' ratios, in which a slow clip counts as much as a fast one.
 
 `overview_of` in report.py fills an `Overview`. Markdown and the HTML page show all of it. The terminal leaves out the
 legend, and the columns that it has no room for.
@@ -32,7 +35,7 @@ BASE = "base"  # in place of the base's verdict
 ABSENT = "–"  # a cell without a value
 STATUS_ORDER = *WORST_FIRST, ""  # a model has the status "" if the gates do not fit its result
 NFE, SECONDS, SPEEDUP = "NFE", "seconds", "speed-up"
-#: The topics whose metrics follow the paper's in the table.
+#: The table first shows the metrics that the Phased DMD paper reports, and then one metric for each of these topics.
 FURTHER_TOPICS = "text", "camera", "prompt accuracy"
 #: If a model fails on quality, a higher value in these topics does not count as a gain.
 RAISED_BY_ARTEFACTS = "motion", "diversity", "sharpness"
@@ -67,10 +70,10 @@ class ModelRow:
     changes           a line on the change of each metric that has no share in the table
     distance          the distance between its samples and the base's, in DINOv2's embeddings
     fails_on_quality  whether it fails on quality, which makes its gains doubtful (see `has_false_gain`)
-    status            the verdict for code; empty for the base, and if the gates do not fit its result
-    to_base           with --same-seed, the value and the interval in each further column, by the column's head
+    status            the verdict as one of STATUS_ORDER; empty for the base, and if the gates do not fit its result
+    to_base           with --same-seed, its PSNR, SSIM and LPIPS to the base's samples: (value, interval) by head
     has_answer        whether an `Answer` above the table gives the reason for its verdict
-    evidence          the id of the prompt that best shows what that answer is about -> the reason to show it
+    evidence          the prompt whose samples best illustrate that answer, as {the prompt's id: the reason to show it}
     """
 
     label: str
@@ -89,7 +92,8 @@ class ModelRow:
 
     @property
     def caveats(self) -> list[str]:
-        """A line if blank clips inflate the dynamic degree, and a line if a metric lacks some of the prompts."""
+        """Warnings about this model's means: a line if blank clips inflate the dynamic degree (the share of clips that
+        count as moving), and a line if a metric has no value for some of the prompts."""
         result = self.saved.result
         lines = [blank_note(metric) for metric in result.metrics if blank_note(metric)]
         sparsest = min(result.metrics, key=lambda metric: metric.n, default=None)
@@ -115,7 +119,7 @@ class ModelRow:
         text = figure(metric.value, metric.unit)
         if metric.interval:
             ends = f"{figure(metric.interval.low, metric.unit)} to {figure(metric.interval.high, metric.unit)}"
-            text += interval.format(ends.replace("\xa0%", ""))
+            text += interval.format(ends.replace("\xa0%", ""))  # only the mean shows the per cent sign
         return text.replace("\xa0", " ")
 
     def cost_cells(self) -> list[str]:
@@ -143,10 +147,10 @@ class Overview:
     rows          a row for each model, the base first
     answers       the sentences that the report begins with, an entry for each student
     artefacts     the counts of visible artefacts
-    side_by_side  the results by label, in which the samples have the base's ids
+    side_by_side  each model's result by its label, with the samples under the base's ids, to show them side by side
     notes         lines below the table, such as how the students compare with a teacher that takes as few steps
     advice        what to do next, below the notes
-    gates         the file of the user's gates, if they gave the verdicts
+    gates         the user's file of gates; empty if the verdicts come from the default gates
     script_lines  lines with the words that users' scripts search for, which are not printed to a terminal
     intervals     sentences for the legend, on the confidence level and the tails of the intervals
     """
@@ -179,8 +183,9 @@ class Overview:
     def metrics(self) -> dict[str, str]:
         """The heads of the columns with the metrics' means, by metric name.
 
-        The paper's metrics come first, as far as the base has them or a metric that stands in for them. Then come the
-        metrics of FURTHER_TOPICS, and the user's own metrics. Without any of these, the base's first metric is shown.
+        The paper's metrics come first. If the base lacks one of them, a similar metric from STAND_INS may take its
+        column. Then come the metrics of FURTHER_TOPICS, and the user's own metrics. Without any of these, the base's
+        first metric is shown.
         """
         result = self.base.saved.result
         heads: dict[str, str] = {}
@@ -188,7 +193,7 @@ class Overview:
             metric = result.first_metric([paper_metric, *stand_ins])
             if metric is None:
                 continue
-            if metric.name in (paper_metric, paper_metric + DIS):
+            if metric.name in (paper_metric, paper_metric + DIS):  # with DIS, only the estimator of flow differs
                 heads[metric.name] = title(metric.name)
             else:  # the head says what the metric stands in for, such as "(for LPIPS)"
                 network = title(paper_metric).split()[0]
@@ -250,7 +255,7 @@ class Overview:
         if kept is None:
             return "100 %" if row is self.base else ABSENT
         footnote = "*" if row.has_false_gain(topic) else ""
-        return kept.percent + footnote + interval.format(kept.interval("all alike"))
+        return kept.percent + footnote + interval.format(kept.interval("all alike"))  # said if its ends are equal
 
     @property
     def remarks(self) -> list[str]:
@@ -267,7 +272,8 @@ class Overview:
 
     @property
     def featured(self) -> ModelRow | None:
-        """The student whose `evidence` opens the page: of those that have any, the first with the worst verdict."""
+        """The student whose `evidence` opens the HTML page. Among the students with evidence, it is the one with the
+        worst verdict, and the earlier row wins a tie."""
         students = [row for row in self.rows if row.has_answer and row.status and row.evidence]
         return min(students, key=lambda row: STATUS_ORDER.index(row.status), default=None)
 

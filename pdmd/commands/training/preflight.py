@@ -75,9 +75,9 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
 
     # Can the settings work?
     is_tiny = source.kind == MIXTURE
-    if is_tiny:  # on the toy teacher's tiny networks, two threads mostly wait for each other
+    if is_tiny:  # the built-in Gaussian mixture has such small networks that several threads mostly wait for each other
         torch.set_num_threads(1)
-    job.own_trainer.check(config.plan())
+    job.own_trainer.check(config.plan())  # refuses a user's subclass of Trainer whose overrides would have no effect
     _check_settings(config, source, has_begun)
     has_validation = bool(config.probe_every)
     if source.module and not source.module.has_pixels and has_validation:
@@ -98,7 +98,8 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
     if is_new and size:
         _show_costs(job, config, source, size)
 
-    # Can it be faster? All ranks must come to the same answers.
+    # Can it be faster? A long run times the attention backends, which is called tuning. If every rank has the memory,
+    # its gradient checkpointing also keeps the output of attention. All ranks must come to the same decisions.
     is_worth_tuning = bool(is_new and size and config.tune and advice.long_run_seconds(size, config))
     should_tune = processes.broadcast(is_worth_tuning)
     if should_tune and size:
@@ -137,9 +138,9 @@ def after_loading(job: Job, task: Task, source: ModelSource, checked: Checked, i
             f"steps={config.steps} gives the student more sampling steps than its teacher's {task.teacher.steps}; the "
             "number of updates is generator_steps"
         )
-    if task.teacher.proof:  # a line about what the teacher's parity check has shown
+    if task.teacher.proof:  # a line about the check that the teacher computes what its original pipeline does
         job.log(task.teacher.proof)
-    if task.config.grid:
+    if task.config.grid:  # it is set only if the teacher's scheduler dictates the student's noise levels
         levels = ", ".join(f"{t:.3f}" for t in task.config.grid[:-1])
         job.log(f"the teacher's scheduler puts the student's steps at t = {levels}, whatever shift says")
     if size:
@@ -219,8 +220,8 @@ def _warn_of_slow_ema(config: Config) -> None:
 def _advise_longer_prompts(task: Task) -> None:
     """Warn if the user's training prompts are short, although the teacher makes its samples from long captions.
 
-    Some teachers get no warning. Instructions for an input image are short by nature, and a text encoder such as CLIP
-    cannot read a long caption.
+    There is no warning for a built-in toy model or a module. Nor is there one for a teacher that takes an input image,
+    whose instructions are short by nature, or for a text encoder such as CLIP, which cannot read a long caption.
     """
     from pdmd.prompt_files.prompt_summary import LONG_CAPTION_TOKENS, short_warning
 

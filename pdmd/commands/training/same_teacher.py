@@ -1,8 +1,8 @@
 """Finds the teacher of a resumed run, and checks that it is the teacher with which the run began. ../job.py calls these
 functions.
 
-`run.content` is the run's config.json. `run.begun_with` is the part of it that records the teacher's identity and the
-prompts' checksum, and is empty until training has begun.
+`run.content` is the run's config.json. `run.begun_with` is the part of it that records the prompts' checksum and the
+teacher's identity, a dict of its checksums and settings. It is empty until training has begun.
 
 A teacher may be a "module", which is the user's own network. The user may change a module's code without changing its
 weights. So a run also records a "fingerprint" of what the module computes.
@@ -48,12 +48,15 @@ def teacher_of_run(job: Job, run: Run, config: Config) -> ModelSource:
     else:  # the user has named a new place, so an error is about that name
         source = find_model(config.teacher, teacher_pin(run.content))
     check_fine_tune_is_there(run.folder, config)
-    return teacher_as_begun(source, run.begun_with.get("teacher"))
+    return teacher_as_begun(source, run.begun_with.get("teacher"))  # with the default settings that the run began with
 
 
 def record_moved_teacher(job: Job, run: Run, config: Config) -> None:
-    """Record where the teacher of a finished run and its LoRA files are now. This needs neither the run's prompts nor
-    its GPU, which may have stayed on another machine. Raises UserError if it is not the teacher of the training."""
+    """Record in a finished run where its teacher and the teacher's LoRA files have moved to.
+
+    The run may have been copied from another machine, so this works without its prompts and without its GPU. Raises
+    UserError if the teacher at the new place is not the one that the run trained with.
+    """
     from pdmd.train.task import teacher_for_inference
 
     source = teacher_of_run(job, run, config)
@@ -64,9 +67,10 @@ def record_moved_teacher(job: Job, run: Run, config: Config) -> None:
         device = "cpu"
     teacher = teacher_for_inference(config, source, device)
     if run.begun_with:
+        # The recorded checksum of the prompts is passed back in, so that only the teacher is compared.
         run.check_same(teacher.identity(), run.begun_with.get("prompts", ""), teacher.earlier_identities())
     moved = replace(run.config, teacher=config.teacher, teacher_lora=config.teacher_lora)
-    run.adopt(moved, last_checkpoint=run.config.generator_steps)
+    run.adopt(moved, last_checkpoint=run.config.generator_steps)  # writes these settings to config.json
     job.log(f"recorded that the teacher of {run.folder} is {', with '.join([config.teacher, *config.lora_files])}")
 
 
@@ -89,7 +93,7 @@ def check_same_teacher(run: Run, task: Task) -> None:
     change = teacher.fingerprint.change_since(run.content.get(FINGERPRINT), file)
     if change is None:
         return
-    # A module that draws random numbers has a different fingerprint each time.
+    # Take a second fingerprint now. If it differs from the one just compared, the module draws random numbers.
     is_random = teacher.take_fingerprint().change_since(asdict(teacher.fingerprint), file) is not None
     problem = f"the teacher does not compute what it did when {run.folder} was started ({change})"
     if change.size > SURELY_CHANGED and not is_random:

@@ -2,8 +2,8 @@
 
 The user states in a `FlowModel` how the network is called and what it predicts. Usually it takes pdmd's own x and t,
 and returns the velocity, so there is nothing to convert. If the FlowModel has `betas`, the network was trained as in
-DDPM, and both its inputs and its output are converted with a `Schedule`. The teacher in module.py uses a `Caller` for
-the module and for all of its copies.
+DDPM, and both its inputs and its output are converted with a `Schedule`. The teacher in module.py uses one `Caller` for
+the user's network and for all of its trainable copies.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ class Caller:
         self.dtype = dtype
         self.schedule: Schedule | None = None
         if model.betas is not None:
+            # The longer side of an image limits the schedule's highest noise level. Other samples take a default.
             side = max(model.shape[-2:]) if len(model.shape) >= 3 else SIDE
             self.schedule = Schedule.of_betas(model.betas, model.predicts, side)
 
@@ -48,8 +49,8 @@ class Caller:
         return self._as_velocity(output, x, t)
 
     def steps(self, grid: Sequence[float]) -> list[dict[str, float]]:
-        """Return the coefficients of the Euler steps over the noise levels `grid`, so that a program can do without
-        pdmd.
+        """Return the coefficients of the Euler steps over the noise levels `grid`. With them, the user's own code can
+        sample the network without pdmd.
 
         Each step is linear in x and in the network's output. Its dict has the four numbers of this update:
 
@@ -71,7 +72,7 @@ class Caller:
         """Return the sample and the time in the network's own units."""
         if self.schedule is None:
             return x, t
-        return x / radius(_per_sample(t, x)), self.schedule.timesteps(t)
+        return x / radius(_per_sample(t, x)), self.schedule.timesteps(t)  # DDPM's sample is x scaled to unit variance
 
     def _as_velocity(self, output: Tensor, x: Tensor, t: Tensor) -> Tensor:
         return output if self.schedule is None else self.schedule.velocity(output, x, _per_sample(t, x))

@@ -1,12 +1,14 @@
 """Tests, without any data, whether a user's network follows the convention that its FlowModel states.
 
-A convention says what the network predicts, how its time runs, and which sign its velocity has. A wrong convention
-raises no error, and only gives a poor student. So the teacher in module.py calls `convention_warning`.
+A FlowModel wraps the user's network for pdmd. Its convention says what the network predicts, how its time runs, and
+which sign its velocity has. A wrong convention raises no error, and only gives a poor student. So the teacher in
+module.py calls `convention_warning`. In pdmd's own convention, t = 1 is pure noise, and the velocity is eps - x0.
 
 A trained velocity is a conditional mean, which gives two tests:
 
 1. At t = 1, the network's estimate of x0 does not depend on the noise.
-2. On noisy versions of its own samples, the network predicts the velocity no worse than the best multiple of x does.
+2. On noisy versions x of its own samples, the network predicts the velocity no worse than the simple guess c * x does,
+   with the best constant c. This guess is "the best multiple of x".
 
 An untrained network fails both tests too, so the result is only a warning.
 """
@@ -31,8 +33,8 @@ from pdmd.teachers.families.module_calls import Caller
 #: The limits of the two tests: the largest slope of the estimated x0 against the noise at t = 1, and the largest ratio
 #: of the network's error to the error of the best multiple of x.
 MAX_SLOPE, MAX_ERROR_RATIO = 0.5, 1.15
-#: The slope grows with the size of the latents, and so does the time shift that suits them. So the slope may also be as
-#: large as this factor times the shift.
+#: Larger latents have a larger slope, and are sampled with a larger time shift. So the limit of the slope is raised to
+#: this factor times the shift, if that is more than MAX_SLOPE.
 MAX_SLOPE_PER_SHIFT = 0.1
 #: The Euler steps that make the network's own samples, and the noise levels at which it then denoises them.
 STEPS, LEVELS = 8, (0.8, 0.6, 0.4, 0.2)
@@ -51,12 +53,12 @@ def convention_warning(model: FlowModel, dtype: str, net: nn.Module, cond: Any, 
     """Test `net`, and return a warning if it fails, or "" if it passes. `cond` has `sample_count(model)` rows.
 
     If the network fails, the usual other conventions are tested too, and the warning suggests the arguments of
-    FlowModel that fit best. The test takes 14 calls of the network. A failing network takes up to 14 more for the
-    module's shift, and for each other convention.
+    FlowModel that fit best. Testing takes 14 calls of the network. Each repetition, with the model's time shift or with
+    another convention, takes up to 14 more.
     """
 
     def error_ratio(variant: FlowModel) -> float:
-        """Return the error ratio without a time shift. If that fails, return it with the model's own shift."""
+        """Test without a time shift. If that fails, large latents may be the cause, so test with the model's shift."""
         caller = Caller(variant, dtype)
         ratio = _error_ratio(caller, net, cond, device, 1.0)
         may_have_large_latents = variant.shift > 1 and variant.betas is None
@@ -71,7 +73,7 @@ def convention_warning(model: FlowModel, dtype: str, net: nn.Module, cond: Any, 
     for arguments, variant in _other_conventions(model, dtype):
         try:
             ratio = error_ratio(variant)
-        except Exception as error:  # a network that fails for such times does not have this convention
+        except Exception as error:  # the network cannot even be called in this way, so this is not its convention
             if out_of_memory(error):
                 raise
             continue
@@ -105,9 +107,11 @@ def _error_ratio(caller: Caller, net: nn.Module, cond: Any, device: torch.device
     z = noise()
     x0_difference = (z - velocity(z, 1.0)) - (-z - velocity(-z, 1.0))
     slope = float((x0_difference * z).sum() / (2 * z * z).sum())
-    if schedule and schedule.prediction == NOISE:  # converting noise to x0 has magnified the network's error
+    if schedule and schedule.prediction == NOISE:
+        # A DDPM network is evaluated at the noise level `top` in place of 1. Converting its predicted noise to x0 has
+        # multiplied its error by top / (1 - top), which is undone here.
         slope *= (1 - schedule.top) / schedule.top
-    if not abs(slope) <= max(MAX_SLOPE, MAX_SLOPE_PER_SHIFT * shift):
+    if not abs(slope) <= max(MAX_SLOPE, MAX_SLOPE_PER_SHIFT * shift):  # written so that NaN fails too
         return math.inf
 
     # The second test: sample with the network, add noise to its samples, and let it predict their velocity.

@@ -1,8 +1,8 @@
 """The settings that only `pdmd sample` and `pdmd bench` follow, and the LoRA files that these settings name.
 
-A setting can be stated in several places, such as the model's pdmd.json and the command line. The settings from one
-place form a `Layer`, which remembers its `Origin` so that pdmd can tell the user where each value comes from.
-`merge_layers` combines the layers.
+A setting can be stated in several places, such as the command line, or a file called pdmd.json in the model's folder.
+The settings from one place form a `Layer`, which remembers its `Origin` so that pdmd can tell the user where each value
+comes from. `merge_layers` combines the layers.
 
 A LoRA is named by a path, or as owner/name or owner/name/FILE.safetensors on the hub. `lora_file` turns such a name
 into a file on the disk.
@@ -38,7 +38,7 @@ SPACING_OPTIONS = {
 }
 #: The keys of a pdmd.json that sampling follows and training does not.
 SAMPLING_KEYS = ("lora", "lora_strength", "scheduler", "timesteps", "prompt_suffix", "noise")
-#: A LoRA on the hub: owner/name or owner/name@revision, and then a file in it.
+#: A LoRA on the hub. The first group is owner/name or owner/name@revision, and the optional second is a file in it.
 HUB_LORA = re.compile(rf"({hub.WORD}/{hub.WORD}(?:@{hub.WORD})?)(?:/(.+\.safetensors))?", re.ASCII)
 #: The files that diffusers and PEFT save a LoRA in.
 USUAL_LORA_FILES = ("pytorch_lora_weights.safetensors", "adapter_model.safetensors")
@@ -48,7 +48,7 @@ GENERAL_NAME = re.compile(r"pytorch_lora_weights|adapter_model|(high|low)_noise_
 AS_STUDENT = "give the student's folder in place of the model"
 #: The valid strengths of a LoRA.
 STRENGTHS = Range(-100, 100)
-#: The factor of the changes that LoRA files make: one for all, or one for each file.
+#: The factor by which a LoRA's change to the weights is multiplied: one for all LoRAs, or one for each.
 Strength = float | Sequence[float]
 #: The folder of a repository's files in the hub's cache. The groups are the owner and the name.
 IN_HUB_CACHE = re.compile(r"models--([^/]+?)--([^/]+)/snapshots/[^/]+")
@@ -154,7 +154,7 @@ def is_on_disk(name: str, folder: Path = Path()) -> bool:
 def check_lora(name: str) -> None:
     """Raise UserError if a LoRA's name is a path at which there is no LoRA. A name on the hub is not checked."""
     if is_on_disk(name):
-        lora_file(name)
+        lora_file(name)  # called only for its errors
 
 
 def lora_file(name: str) -> Path:
@@ -170,7 +170,7 @@ def lora_file(name: str) -> Path:
             raise UserError(f"there is no LoRA {name}; give a .safetensors file, or owner/name/FILE on the hub")
     else:
         path = _downloaded(name)
-    refuse_pointers([path])
+    refuse_pointers([path])  # a clone made without Git LFS has only a pointer in place of the file
     return path
 
 
@@ -198,7 +198,7 @@ def _downloaded(name: str) -> Path:
     if file and ".." in PurePosixPath(file).parts:
         raise UserError(f"there is no LoRA {name}")
     snapshot = _snapshot_with_lora(repository, file)
-    # A mirror that lists no files shows no safetensors, but may still have the usual file.
+    # Some mirrors of the hub cannot list their files. So if no .safetensors file is listed, try diffusers' usual name.
     candidates = [path for path in snapshot.files if path.endswith(".safetensors")] or USUAL_LORA_FILES[:1]
     file = file or _only_lora(name, candidates)
     snapshot.download([file])

@@ -1,10 +1,11 @@
 """Makes an unmodified ("stock") diffusers pipeline compute one velocity, or decode one latent, with its own code.
 
 A pipeline has only one entry point, which samples from noise to pixels. But the teacher (teacher.py) needs the model
-output at a latent and noise level of its own choice. So a `Loop` calls a copy of the pipeline with a scripted
-scheduler, and lets it run two steps:
+output at a latent and noise level of its own choice. So a `Loop` calls a copy of the pipeline in which two components
+are replaced. The "denoiser", the pipeline's U-Net or transformer, gives way to a function that is called `network`
+throughout this file. The scheduler gives way to a scripted one, which lets the pipeline run two steps:
 
-1. In the first step no network runs. An idle network returns zeros, and the scheduler answers with our latent.
+1. The first step only puts our latent in place. An "idle" network returns zeros, and the scheduler returns our latent.
 2. In the second step, the pipeline packs, conditions and guides that latent as it always does. What it then hands to
 the scheduler is the model output that we want, so the scheduler raises an exception that carries it out.
 
@@ -67,7 +68,8 @@ def _stop(*args: Any, **kwargs: Any) -> None:
 
 
 class Denoiser:
-    """Stands in for the pipeline's denoiser `net`. Attributes are read from `net`, but calls go to `network`.
+    """Stands in for the pipeline's real denoiser `net`. Attributes are read from `net`, but calls go to the function
+    `network`.
 
     The pipeline computes in the stand-in's `dtype`, whatever the dtype of `net` is.
     """
@@ -88,19 +90,23 @@ class Denoiser:
 
 @dataclass(frozen=True)
 class Loop:
-    """One way to call a pipeline: with guidance or without. survey.py fills in the fields from `name` to `latent`.
+    """One way to call a pipeline: with guidance or without.
+
+    A new loop has only the first five fields and its `scheduler`. survey.py then tries the pipeline out, and fills in
+    `name`, `arguments`, `parts`, `outputs` and `latent`.
 
     denoiser   the name of the pipeline's U-Net or transformer
     levels     converts between the scheduler's timesteps and noise levels
-    dropped    encoders without weights, which stand in for the pipeline's encoders while a recording is replayed
+    dropped    empty encoders by component name, which replace the pipeline's encoders while a recording is replayed
     name       "guided" or "unguided": the key of this loop's recording in a Condition
     arguments  the arguments of the pipeline's call, except for the prompt, its image and the steps
     parts      components that replace the pipeline's own
     outputs    what the denoiser returns in one step, for each of its calls, on the meta device
     latent     the shape of the latent that the scheduler gets, without the batch
     dtype      the precision of the pipeline. A teacher's is float32, because bfloat16 rounds the timestep 999 to 1000
-    rounded    pairs (exact, rounded). An argument of the denoiser that equals the first is replaced by the second,
-               which is what the pipeline passes when it runs in its own precision (untouched.py)
+    rounded    pairs (exact, rounded) of small tensors. In its own precision, a pipeline may round an argument of the
+               denoiser that stays exact in float32. To pass the same value, this loop replaces any argument that
+               equals `exact` with `rounded`. untouched.py finds the pairs
     """
 
     pipeline: Any
@@ -173,6 +179,7 @@ class Loop:
 
     def decode(self, sample: Tensor, condition: Condition) -> Tensor:
         """Return the pixels (frames, 3, H, W), from 0 to 1, that the pipeline decodes from a final latent (1, ...)."""
+        # Each step just returns the latent, so any noise level will do.
         scheduler = self._scripted_scheduler(torch.full((1,), 0.5, device=self.device))
         scheduler.step = lambda *args, **kwargs: Step(sample, sample)
         pixels = self.run(condition, scheduler, self._idle_network(), steps=2)[0]
@@ -225,7 +232,7 @@ class Loop:
     def run_with_encoders(self, prompt: str, image: PromptImage, scheduler: Any, network: Network, steps: int) -> None:
         """Run the pipeline with its own encoders, and do not decode."""
         with self._copy(scheduler, network) as pipeline:
-            record(pipeline)  # only because recording also converts the encoders' results to float32
+            record(pipeline)  # the recording is not needed, but `record` also makes the encoders return float32
             self._call(pipeline, prompt, image, steps, output_type="latent")
 
     def _until_stopped(self, condition: Condition, scheduler: Any, network: Network, steps: int) -> tuple[Any, ...]:
@@ -241,7 +248,8 @@ class Loop:
         scheduler = copy.copy(self.scheduler)
         two_timesteps = self.levels.timesteps(t).repeat(2)
 
-        # Pipelines look for these parameters in the signature.
+        # This ignores what the pipeline asks for. It still names `timesteps` and `sigmas`, because pipelines check that
+        # the signature has them.
         def set_timesteps(*args: Any, timesteps: Any = None, sigmas: Any = None, **kwargs: Any) -> None: ...
 
         scheduler.set_timesteps = set_timesteps
