@@ -68,12 +68,12 @@ def generate(
     planned = {generation.identity(prompt, seed): (prompt, seed) for prompt, seed in generation.samples()}
     wanted = {key: (prompt, seed) for key, (prompt, seed) in planned.items() if generation.is_in_round(prompt)}
     check_old = partial(check_old_samples, generation, out, planned, log) if is_function and not continues else None
-    samples = resume_on_all_ranks(generation, out, planned, shard, check_old)
-    missing = wanted.keys() - samples.keys()
+    existing = resume_on_all_ranks(generation, out, planned, shard, check_old)
+    missing = wanted.keys() - existing.keys()
     batches = shard.own_batches(list(planned), missing, generation.batch_size)
 
     # Make it, and save it.
-    done = len(wanted.keys() & samples.keys())
+    done = len(wanted.keys() & existing.keys())
     total = done + sum(len(missing.intersection(batch)) for batch in batches)
     progress(done, total)
     if shard.rank == 0 and batches:
@@ -88,12 +88,12 @@ def generate(
                 record_schedule(generation, out, log)
             new_samples = []
             for key, video in zip(batch, videos, strict=True):
-                if key not in samples:
+                if key not in existing:  # a batch is made whole, even if only some of its samples are missing
                     new_samples.append(NewSample(key, *planned[key], video))
             writer.save(new_samples)
             done += len(missing.intersection(batch))
             progress(done, total)
-    samples = finish_on_all_ranks(out, wanted, shard, samples | writer.saved)
+    samples = finish_on_all_ranks(out, wanted, shard, existing | writer.saved)
     return [samples[key] for key in wanted if key in samples]
 
 
@@ -114,15 +114,15 @@ def generate_batches(
     for batch in batches:
         padding = [batch[-1]] * (generation.batch_size - len(batch))
         padded.append([*batch, *padding])
-    if padded and not is_warm and getattr(model, "stopwatch", None):
+    if padded and not is_warm and getattr(model, "stopwatch", None):  # only a model that is timed has a stopwatch
         call_model(model.warm_up, generation, padded[0])
-    for number, (batch, rows) in enumerate(zip(batches, padded, strict=True)):
+    for number, (batch, full_batch) in enumerate(zip(batches, padded, strict=True)):
         if number % BATCHES_ENCODED_AHEAD == 0 and hasattr(model, "encode_ahead"):  # pdmd's own models have it
             upcoming = padded[number : number + BATCHES_ENCODED_AHEAD]
-            model.encode_ahead([texts_of(rows) for rows in upcoming])
-        videos = call_model(method, generation, rows)
-        if videos.ndim != 5 or videos.dtype != np.uint8 or len(videos) != len(rows):
-            raise ValueError(f"{model.name} returned {videos.dtype} {videos.shape} for {len(rows)} prompts")
+            model.encode_ahead([texts_of(upcoming_batch) for upcoming_batch in upcoming])
+        videos = call_model(method, generation, full_batch)
+        if videos.ndim != 5 or videos.dtype != np.uint8 or len(videos) != len(full_batch):
+            raise ValueError(f"{model.name} returned {videos.dtype} {videos.shape} for {len(full_batch)} prompts")
         check_length(generation, videos.shape[1])
         yield videos[: len(batch)]
 

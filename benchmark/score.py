@@ -72,7 +72,8 @@ def score(folder: SampleFolder, scorer: Scorer, progress: Update = no_progress) 
     prompts = averaged_prompts(groups, metrics, scorer)
     means = [average(metric, prompts, folder, scorer) for metric in metrics]
     outcomes = [*means, *absent_metrics(folder, scorer)]
-    scored = Scored(items, () if scorer.scores_clips else groups, outcomes, scorer.provenance(folder))
+    prompt_scores = () if scorer.scores_clips else groups  # a group of images is a prompt, but a single clip is not
+    scored = Scored(items, prompt_scores, outcomes, scorer.provenance(folder))
     return with_features_for_comparisons(scored, folder, scorer, embedding_progress)
 
 
@@ -123,7 +124,8 @@ def score_clip(
 
     def score_frames(video: Clip) -> Item:
         item = Item.of(sample)
-        in_memory = video.whole() if folder.reader else None  # a test world's clips are small
+        is_test_world = bool(folder.reader)
+        in_memory = video.whole() if is_test_world else None  # its reader needs all frames, and its clips are small
         all_frames = video if in_memory is None else in_memory
 
         # The first pass. On their way to the flow, the frames run through `statistics`, and `kept` picks out a few.

@@ -208,8 +208,9 @@ def _check_gate_tables(file: _GatesFile, where: str) -> None:
     for name, table in file.gate.items():
         if not spec(name).by_prompt:
             raise UserError(f"gates {where}: {name} is not a mean over prompts, and a gate can only judge such means")
-        # For a metric that pdmd does not know, only the results can say how large the margin may be.
-        if spec(name) is not UNKNOWN_METRIC or table.margin <= 0:
+        # Only the results can say how large the margin of a user's metric may be, but no margin may be 0 or less.
+        is_built_in = spec(name) is not UNKNOWN_METRIC
+        if is_built_in or table.margin <= 0:
             check_margin(where, name, table.margin, spec(name).max_margin)
 
 

@@ -95,11 +95,12 @@ class _Pictures:
         shown = [sample for sample in fitting if self._shows(file, self.sizes[file], sample)]
         return len(shown) >= 2
 
-    def is_resized_grid(self, file: File, samples: Sequence[File], named: bool) -> bool:
+    def is_resized_grid(self, file: File, samples: Sequence[File], has_grid_word: bool) -> bool:
         """Return whether an image shows at least two of the `samples`, all resized alike.
 
-        Unless the image is `named` like a grid, it has to show them at least a tile apart. That is because a wider view
-        of a collapsed student's one scene shows all its samples, in the same place.
+        Unless the image `has_grid_word` in its path, the samples must lie at least a tile apart in it. The reason is a
+        collapsed student, whose samples all show one scene. A wider view of that scene contains every sample, all in
+        the same place, and yet it is no grid.
         """
         for tile_count in RESIZED_TILES:
             places_by_sample = []
@@ -111,7 +112,8 @@ class _Pictures:
                     places_by_sample.append(places)
             if len(places_by_sample) < 2:
                 continue
-            if named or np.ptp(np.concatenate(places_by_sample), axis=0).max() >= 1:
+            are_a_tile_apart = np.ptp(np.concatenate(places_by_sample), axis=0).max() >= 1
+            if has_grid_word or are_a_tile_apart:
                 return True
         return False
 
@@ -240,22 +242,25 @@ def _grids_and_unnamed_copies(pictures: _Pictures, files: Sequence[File]) -> dic
             continue
         nearby = _nearby(file, all_files if has_grid_word else of_usual_size)
 
-        # Is it a copy? Only if its size is rare, since otherwise it may be the original of a thumbnail.
-        if is_unusual and 2 * size_counts[sizes[file]] < usual_count:
+        # Is it a copy? Only an image of a rare size counts as one. If a folder has a thumbnail of each sample, the
+        # usual size may be that of the thumbnails, and the samples must not be taken for their copies.
+        has_rare_size = is_unusual and 2 * size_counts[sizes[file]] < usual_count
+        if has_rare_size:
             original = _original_of(pictures, file, [sample for sample in nearby if sizes[sample] == usual_size])
             if original:
                 extras[file] = f"a copy of {original}"
                 continue
 
         # Is it a grid? The slow search for resized samples comes last.
-        may_be_shrunk_grid = _is_called_grid(file) and (is_unusual or pictures.area(file) >= 2 * largest_area)
-        if may_be_shrunk_grid or pictures.is_grid(file, nearby):
+        is_obvious_grid = _is_called_grid(file) and (is_unusual or pictures.area(file) >= 2 * largest_area)
+        if is_obvious_grid or pictures.is_grid(file, nearby):
             extras[file] = "a grid"
         elif has_grid_word:
-            if sizes[file] != usual_size and pictures.is_resized_grid(file, _nearby(file, likely_samples), named=True):
+            has_other_size = sizes[file] != usual_size
+            if has_other_size and pictures.is_resized_grid(file, _nearby(file, likely_samples), has_grid_word=True):
                 extras[file] = "a grid"
         elif pictures.area(file) >= 2 * math.prod(usual_size) and fruitless_searches < MAX_FRUITLESS_SEARCHES:
-            if pictures.is_resized_grid(file, nearby, named=False):
+            if pictures.is_resized_grid(file, nearby, has_grid_word=False):
                 extras[file] = "a grid"
             else:
                 fruitless_searches += 1

@@ -88,24 +88,25 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
         # 1. Take the run's settings, with the user's changes.
         job.own_trainer.check_same_as_in(run, warn_on_rank_0)
         step = last_step(run.checkpoints)
+        checkpointed = step > 0
         config = with_changes(folder, run.config, changes)
         is_finished = has_student(run.student) and config.generator_steps == run.config.generator_steps
         preflight.check_changes_are_used(folder, config, changes, is_finished)
         if is_finished:
-            _confirm_finished(job, run, config, changes, checkpointed=step > 0)
+            _confirm_finished(job, run, config, changes, checkpointed)
             job.log(f"{folder} is finished: its student is {run.student}")
             return run, None
 
         # 2. Load the teacher and the prompts.
-        task = _load(job, config, teacher_of_run(job, run, config), run, checkpointed=step > 0)
+        task = _load(job, config, teacher_of_run(job, run, config), run, checkpointed)
         if task.teacher.kind == MODULE:
             check_same_teacher(run, task)
-        warning = first_expert_warning(run, task.teacher.bounds) if step else ""
+        warning = first_expert_warning(run, task.teacher.bounds) if checkpointed else ""
         if warning:
             warn_on_rank_0(warning)
 
         # 3. Train.
-        origin = f"its own settings, resuming after step {step}" if step else "its own settings"
+        origin = f"its own settings, resuming after step {step}" if checkpointed else "its own settings"
         _train(job, run, task, resume=True, origin=origin)
         return run, task
 
@@ -135,8 +136,9 @@ def _load(
 
     is_new = resumed is None
     prompts_sha256 = str(resumed.begun_with.get("prompts", "")) if resumed else ""
-    checked = preflight.before_loading(job, config, source, is_new, has_begun=bool(prompts_sha256))
-    tuning_log = job.log if checked.should_tune else None
+    has_begun = bool(prompts_sha256)  # a run records its prompts' checksum when it begins to train
+    checked = preflight.before_loading(job, config, source, is_new, has_begun=has_begun)
+    tuning_log = job.log if checked.should_tune else None  # with a log, `prepare` also tunes the settings for speed
     task = prepare(checked.config, warn_on_rank_0, prompts_sha256, checkpointed, tuning_log, source)
     preflight.after_loading(job, task, source, checked, is_new)
     return replace(task, trainer=job.own_trainer.cls, autocast=job.autocast)

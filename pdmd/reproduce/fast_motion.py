@@ -202,14 +202,15 @@ def main_table(judged: JudgedStudents) -> str:
     The suite estimates optical flow with DIS for all models, and with RAFT for the teacher and the first seeds.
     """
     options = judged.options
-    rows: dict[str, Sequence[Subject]] = {"teacher, 80 NFE": [TEACHER], "undistilled, 4 NFE": [UNDISTILLED]}
-    rows |= {row.label: judged.trials(row, MAIN_SEEDS) for row in MAIN}
+    by_label: dict[str, Sequence[Subject]] = {"teacher, 80 NFE": [TEACHER], "undistilled, 4 NFE": [UNDISTILLED]}
+    by_label |= {row.label: judged.trials(row, MAIN_SEEDS) for row in MAIN}
     raft_models: list[Subject] = [TEACHER, *judged.main(MAIN, protocol.RAFT_SEEDS)]
-    if options.weights:  # without RAFT's weights, its columns show only what is saved
-        measured(options, raft_models, RAFT)
+    has_raft_weights = bool(options.weights)  # `make` keeps no other weights in the options
+    if has_raft_weights:
+        measured(options, raft_models, RAFT)  # saves the values that `_raft_cells` reads
     (teacher_by_dis,) = measured(options, [TEACHER], DIS)
     lines = []
-    for label, models in rows.items():
+    for label, models in by_label.items():
         result = outcome(options, models)
         by_dis = measured(options, models, DIS)
         flow = 100 * column(by_dis, "optical_flow_dis") / teacher_by_dis["optical_flow_dis"]
@@ -226,10 +227,10 @@ def _raft_cells(options: ReproduceOptions, models: Sequence[Subject]) -> list[st
     teacher = saved_line(options, TEACHER, RAFT)
     flows, degrees = [], []
     for model in models:
-        line = saved_line(options, model, RAFT)
-        if teacher and line:
-            flows.append(f"{100 * line['values']['optical_flow'] / teacher['values']['optical_flow']:.0f}")
-            degrees.append(f"{100 * line['values']['dynamic_degree']:.0f}")
+        saved = saved_line(options, model, RAFT)
+        if teacher and saved:
+            flows.append(f"{100 * saved['values']['optical_flow'] / teacher['values']['optical_flow']:.0f}")
+            degrees.append(f"{100 * saved['values']['dynamic_degree']:.0f}")
     return [", ".join(cells) or "not measured" for cells in (flows, degrees)]
 
 
@@ -313,15 +314,15 @@ def _commits(options: ReproduceOptions, trials: Sequence[Trial]) -> str:
     """Return the commits at which these students were measured, joined by "and"."""
     commits = set()
     for trial in trials:
-        if line := saved_line(options, trial, LATENTS):
-            commits.add(line["commit"][:8])
+        if saved := saved_line(options, trial, LATENTS):
+            commits.add(saved["commit"][:8])
     return " and ".join(sorted(commits))
 
 
 def _sources(judged: JudgedStudents) -> str:
     """Return the sentence that names the commits and the weights of RAFT behind the page's values."""
-    line = saved_line(judged.options, TEACHER, RAFT)
-    raft = f", with the weights {line['weights'][:8]} of RAFT" if line else ". For RAFT's columns, add --fetch"
+    saved = saved_line(judged.options, TEACHER, RAFT)
+    raft = f", with the weights {saved['weights'][:8]} of RAFT" if saved else ". For RAFT's columns, add --fetch"
     return f"Trained at commit {_commits(judged.options, [*judged.main(), *judged.others()])}{raft}."
 
 

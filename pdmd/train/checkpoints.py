@@ -409,7 +409,8 @@ def _load_targets(trainer: RunTrainer, saved_names: Collection[str]) -> dict[str
     for role, trainee in trainer.trainees.items():
         for name, parameter in trainee.net.named_parameters():
             moments = trainee.optimizer.state.get(parameter, ())
-            if not any(f"optimizers.{role}.{name}.{moment}" in saved_names for moment in moments):
+            has_saved_moments = any(f"optimizers.{role}.{name}.{moment}" in saved_names for moment in moments)
+            if not has_saved_moments:
                 trainee.optimizer.state.pop(parameter, None)
     return {name: x for name, x in tensors.items() if name in saved_names or not name.startswith("optimizers.")}
 

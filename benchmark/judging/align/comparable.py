@@ -174,7 +174,11 @@ def _with_shared_factors(saved: SavedResult, other: SavedResult) -> SavedResult:
     factors. Unless `other` was measured by such a reader, `saved` is returned as it is.
     """
     other_metric, metric = other.result.metric("factor_diversity"), saved.result.metric("factor_diversity")
-    if not (other_metric and metric and metric.estimator.startswith(f"{other_metric.estimator} with ")):
+    if not (other_metric and metric):
+        return saved
+    # A later reader extends the earlier reader's name, as in "NAME with direction and speed".
+    other_has_fewer_factors = metric.estimator.startswith(f"{other_metric.estimator} with ")
+    if not other_has_fewer_factors:
         return saved
     reader = domain_of(saved.result.generation["prompts"]["domain"]).reader
     assert reader

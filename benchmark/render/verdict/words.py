@@ -140,10 +140,11 @@ def with_leading_row(change: Change) -> Change:
     Readers expect the plain row, which is the row without a qualifier such as "in the typical prompt". The worst row
     is quoted instead if it is undecided, or if it has a worse status than the plain row.
     """
-    plain, worst = next(row for row in change.rows if row.name not in ROW_WORDS), change.judged
-    if worst.status == UNDECIDED or worst.status != plain.status:
+    main_row = next(row for row in change.rows if row.name not in ROW_WORDS)
+    worst_row = change.judged
+    if worst_row.status == UNDECIDED or worst_row.status != main_row.status:
         return change
-    return change.by_row(plain.name)
+    return change.by_row(main_row.name)
 
 
 def change_words(change: Change, margin: float | None = None) -> str:
@@ -259,7 +260,8 @@ def _fetchable(absent: Sequence[str], judged: Set[str], comparison: Comparison) 
     if "fidelity" in judged:  # the samples are of the built-in world, which does not need these networks
         missing_networks -= {"dinov2", "musiq"}
     fetchable = [metric for metric in absent if spec(metric).network in missing_networks]
-    if all(len(rows) == 1 for rows in comparison.results.student.by_prompt.values()):  # no diversity with one seed
+    has_one_seed = all(len(samples) == 1 for samples in comparison.results.student.by_prompt.values())
+    if has_one_seed:  # metrics that compare a prompt's seeds would still have no value
         fetchable = [metric for metric in fetchable if not compares_seeds(MISSING_REASON_FROM.get(metric, metric))]
     return fetchable
 

@@ -202,8 +202,9 @@ def _could_be_seeds(side: FolderState) -> bool:
     That is so if some files differ only in that number and have words before it, as clip_1.png and clip_2.png do.
     """
     last_columns = [column for column in side.prompt_columns if column.is_last and column.kind in ("plain", "counter")]
-    groups = side.groups(without=set(last_columns))
-    return side.folder.seeds is None and "" not in groups and len(groups) < len(side.groups())
+    shortened_keys = side.groups(without=set(last_columns))  # the distinct keys if the last number is left out too
+    all_keep_words = "" not in shortened_keys
+    return side.folder.seeds is None and all_keep_words and len(shortened_keys) < len(side.groups())
 
 
 def _pattern_with_seed_last(side: FolderState) -> str:
