@@ -1,11 +1,12 @@
-"""Step 6, report: results and verdicts become files for people and for CI. Nothing is decided here.
+"""Step 6 of the benchmark, report: results and verdicts become files for people and for CI. Nothing is decided here.
 
     write_report         one result: report.md and report.html beside its result.json
     write_joint_report   several results: the same two files, which open with the verdicts and one table
     write_comparison     `pdmd compare`: the terminal, a pull-request comment, JUnit XML and JSON
 
 render/ has the words, tables, plots and templates that all of them share. Of several results, the first is the base,
-which the others are compared with. A label is the name under which a report shows a model.
+which the others are compared with. A verdict says whether a model passes against the base. A label is the name under
+which a report shows a model.
 """
 
 from __future__ import annotations
@@ -43,7 +44,10 @@ def write_report(result: Result, out: Path) -> None:
 
 
 def write_joint_report(results: Mapping[str, SavedResult], overview: Overview | None, out: Path) -> list[Path]:
-    """Write report.md and report.html of several results, keyed by label. Returns the paths of both."""
+    """Write report.md and report.html of several results, keyed by label. Returns the paths of both.
+
+    The `overview`, from `overview_of`, is the table with which the reports open.
+    """
     reports = {
         out / "report.md": joint(results, out, overview),
         out / "report.html": results_page(overview.side_by_side if overview else results, out, overview),
@@ -58,8 +62,8 @@ def write_comparison(
 ) -> None:
     """Print a comparison, and write it as Markdown and JUnit XML if their paths are given. `write_json` gets the JSON.
 
-    Each kind of comparison has a `reporter`: prompt by prompt (render/comparison_report/), of samples from the same
-    seed, and of unpaired sets.
+    The `reporter` renders the comparison in each format. There are reporters for three kinds of comparison: prompt by
+    prompt (render/comparison_report/), of samples from the same seed, and of unpaired sets.
     """
     reporter.show()
     if markdown:
@@ -87,7 +91,7 @@ def overview_of(
 ) -> Overview:
     """Return the table of several results, with the sentences around it. `verdicts` are by label, like `results`.
 
-    command       the benchmark that has just made the results, for the advice
+    command       the command line that has just made the results, for the advice in the sentences
     same_seed     if given, the table also compares each sample with the base's from the same seed, by this rule
     guessed_base  whether pdmd has guessed the base. It then warns if the base looks like the faster model
     started       the time at which the benchmark began, as from time.time()

@@ -44,16 +44,18 @@ class Coverage:
 
 def coverage_of(results: AlignedResults) -> Coverage | None:
     """Return the student's coverage of the base, or None without DINOv2's embeddings or with too few prompts."""
+    # CONTENT[0] is a metric that needs the same embeddings.
     if not (can_compare(results.base, CONTENT[0]) and can_compare(results.student, CONTENT[0])):
         return None
-    base, student = content_embeddings(results)
+    base, student = content_embeddings(results)  # each by prompt, and then by seed
     if len(base) < MIN_CONTENT_PROMPTS:
         return None
     base_vectors = np.concatenate([list(by_seed.values()) for by_seed in base.values()])
     student_vectors = np.concatenate([list(by_seed.values()) for by_seed in student.values()])
     seeds_per_prompt = [len(by_seed) for by_seed in base.values()]
     seeds = int(np.median(seeds_per_prompt))
-    neighbours = min(NEIGHBOURS, max(1, seeds // 2))  # a wider neighbourhood would hold all seeds of its prompt
+    # k is at most half the number of seeds. Otherwise a sample's neighbourhood would hold all seeds of its prompt.
+    neighbours = min(NEIGHBOURS, max(1, seeds // 2))
     is_covered = covered(base_vectors, student_vectors, neighbours)
     by_prompt = np.split(is_covered, np.cumsum(seeds_per_prompt)[:-1])
     shares = [float(reached.mean()) for reached in by_prompt]

@@ -1,5 +1,8 @@
 """Turns the text in a saved result's CSV files into numbers.
 
+A result consists of result.json with each metric's mean, items.csv with a row for each sample, and perhaps prompts.csv
+with a row for each prompt.
+
 `values` returns one metric's values by sample and by prompt, for comparisons and reports. `sample_frame` returns all
 values as the data frame of `pdmd.results`.
 
@@ -31,8 +34,8 @@ TEXT_COLUMNS = (*LEADING_COLUMNS, "why", "sha256", "fps", "pair_scores", "proble
 #: For each of RAFT's metrics, the column that has its value with blank frames counted as still
 #: (scoring/blank_frames.py).
 WITHOUT_BLANK = {"optical_flow": optical_flow.WITHOUT_BLANK, "dynamic_degree": dynamic_degree.WITHOUT_BLANK}
-CELL_ROUNDING = 1e-4  # relative: these columns have six digits
-SAME_MEAN = 1e-6  # relative: summing in another order changes a mean by less
+CELL_ROUNDING = 1e-4  # a smaller relative difference between two cells is rounding; they have six digits
+SAME_MEAN = 1e-6  # a smaller difference between two means may come from summing in another order
 
 
 @dataclass(frozen=True)
@@ -41,9 +44,9 @@ class Values:
 
     samples   the value of each sample, or of each prompt if the metric belongs to whole prompts
     missing   the reason for each sample whose cell is empty
-    problems  what else is wrong, by prompt id; these prompts have no values. The id "" stands for prompts without a row
+    problems  what else is wrong, by prompt id; these prompts have no values. The entry "" counts prompts without a row
     means     the mean of each prompt that misses no sample, by prompt id
-    averaged  those `means` that are part of the result's own mean, which leaves out other sizes and frame rates
+    averaged  those `means` that went into the mean in result.json, which skips samples of an odd size or frame rate
     """
 
     samples: Mapping[Key, float]
@@ -62,10 +65,10 @@ def values(saved: SavedResult, metric: str) -> Values:
         problems[""] = f"{prompts_without_rows} of {saved.result.expected} are missing"
     outside_mean = {key_of(row) for row in rows if not saved.averaged(row)}
 
-    # Check the rows against the mean in result.json. If `saved` is a copy with other ids or fewer prompts, that mean
-    # belongs to the stored original, so check the original instead.
+    # Check the rows against the mean in result.json. A comparison may pass a changed copy of a result, with other ids
+    # or fewer prompts. The mean then fits only the original, `saved.stored`, so the original is checked instead.
     if saved.stored:
-        values(saved.stored, metric)
+        values(saved.stored, metric)  # called only for its errors
     elif not (problems or missing):
         _check_mean(saved, metric, {key: value for key, value in samples.items() if key not in outside_mean})
 
@@ -145,7 +148,7 @@ def _number(text: str) -> float:
         value = float(text)
     except ValueError:
         return math.nan
-    return value if value in ANY else math.nan
+    return value if value in ANY else math.nan  # ANY is the range from -1e12 to 1e12
 
 
 def _check_mean(saved: SavedResult, metric: str, numbers: Mapping[Key, float]) -> None:
@@ -203,7 +206,8 @@ def sample_frame(files: Sequence[Path], folder: Path) -> pd.DataFrame:
 def _with_prompt_metrics(saved: SavedResult) -> Sequence[Mapping[str, str]]:
     """Return the rows of items.csv, each extended by the metrics that only its prompt's row in prompts.csv has.
 
-    The rows of an unconditional model are not extended, because its prompts.csv holds the jackknife's pseudo-values.
+    The rows of an unconditional model are not extended. It has no prompts, and its prompts.csv holds the pseudo-values
+    of the jackknife, from which confidence intervals are computed.
     """
     if not (saved.items and saved.prompts and saved.result.has_prompts):
         return saved.items

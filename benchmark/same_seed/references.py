@@ -1,10 +1,12 @@
 """Writes a new sample as the reference that later runs of `assert_same_sample` compare with.
 
 If the variable PDMD_UPDATE_REFERENCES is set to 1, assertion.py calls `update` for each reference that is missing or
-has failed. A Golden (batches.py) has the reference's files and the new sample.
+has failed. A Golden (batches.py) has the reference's files and the new sample. A Rule has the tolerances of the check.
 
 Each file or folder is first written as a draft. Unless it is an .npy, the draft is checked against the new sample,
 since a lossy format might damage the sample. Only then does the draft replace the old reference.
+
+`measure_clip(sample, function)` is used here only to read a sample: it passes the frames and their rate to `function`.
 """
 
 from __future__ import annotations
@@ -99,6 +101,7 @@ def _write_reference(path: Path, new: Any, rule: Rule) -> None:
             save(draft, new, frame_rate([new, path]))
         if holds_array(path):
             return
+        # The user's rule may allow some damage, such as blur. The file format must not cause even that.
         checked = check_pair(Pair("", draft, new), replace(rule, allow=()))
         if checked.damage:
             advice = "name a .png for an image, or an .mp4 for a clip"
@@ -106,7 +109,10 @@ def _write_reference(path: Path, new: Any, rule: Rule) -> None:
 
 
 def _write_frames(draft: Path, new: Any, earlier: Path) -> None:
-    """Write a sample's frames into the new folder `draft`, and copy all other files of the `earlier` folder into it."""
+    """Write a sample's frames into the new folder `draft`.
+
+    `earlier` is the old reference's folder. Its files that are not frames are copied, so that they are not lost.
+    """
     if not is_missing(earlier):
         shutil.copytree(earlier, draft, symlinks=True)
         for file in frame_files(draft):
@@ -132,7 +138,7 @@ def _replacing(path: Path) -> Iterator[Path]:
             draft = Path(folder, f"draft{path.suffix}")
             try:
                 yield draft
-            except UserError as error:
+            except UserError as error:  # the message should name the user's path, and not the draft
                 raise UserError(str(error).replace(str(draft), str(path))) from error
             _swap(draft, target, aside=Path(folder, "earlier"))
     except OSError as error:

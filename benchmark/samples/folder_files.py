@@ -1,7 +1,8 @@
 """Lists the images or videos in a folder that any tool has written, and says why each other file is left out.
 
-`media_files` is the first step in measuring a folder without a manifest. not_samples.py then removes grids and copies,
-and matching/ assigns the remaining files to prompts. The `has_...` functions let commands guess what a folder holds.
+`media_files` is the first step in measuring a folder that has no list of its samples. not_samples.py then removes
+copies and grids of several samples, and matching/ assigns the remaining files to prompts. The `has_...` functions let
+commands guess what a folder holds.
 
 A subfolder of numbered images, such as frame_0001.png and frame_0002.png, is called a folder of frames. Where videos
 are wanted, it counts as one clip.
@@ -63,6 +64,7 @@ def media_files(folder: Path, images: bool, others: Collection[Path] = ()) -> Fo
         if reason := _why_a_duplicate(path, kinds.keys()):
             left_out[file] = reason
         elif not images and kinds[path] == "image" and path.suffix.lower() != STILL_CLIPS:
+            # Of the still images among the videos, only WebP (STILL_CLIPS) can be read as a clip that stands still.
             left_out[file] = "is a single image"
         else:
             files.append(PurePosixPath(file))
@@ -100,13 +102,14 @@ def _classify(folder: Path, images: bool, others: Collection[Path]) -> tuple[dic
 def _candidates(kinds: dict[Path, Kind], images: bool) -> list[Path]:
     """Return the images, or the videos if `images` is false.
 
-    If the videos include animated images, such as WebP files, the still images of the same format count as videos too.
-    An encoder may save a clip that does not move as a single image.
+    An encoder may save a clip that does not move as a single image. So if some videos are animated images, such as WebP
+    files, the still images with the same extension are returned with the videos.
     """
     stills = [path for path, kind in kinds.items() if kind == "image"]
     if images:
         return stills
     videos = [path for path, kind in kinds.items() if kind == "video"]
+    # VIDEOS has the extensions of video files, so this leaves extensions such as .webp and .png.
     animated_formats = {path.suffix.lower() for path in videos} - VIDEOS
     return sorted(videos + [path for path in stills if path.suffix.lower() in animated_formats])
 
@@ -133,7 +136,8 @@ def _why_no_files(folder: Path, images: bool, kinds: Collection[Kind], left_out:
 def has_videos(folder: Path) -> bool:
     """Return whether there is a video in a folder or its subfolders.
 
-    Numbered images may also be separate samples, so a folder of frames only counts if they have "frame" in their names.
+    Numbered images may also be separate samples. So a folder of frames only counts here if its images have "frame" in
+    their names.
     """
     if _is_one_clip(folder):
         return True
@@ -239,8 +243,7 @@ def _why_a_duplicate(path: Path, others: Collection[Path]) -> str | None:
 def format_in(folder: Path, moving: bool, file: str) -> FrameFormat | None:
     """Return the size and frame rate of a file that is not measured yet, or None if it cannot be read.
 
-    `moving` is true if a suite of clips will read the file. A WebP of one frame then counts as a clip that stands
-    still.
+    Set `moving` if the file will be measured as a clip. A WebP of one frame then counts as a clip that stands still.
     """
 
     def read_format(clip: Clip) -> FrameFormat:

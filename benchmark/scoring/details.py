@@ -2,6 +2,9 @@
 
 score.py calls this once for each metric. The details are the formats of the samples, such as their size and frame rate,
 together with whatever the metric's own `details` function returns. Their order is the order in result.json.
+
+An estimator is the network or formula that computes a metric. An `Item` is one scored sample, with 0 frames if it is
+unreadable. A metric that `needs_reader` belongs to a built-in test world, whose "reader" can tell what a sample shows.
 """
 
 from __future__ import annotations
@@ -42,7 +45,7 @@ def _details_of_clips(
     if clip_count > len(measured):  # some prompts have several clips
         details["samples"] = clip_count
     details |= metric_details
-    if not metric.spec.needs_reader:  # the reader of a built-in test world takes only one format
+    if not metric.spec.needs_reader:  # formats can vary only here, since a test world's reader takes just one
         details["fps"] = sorted({clip.fps or "none" for clip in clips})
         details["frames"] = sorted({clip.frames for clip in clips})
         details["size"] = _sizes_of(clips)
@@ -52,7 +55,11 @@ def _details_of_clips(
 def _details_of_images(
     metric: ActiveMetric, images: Sequence[Item], seeds: int, metric_details: dict[str, Any]
 ) -> dict[str, Any]:
-    """Return the metric's own details, with the number of `seeds` for each prompt and the sizes of the images."""
+    """Return the metric's own details, with the number of `seeds` for each prompt and the sizes of the images.
+
+    The three cases differ only in the order of the keys, and in whether the sizes are stated. `of_seeds` marks a metric
+    that compares all seeds of a prompt.
+    """
     if not metric.spec.needs_reader:
         return {"seeds_a_prompt": seeds, "size": _sizes_of(images)} | metric_details
     if metric.spec.of_seeds:
@@ -70,7 +77,7 @@ def _label_for_clips(metric: ActiveMetric, clips: Sequence[Item]) -> str:
     if metric.reference:  # another implementation has measured the metric, such as VBench's
         return str(metric.reference.label())
     if not metric.spec.of_flow:
-        return metric.estimator.label(0, 0)
+        return metric.estimator.label(0, 0)  # height and width are left out for such a metric
     sizes = {(clip.height, clip.width) for clip in clips}
     return "; ".join(sorted({metric.estimator.label(height, width) for height, width in sizes}))
 

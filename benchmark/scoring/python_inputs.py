@@ -1,4 +1,4 @@
-"""Reads the samples that a program passes to pdmd's Python functions, such as the metric functions of api.py.
+"""Reads the samples that a user's code passes to pdmd's Python functions, such as the metric functions of api.py.
 
 A sample is one clip or image. It may be given as a file, which is read as in a benchmark. It may also be in memory, for
 example as an array, a tensor or a list of frames, which `as_pixels` converts.
@@ -46,7 +46,7 @@ def middle_frames(samples: Any) -> np.ndarray:
 
     Raises ValueError unless there are two or more samples of one size.
     """
-    samples = samples_of(samples)
+    samples = samples_of(samples)  # unwraps the output of a diffusers pipeline
     is_one_image = getattr(samples, "ndim", None) in (2, 3)
     if is_file(samples) or is_one_image or not isinstance(samples, Iterable):
         raise ValueError("it needs two or more images of one size, as a list or a batch")
@@ -79,7 +79,8 @@ def _pixels(sample: Any, name: str) -> np.ndarray:
 def is_column(sample: Any) -> bool:
     """Return whether a sample is a sequence of frames, or of their files, that must be turned into a list first.
 
-    That is so for an iterator, and for a pandas Series or a one-dimensional array that holds objects or strings.
+    The usual case is a column of a table: a pandas Series, or a one-dimensional array, that holds objects or strings.
+    An iterator counts too.
     """
     holds_objects = getattr(sample, "ndim", None) == 1 and getattr(sample.dtype, "kind", None) in ("O", "U")
     return holds_objects or isinstance(sample, Iterator)

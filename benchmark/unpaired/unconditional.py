@@ -1,17 +1,21 @@
-"""Measures unconditional image models for `pdmd bench`, and answers: how many of the teacher's steps is a model as good
-as? Start with `bench`.
+"""Measures unconditional image models for `pdmd bench`. Start with `bench`.
+
+The answer for each model is the number of steps that the teacher needs to be as good.
 
 Every set of images is scored against the "reference", a set that the teacher draws from the seeds 0, 1, 2 and so on.
-All other sets share a second range of seeds:
+All other sets share a second range of seeds, which begins at SECOND_DRAW:
 
 - the models that are measured;
 - two "ladders", which are the teacher with more and more steps ("rungs") of Euler and of a predictor-corrector
-  solver. A model's kernel distance places it between two rungs (ladder.py);
+  solver. A model's kernel distance (as in KID) places it between two rungs (ladder.py), which is its "standing";
 - the "second draw", which is the reference's sampler once more. It shows what chance alone does.
 
-By default the reference is the teacher's converged flow, which more steps would hardly change. The kernel distance is
-then measured against the second draw, whose images have the same noise as the model's. If the user names a number of
-steps, the reference is the teacher with that many Euler steps, and there is only Euler's ladder.
+By default the reference is "converged": the teacher takes so many steps that more would hardly change its images. In
+that case the kernel distance, unlike the other metrics, is measured against the second draw, because those images start
+from the same noise as the model's.
+
+If the user names a number of steps, the reference is the teacher with that many Euler steps, and there is only Euler's
+ladder.
 """
 
 from __future__ import annotations
@@ -43,7 +47,8 @@ from .saving import result_folders, save
 EULER_RUNGS, SOLVER_RUNGS = (4, 8, 12, 20), (4, 6, 8, 12)
 #: With this many steps of the predictor-corrector rule the flow has converged: reports/cifar/README.md.
 CONVERGED_STEPS = 24
-#: With few steps that rule does best if they shrink less than the reference's do.
+#: On that solver's ladder, step k of n starts at the noise level (1 - k / n) ** SOLVER_SHRINK. The reference has a
+#: larger exponent, but few steps do best if they get shorter more slowly.
 SOLVER_SHRINK = 1.25
 #: Images in each set by default.
 IMAGES = 256
@@ -64,7 +69,10 @@ class TeacherSamplers:
         return isinstance(self.reference, PredictorCorrector)
 
     def by_name(self) -> dict[str, Guided]:
-        """Return the samplers that draw from the second range of seeds, keyed by the names of their sets."""
+        """Return the samplers that draw from the second range of seeds, keyed by the names of their sets.
+
+        If the reference's sampler is also Euler's highest rung, it is listed only once, as the second draw.
+        """
         named = {
             f"teacher, {steps} steps": sampler for steps, sampler in self.euler.items() if sampler is not self.reference
         }
@@ -79,7 +87,7 @@ class SampledSets:
     reference      the set that all others are scored against
     models         a set for each measured model
     teacher        a set for each rung and for the second draw, keyed by its sampler
-    identities     each model's identity, keyed by its name
+    identities     the record of each model's weights and sampling settings, keyed by its name
     speeds         each model's speed, keyed by its name
     teacher_speed  the speed of the teacher with its full number of Euler steps
     """
@@ -93,7 +101,7 @@ class SampledSets:
 
     @property
     def shipped(self) -> dict[str, Any]:
-        """Return the provenance of the sets that came with pdmd, keyed by their names."""
+        """Return the provenance of the sets whose embeddings came precomputed with pdmd, keyed by their names."""
         return {images.name: images.shipped for images in (self.reference, *self.teacher.values()) if images.shipped}
 
 
@@ -226,7 +234,7 @@ def _sample_sets(
 def _ladders(samplers: TeacherSamplers, scores: Mapping[Guided, SetScores]) -> dict[str, Ladder]:
     """Return the ladders. Each is keyed by the entry of the JSON that holds the models' places on it."""
     euler = {steps: scores[sampler] for steps, sampler in samplers.euler.items()}
-    ladders = {"standings": Ladder("Euler", 1, euler)}
+    ladders = {"standings": Ladder("Euler", 1, euler)}  # the number is the solver's order
     if samplers.best_solver:
         best = {steps: scores[sampler] for steps, sampler in samplers.best_solver.items()}
         ladders["best_solver_standings"] = Ladder("the best solver", 2, best)
@@ -250,8 +258,10 @@ def _summary(
 
 
 def _against_the_first(later: SetScores, first: SetScores) -> str:
-    """Return a line such as "b is closer to the teacher than a: its kernel distance differs by -8.0 (-12.1 to
-    -3.9)"."""
+    """Return a line that compares two models.
+
+    For example: "b is closer to the teacher than a: its kernel distance differs by -8.0 (-12.1 to -3.9)".
+    """
     difference = later.minus(first)
     if difference.high < 0:
         relation = "is closer to the teacher than"

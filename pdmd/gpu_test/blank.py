@@ -47,6 +47,7 @@ class _Embeddings(Embeddings):
         self.cache: dict[str, Rows] = {}
 
     def for_part(self, part: str) -> Embeddings:
+        """Return an empty cache for another part of the pipeline, such as the VAE that encodes first frames."""
         return _Embeddings()
 
     def add(self, prompts: Sequence[str], embed: Any, *_: object) -> None:
@@ -54,6 +55,7 @@ class _Embeddings(Embeddings):
             self.cache.update(zip(prompts, embed(list(prompts)), strict=True))
 
     def rows(self, prompts: Sequence[str], embed: Any, device: torch.device, changes: str = "") -> list[Rows]:
+        """Return each prompt's embedding. `Rows` is the named tensors of one prompt."""
         self.add([prompt for prompt in prompts if prompt not in self.cache], embed)
         return [self.fixed or self.cache[prompt] for prompt in prompts]
 
@@ -65,6 +67,7 @@ def blank_teacher(spec: str, blueprint: Blueprint, compute: Compute) -> Pipeline
     """
     family = FAMILIES[blueprint.pipeline]  # the class that adapts this kind of pipeline
     dtype = getattr(torch, compute.dtype)
+    # An expert is a transformer for one range of noise levels. Most pipelines have only one.
     experts = [in_dtype(build_part(blueprint.transformer), dtype) for _ in range(blueprint.experts)]
     second_expert = {"transformer_2": experts[1]} if len(experts) > 1 else {}
     pipeline = family.pipeline_class(

@@ -30,7 +30,7 @@ class UserFile:
     added     the folders that the file has put on `sys.path`
     modules   by name, the path of each module or package that the file would import in a process of its own
     deferred  the names in `modules` that are not imported yet, for example because a function imports them
-    folders   the folders in which the file looks for modules first
+    folders   the folders in which the file looks for modules first: the `added` folders, and then its own
     called    the names of the functions that pdmd takes from the file; empty if they are not known
     """
 
@@ -46,6 +46,7 @@ def user_file(
     file: Path, folders: Sequence[Path], added: Sequence[Path], earlier: Sequence[UserFile], called: Sequence[str] = ()
 ) -> UserFile:
     """Describe a file that has just run, after the `earlier` files. The other arguments become UserFile's fields."""
+    # Collect the file's imports, and those of the user's modules that it imports.
     search_path = _search_path_if_alone(folders, earlier)
     statements = statements_that_run(file, called)
     imports = imports_in(statements)
@@ -53,7 +54,8 @@ def user_file(
         imports += imports_of(users_module)
 
     modules = _locate_absolute_imports(imports, search_path)
-    for folder in folders:  # the package around the file, from which it imports relatively
+    # A file with relative imports also needs the package around it, such as FOLDER/pkg for FOLDER/pkg/model.py.
+    for folder in folders:
         if folder in file.parents[1:] and any(leading_dots for _, leading_dots in imports_of(file)):
             modules |= _locate(file.relative_to(folder).parts[:1], [folder])
 
@@ -84,8 +86,10 @@ def _locate_absolute_imports(imports: Sequence[Import], search_path: Sequence[Pa
 
 
 def check_no_clash(new: UserFile, earlier: Sequence[UserFile]) -> None:
-    """Raise UserError if the `new` file gets a wrong module, or if an `earlier` file will get a wrong module from an
-    import that is still to come. An import in code that the file does not reach only gets a warning."""
+    """Raise UserError if the `new` file gets a wrong module, or if a deferred import of an `earlier` file will.
+
+    If the import stands in code that does not seem to run, such as a function that nothing calls, this only warns.
+    """
     imported_by_others: set[str] = set()
     names_to_check = [(new, list(new.modules))]
     for other in earlier:
@@ -107,7 +111,8 @@ def _clashes_of(file: UserFile, names: Sequence[str], imported_by_others: Set[st
         in_use = _in_use(name)
         if in_use is None or in_use == needed:
             continue
-        # An installed library is a clash only if an earlier file imports it, and this file has its own version of it.
+        # The file would get an installed library. That is only a clash if the file has its own version of the library,
+        # and an earlier file imports the library too. Any other case is skipped.
         if is_installed(in_use) and (is_installed(needed) or name not in imported_by_others):
             continue
         if not _are_equal(needed, in_use):
@@ -161,7 +166,8 @@ def _in_use(name: str) -> Path | None:
     if name not in sys.modules:
         paths = list(_locate(name.split("."), _sys_path()).values())
         return paths[0] if paths else None
-    file = getattr(sys.modules[name], "__dict__", {}).get("__file__")  # lazy modules stay unloaded
+    # `__file__` is read from the dict, because asking a lazy module for an attribute would load that module.
+    file = getattr(sys.modules[name], "__dict__", {}).get("__file__")
     if not isinstance(file, str):
         return None
     return Path(file).parent.resolve() if Path(file).name == "__init__.py" else Path(file).resolve()
@@ -182,8 +188,7 @@ def _are_equal(module: Path, other: Path) -> bool:
 
 
 def _files_in(module: Path) -> set[Path]:
-    """Return the files of a package, relative to it and without hidden files. For a single module, that is
-    {Path(".")}."""
+    """Return the files of a package, relative to it and without hidden files. A single module gives {Path(".")}."""
     files = set()
     for path in module, *module.rglob("*"):
         file = path.relative_to(module)

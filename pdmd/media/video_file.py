@@ -1,8 +1,8 @@
-"""Decodes videos with FFmpeg, as a player shows them: upright, with square pixels, in sRGB and on white.
+"""Decodes videos with FFmpeg, as a player shows them: upright, with square pixels, in sRGB and over white.
 
 reading.py first calls `stated_times`, which reads the timestamps from a file's packets and checks that the file is
-whole. It then calls `video_frames` for the pixels. If the decoded frames turn out to have other timestamps, it starts
-again with `seen_times`.
+complete. It then calls `video_frames` for the pixels. If the decoded frames turn out to have other timestamps, it
+starts again with `seen_times`.
 
 PyAV is slow to import, and images and saved results do not need it. So each function imports it itself.
 """
@@ -35,20 +35,20 @@ ASPECT_TOLERANCE = 0.05
 #: FFmpeg's own decoders of these codecs drop transparency, whereas libvpx keeps it.
 ALPHA_DECODERS = {"vp8": "libvpx", "vp9": "libvpx-vp9"}
 
-#: How many bytes FFmpeg reads to detect a format; more are slow for a large file that is no video. They are passed as
-#: `container_options`, because PyAV 17 crashes if they are passed as `options`.
+#: How many bytes FFmpeg reads to detect a format. Reading more is slow for a large file that is not a video. These
+#: options are passed as `container_options`, because PyAV 17 crashes if they are passed as `options`.
 PROBE_OPTIONS = {"formatprobesize": "4096", "probesize": "4096"}
 #: The brands that mark a HEIF photo, as phones take them. FFmpeg would see the tiles of such a photo as videos.
 HEIF_BRANDS = ("heic", "heix", "mif1")
 
 # For detecting truncated files:
-MAX_MISSING = Fraction(1, 50)  # the share of its stated length that a whole file may lack; it may always lack 2 frames
+MAX_MISSING = Fraction(1, 50)  # a complete file may lack this share of its stated length, or 2 frames if that is more
 TS_PACKETS = (188, 192, 204)  # the possible sizes of an MPEG-TS packet, in bytes
 SEGMENT = b"\x18\x53\x80\x67"  # the element of Matroska and WebM that holds all others
-MAX_ELEMENTS = 10**5  # Matroska elements that are inspected; a clip has fewer
+MAX_ELEMENTS = 10**5  # at most this many Matroska elements are inspected; a clip has fewer
 
 Kind = Literal["image", "video", "nothing", "unknown"]  # nothing: text, or sound
-Appearance = tuple[int | None, int]  # when a frame appears (None if unknown), and how long it stays, in time units
+Appearance = tuple[int | None, int]  # when a frame appears (None if unknown), and how long it stays, in stream ticks
 
 
 class OtherTimesError(Exception):
@@ -87,7 +87,7 @@ def seen_times(path: Path) -> Times:
     """
     with opened_video(path) as (container, stream):
         frames = _decoded(path, container, stream)
-        appearances = [(frame.pts, getattr(frame, "duration", 0) or 0) for frame in frames]  # PyAV 14 lacks it
+        appearances = [(frame.pts, getattr(frame, "duration", 0) or 0) for frame in frames]  # not in PyAV 14
         return _as_times(appearances, container, stream)
 
 
@@ -121,7 +121,7 @@ def video_frames(path: Path, times: Times, wanted: Collection[int]) -> Iterator[
 def _decoded(path: Path, container: InputContainer, stream: VideoStream) -> Iterator[VideoFrame]:
     """Yield a stream's decoded frames.
 
-    Raises UserError if a frame is damaged, exceeds the limits or differs in size.
+    Raises UserError if a frame is damaged, is too small, narrow or large, or differs in size from the first frame.
     """
     decoder = _decoder(stream)
     number = 0
@@ -152,7 +152,7 @@ def _as_times(appearances: Sequence[Appearance], container: InputContainer, stre
 
     The timestamps are left out unless every frame has one. The stated frame rate is left out if it is implausible.
     """
-    is_raw = lacks_timestamps(container)  # FFmpeg invents a rate for a raw stream
+    is_raw = lacks_timestamps(container)  # a bare stream without a container; FFmpeg invents its frame rate
     unit = _exact_fraction(stream.time_base) or Fraction(1)
     fps = _exact_fraction(stream.average_rate)
     if is_raw or (fps and fps > MAX_FPS):
@@ -201,9 +201,9 @@ def _video_streams(container: InputContainer) -> list[VideoStream]:
 
 
 def kind_by_ffmpeg(path: Path) -> Kind:
-    """Return what FFmpeg finds in a file with an unusual ending.
+    """Return what FFmpeg finds in a file with an unusual extension.
 
-    FFmpeg detects MP3 and raw streams in almost any bytes, so these formats count only if the ending fits.
+    FFmpeg detects MP3 and raw streams in almost any bytes, so these formats count only if the extension fits them.
     """
     import av
 
@@ -212,7 +212,7 @@ def kind_by_ffmpeg(path: Path) -> Kind:
             file_format = container.format
             if container.metadata.get("major_brand") in HEIF_BRANDS:
                 return "image"
-            if file_format.name.startswith("image2") or file_format.name.endswith("_pipe"):
+            if file_format.name.startswith("image2") or file_format.name.endswith("_pipe"):  # formats of still images
                 return "unknown"
             is_unreliable = file_format.name == "mp3" or lacks_timestamps(container)
             if is_unreliable and path.suffix[1:].lower() not in file_format.extensions:
@@ -238,6 +238,7 @@ def _is_truncated(path: Path, container: InputContainer, last_end: Fraction, fps
 
     size = path.stat().st_size
     if container.format.name == "mpegts":  # it states no length, but consists of packets of one size
+        # The file is cut short if its size is not a multiple of any packet size.
         return all(size % packet for packet in TS_PACKETS) or _ends_in_zeros(path, size)
     if container.format.name == "matroska,webm" and size < _matroska_end(path, size):
         return True
@@ -260,9 +261,10 @@ def _matroska_end(path: Path, size: int) -> int:
     short.
 
     The file consists of elements, and each element is an identifier, a length and the content. Identifier and length
-    each take one byte, plus one for each leading zero bit of their first byte. Usually the length of the SEGMENT gives
-    the answer. In a live stream, a parent element's length is all ones, which means "unknown", so the lengths of its
-    children are added up.
+    each take one byte, plus one for each leading zero bit of their first byte.
+
+    Usually the length of the SEGMENT gives the answer. But in a live stream, all bits of a parent element's length are
+    set, which means "unknown". The lengths of its children are then added up.
     """
     offset = 0
     with path.open("rb") as file:
@@ -272,8 +274,8 @@ def _matroska_end(path: Path, size: int) -> int:
             id_bytes = _field_bytes(head, 0)
             length_bytes = _field_bytes(head, id_bytes)
             if length_bytes > 8:
-                break  # the end, or something else behind it
-            all_ones = (1 << 7 * length_bytes) - 1
+                break  # the end of the file, or bytes that are not an element
+            all_ones = (1 << 7 * length_bytes) - 1  # of n bytes, the first n bits only state that there are n
             length = int.from_bytes(head[id_bytes : id_bytes + length_bytes]) & all_ones
             has_length = length != all_ones
 
@@ -309,7 +311,7 @@ def _with_square_pixels(path: Path, frame: VideoFrame, aspect: Fraction) -> Vide
 
 
 def _rgb_pixels(frame: VideoFrame, stream: VideoStream, converter: VideoReformatter) -> np.ndarray:
-    """Return the pixels of a frame as uint8 (H, W, 3), RGB, on white.
+    """Return the pixels of a frame as uint8 (H, W, 3), in sRGB. Transparent parts are laid over white.
 
     Reusing one `converter` for all frames of a video is much faster.
     """
@@ -318,7 +320,7 @@ def _rgb_pixels(frame: VideoFrame, stream: VideoStream, converter: VideoReformat
         return converter.reformat(frame, format=layout, **colour_options(frame)).to_ndarray()
 
     colours = stream.codec_context.color_trc, stream.codec_context.color_primaries
-    if is_wide(*colours):
+    if is_wide(*colours):  # HDR or a wide gamut, which has to be converted to sRGB
         return on_screen(converted("rgb48le"), *colours)
     alpha_is_padding = stream.codec_context.name == "rawvideo"  # AVI pads its pixels to 32 bits
     if alpha_is_padding or not any(part.is_alpha for part in frame.format.components):

@@ -1,6 +1,7 @@
 """Estimates how long sampling takes, before it starts.
 
-The benchmark prints `outlook` before it generates samples, and its dry run uses `network_calls` and `sample_flops`.
+The benchmark prints `outlook` before it generates samples, and its dry run uses `network_calls` and `sample_flops`. A
+`Size` describes a model's networks and its default samples, and gives the cost of one network call.
 """
 
 from __future__ import annotations
@@ -46,11 +47,11 @@ def outlook(model: Any, samples: int, frames: int | None) -> str:
     size = _size_of(model)
     if size is None:
         return ""
-    identity = model.identity
+    identity = model.identity  # the record of the model and of how it is sampled
     calls = network_calls(identity["steps"], identity["guidance"], size.guided)
     flops = samples * sample_flops(size, calls, frames)
     device = identity.get("device", "cpu")
-    if flops < SHORT_RUN_FLOPS:
+    if flops < SHORT_RUN_FLOPS:  # any device does this within an hour, so its speed need not be measured
         return ""
     seconds = flops / speed(device, identity.get("dtype", "float32"))
     if seconds < HOUR:
@@ -63,10 +64,11 @@ def _size_of(model: Any) -> Size | None:
     # pdmd's own samplers run the networks of a teacher.
     teacher = getattr(model, "teacher", None)
     if source := getattr(teacher, "source", None):
-        resized = getattr(teacher, "resized", {})
+        resized = getattr(teacher, "resized", {})  # the sizes of the samples that differ from the model's own
         return read_size(source, warn, {**model.identity.get("settings", {}), **resized})
 
-    # Other models are sampled by their pipeline. Some run fine although their cost is unknown, so there is no warning.
+    # Other models are sampled by their own pipeline. Some of them run fine although their sizes cannot be read, so
+    # `read_size` gets a function that drops its warning.
     if source := getattr(model, "source", None):
         options = model.record.options("guidance", "height", "width")
         return read_size(source, lambda reason: None, {**model.record.overrides, **options})

@@ -26,7 +26,8 @@ FILE_COLUMNS = "file_name", "filename", "file", "path", "video", "video_path", "
 class FirstFrame:
     """The image that a sample starts from.
 
-    An edit may have `further` reference images. `sha256` has the hash of each file, with spaces between them.
+    A model that edits images may take `further` images as references. `sha256` has the hashes of all these files, with
+    spaces between them.
     """
 
     path: Path
@@ -57,7 +58,8 @@ class Prompt:
 class PromptSet:
     """The prompts of one file, with the file's name and hash.
 
-    `domain` says what the prompts are about. `version` is that of a suite's own prompts, and 0 for a user's file.
+    `domain` says what the prompts are about. `version` is 0 for a user's file. The prompts that ship with pdmd's
+    benchmark suites have versions from 1.
     """
 
     file: str
@@ -68,7 +70,7 @@ class PromptSet:
 
     @property
     def is_shipped(self) -> bool:
-        """Whether these are a suite's own prompts. A user's file has no version."""
+        """Whether these prompts ship with pdmd."""
         return self.version > 0
 
 
@@ -77,7 +79,7 @@ def parse_prompts(content: bytes, name: str, domain: str, version: int) -> Promp
 
     Raises UserError for a bad row, naming the file and the line.
     """
-    rows = parse_rows(content, name)
+    rows = parse_rows(content, name)  # each row comes with its place in the file, for messages
     ids = _ids([row for _, row in rows])
     prompts: list[Prompt] = []
     line_of_id: dict[str, str] = {}
@@ -110,7 +112,8 @@ def _check_row(row: Mapping[str, Any], id: Any, where: str) -> None:
 def _sha256(content: bytes) -> str:
     """Return a hash of a file's text that does not depend on its byte order mark and its line ends.
 
-    JSON Lines in plain UTF-8 are hashed as they are, because results of pdmd 0.1 hold the hash of their bytes.
+    The exception is a file of JSON Lines in plain UTF-8, whose bytes are hashed as they are. pdmd 0.1 hashed such files
+    that way, and its results must still match.
     """
     is_plain_json_lines = content.lstrip().startswith(b"{") and json.detect_encoding(content) == "utf-8"
     return hashlib.sha256(content if is_plain_json_lines else decode(content).encode()).hexdigest()

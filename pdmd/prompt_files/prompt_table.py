@@ -59,6 +59,7 @@ def parquet_rows(content: bytes, name: str) -> list[Row]:
 
 def _may_name_files(field: Any) -> bool:
     """Return whether a column of Parquet holds strings or lists of strings, under a name that suggests files."""
+    # The types have names such as "string", "large_string" and "list<item: string>".
     is_text = re.fullmatch(r"(\w*list<\w+: )?\w*string>?", str(field.type))
     return bool(is_text and re.search("image|video|file.?name|control.?path", field.name.casefold()))
 
@@ -66,7 +67,7 @@ def _may_name_files(field: Any) -> bool:
 def title_lines(text: str, separators: str) -> int:
     """Return how many lines of a title stand above a table's header, or 0 if no header is among the first lines.
 
-    Blank lines and Excel's hint "sep=;" alone do not count as a title, because `table_rows` skips them.
+    The result is also 0 if only blank lines and Excel's hint "sep=;" stand above it, because `table_rows` skips these.
     """
     first_lines = text.split("\n", MAX_TITLE_LINES + 1)[: MAX_TITLE_LINES + 1]
     for index, line in enumerate(first_lines):
@@ -89,7 +90,8 @@ def table_rows(text: str, name: str, separators: str) -> list[Row]:
     If none works, raises the UserError of the likeliest separator: the one that is most frequent in the first line.
     """
     dialects: list[tuple[str, str | None]] = [(separator, '"') for separator in separators]
-    if separators[0] == "\t" or "\t" in text:  # between tabs, a quotation mark may be text, as in PartiPrompts
+    if separators[0] == "\t" or "\t" in text:
+        # Some TSV files, such as PartiPrompts, use quotation marks as ordinary text. So also try tabs without quoting.
         dialects.append(("\t", None))
     failures = []
     for separator, quote in dialects:
@@ -112,7 +114,7 @@ def _rows_with_separator(text: str, name: str, separator: str, quote: str | None
     prompt_column = ""
     try:
         for raw_cells in reader:
-            cells = [as_written(cell.strip()) for cell in raw_cells]
+            cells = [as_written(cell.strip()) for cell in raw_cells]  # drops the apostrophe that escapes a formula
             if not any(cells):
                 continue
             if not header:
@@ -133,6 +135,7 @@ def _check_cells(cells: list[str], column_count: int, separator: str, quote: str
     """Raise UserError if a row was split into the wrong cells, and warn if quotation marks may have joined rows."""
     if any(cells[column_count:]):
         raise UserError(f"{where}: it has more cells than the first row; put quotes around text with {separator!r}")
+    # A short row that ends in an open quotation mark shows that the file does use quoting, so `quote=None` is wrong.
     ends_in_open_quote = cells[-1].startswith('"') and cells[-1].count('"') % 2 == 1
     if quote is None and len(cells) < column_count and ends_in_open_quote:
         raise UserError(f"{where}: a quoted cell continues on the next line")

@@ -1,11 +1,13 @@
-"""Says which students the page `pdmd reproduce fast-motion` compares, and chooses their learning rates.
+"""Says which students `pdmd reproduce fast-motion` compares, and chooses their learning rates.
 
-The page asks how much motion each distillation method keeps on `pans`, a test world whose camera pans quickly. Its
-protocols in reports/paper fixed the experiment in advance, and this module says the same in code.
+That command writes a page of results on how much motion each distillation method keeps. It uses `pans`, a small test
+world whose camera pans quickly. The protocols in reports/paper fixed the experiment in advance, and this module says
+the same in code. The methods include Phased DMD, and SGTS, which is DMD with stochastic gradient truncation.
 
-A row is a method with its settings, a world is `pans` or a variant of it, and a `Trial` is one student. Each row is
-first tuned: `choose_rates` tries three learning rates on two training seeds. `JudgedStudents` then lists the students
-that the page reports, which have the chosen rates and fresh seeds. pans_trials.py trains and measures all students.
+A "row" of the page's tables is a method with its settings, a world is `pans` or a variant of it, and a `Trial` is one
+student. The rows are first tuned: `choose_rates` tries three learning rates on two training seeds. `JudgedStudents`
+then lists the students that the page reports, which have the chosen rates and fresh seeds. pans_trials.py trains and
+measures all students.
 """
 
 from __future__ import annotations
@@ -42,13 +44,14 @@ CHALLENGERS = (WARM_START, NO_STOP, TRAJECTORY, STEPWISE)
 SWEEP = (6e-5, 2e-4, 6e-4)
 #: The learning rates that each row is tried with. Rows that are not listed take the rate of Phased DMD.
 RATES = dict.fromkeys((*MAIN, STEPWISE), SWEEP) | {TRAJECTORY: (2e-4, 6e-4, 2e-3)}
+#: The rates for a separate tuning of the ablations.
 ABLATION_RATES = dict.fromkeys(ABLATIONS, SWEEP)
 
 TUNING_SEEDS = (0, 1)  # the training seeds on which learning rates are chosen
 FIRST_SEED = 100  # the training seeds of the judged students count up from here
 MAIN_SEEDS = 8  # how many seeds the main rows and the ablations have
 OTHER_SEEDS = 3  # how many seeds all other students have
-RAFT_SEEDS = 2  # how many seeds of the main rows are also measured with RAFT
+RAFT_SEEDS = 2  # how many seeds of the main rows are also measured with RAFT, an estimator of optical flow
 
 # The variants of the world: other top speeds, another network, and prompts with a heading, which says where the camera
 # starts.
@@ -77,13 +80,17 @@ class MotionAndBlur:
 
 
 def outcome(options: ReproduceOptions, models: Sequence[Subject]) -> MotionAndBlur:
-    """Return the motion and blur of models of one world. Unmeasured models are trained and measured first."""
+    """Return the motion and blur of students or teachers of one world. Unmeasured models are measured first, and
+    trained if need be."""
     teacher, *values = measured(options, [Teacher(models[0].world), *models])
     return MotionAndBlur(100 * column(values, "speed") / teacher["speed"], column(values, "blur"))
 
 
 def tuning_trials(options: ReproduceOptions, row: PansMethod, lr: float) -> list[Trial]:
-    """Return the students with which a row is tried at one learning rate, one for each tuning seed."""
+    """Return the students with which a row is tried at one learning rate, one for each tuning seed.
+
+    `--seeds` can lower the number of seeds.
+    """
     return [Trial(row, lr, seed) for seed in TUNING_SEEDS[: options.seeds]]
 
 
@@ -98,12 +105,15 @@ def all_tuning_trials(options: ReproduceOptions, sweeps: Sweeps) -> list[Trial]:
 
 def are_saved(options: ReproduceOptions, trials: Sequence[Trial]) -> bool:
     """Return whether the motion and blur of all these students are saved, so that none has to be trained."""
+    # LATENTS stands for the exact measurement from a student's latents.
     return all(saved_line(options, trial, LATENTS) for trial in trials)
 
 
 def choose_rates(options: ReproduceOptions, sweeps: Sweeps = RATES) -> dict[PansMethod, float]:
     """Return each row's learning rate with the least blur on the tuning seeds. Motion plays no part in the choice."""
-    measured(options, all_tuning_trials(options, sweeps))  # all at once, so that several processes can share them
+    # Train and measure all students in one call, so that several processes can share the work. The results are saved,
+    # so the loop below only reads them.
+    measured(options, all_tuning_trials(options, sweeps))
     chosen = {}
     for row, rates in sweeps.items():
         blur = {lr: outcome(options, tuning_trials(options, row, lr)).blur.mean() for lr in rates}

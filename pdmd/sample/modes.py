@@ -2,7 +2,8 @@
 
 The teacher is a mixture of Gaussians whose weights are known, so a loss of diversity can be measured exactly. The
 metric is the total variation between the modes' shares of the samples and their true weights. The command line calls
-the modes "groups", and prints the metric as the share of samples "in the wrong group".
+the modes "groups", and prints the metric as the share of samples "in the wrong group". A `Modes` holds the measurement
+of one model: each mode's share of the samples, and this metric.
 
 `pdmd train`, `pdmd sample` and `pdmd bench` use this module for models of that teacher.
 """
@@ -30,9 +31,9 @@ from pdmd.teachers.sources.run_layout import STUDENT
 
 #: The number of samples that a model is measured on, and how many of them are plotted.
 SAMPLES, DOTS = 8192, 3000
-#: A mode's circle is red if its share of the samples and its true weight differ by more than this factor.
+#: A mode's disc is red if its share of the samples and its true weight differ by more than this factor.
 WRONG = 1.5
-#: The area of a circle that stands for all samples, in square points.
+#: The area that a disc would have if its mode had all samples, in square points.
 AREA = 26_000
 GREY, BLUE, RED = "#cfcfcf", "#2b6cc4", "#d1495b"
 
@@ -119,8 +120,8 @@ def plot_run(run: Path) -> str:
 def next_commands(run: Path, method: str, recipe: Path | None) -> list[str]:
     """Return the commands that `pdmd train` suggests for comparing a finished run with a run of another method.
 
-    A run of SGTS is compared with Phased DMD, and any other run with SGTS. If the other run has no student yet, the
-    first command trains it with the same recipe.
+    A run of the method "sgts" is compared with "phased", and any other run with "sgts". If the other run has no student
+    yet, the first command trains it with the same `recipe`, which is the file of training settings.
     """
     other_method = "phased" if method == "sgts" else "sgts"
     other_run = run.parent / other_method

@@ -23,7 +23,7 @@ TEXT_ENCODER = "text_encoder"
 DENOISING = "denoising"
 DECODER = "decoder"
 PARTS = (TEXT_ENCODER, DENOISING, DECODER)
-#: If the parts cannot be told apart, as in a function, all the time counts as denoising.
+#: If the parts cannot be told apart, as when the model is a user's Python function, all the time counts as denoising.
 WHOLE_SAMPLE = DENOISING
 #: A batch that takes more than this many times as long as the median batch is a stall.
 STALL = 3
@@ -100,8 +100,9 @@ def without_stalls(batches: Sequence[float]) -> list[float]:
     """Return the batches' seconds in rising order, without the stalls that say nothing about the model's speed.
 
     All stalls at the start are dropped, because a model may still be compiling then. Of the later stalls, only the
-    longest is dropped, and the others count as part of the model's speed. For example, [9, 1, 1, 8, 1, 7, 1] gives [1,
-    1, 1, 1, 7].
+    longest is dropped, and the others count as part of the model's speed.
+
+    For example, [9, 1, 1, 8, 1, 7, 1] gives [1, 1, 1, 1, 7].
     """
     limit = STALL * statistics.median_low(batches)
     steady = sorted(dropwhile(lambda seconds: seconds > limit, batches))

@@ -1,11 +1,15 @@
-"""A small network that embeds a frame of the test world `sprites`, in which coloured shapes move over a ground.
+"""A small network that embeds a frame of the test world `sprites`, in which coloured shapes move over a background.
 
 The benchmark uses the network for this world's metrics of similarity and distance (benchmark/features/sprites.py).
 Commit 6b742af has the program that trained it.
 
-One linear layer on the embedding predicts the image's factors (count, size, colour, shape and ground), where its
-objects stand and how large they are, and how much noise, blur and block artefacts the frame has. So the embedding
-varies smoothly with all of these.
+The network was trained so that one linear layer on the embedding, `heads`, predicts three things:
+
+- the frame's "factors", which are the objects' count, size, colour and shape, and the background;
+- where the objects stand, and how large they are;
+- how much noise, blur and block artefacts the frame has.
+
+So the embedding varies smoothly with all of these.
 """
 
 from __future__ import annotations
@@ -21,10 +25,11 @@ from torch.nn import functional as F
 from pdmd.io.checksums import check_sums
 from pdmd.sprites import ENCODER, world
 
-WEIGHTS = ENCODER
+WEIGHTS = ENCODER  # the path of the trained network's file
 ENCODER_SUMS = "encoder.sha256"  # the checksum file beside the weights
 CHANNELS = (3, 16, 32, 64, 96)  # of the image and of each stage; each stage halves height and width
 EMBEDDING = 32
+#: The number of classes of each factor.
 FACTOR_SIZES = [len(world.FACTORS[name]) for name in world.IMAGE_FACTORS]
 #: The number of predicted values for position and size: the mean (x, y) and the spread (x, y) of the objects' centres,
 #: and the radius.
@@ -98,7 +103,7 @@ class Encoder(nn.Module):
         The first result has the logits (n, values) of each factor. The second result has the values for position and
         size, followed by the values for damage, (n, PLACES + DAMAGES).
         """
-        out = self.heads(z * self.scale + self.mean)
+        out = self.heads(z * self.scale + self.mean)  # `heads` takes the embeddings before their normalisation
         *logits, rest = out.split([*FACTOR_SIZES, PLACES + DAMAGES], dim=1)
         return logits, rest
 

@@ -5,9 +5,10 @@ noise. Those experts are frozen, so their samples can be reused. batches.py gene
 them, and says which of them are due to be replaced.
 
 A pool consists of blocks, and each block is sampled from its own random stream. The streams depend only on the seed,
-the phase and the step, so a resumed run has the same pool. The setting `pool` is the number of samples. By default a
-block is a batch, and each step replaces the oldest block. With `pool_refresh`, the whole pool is replaced every
-`pool_refresh` steps instead, or never if that is 0.
+the phase and the training step, so a resumed run has the same pool.
+
+The setting `pool` is the number of samples. By default a block is a batch, and each training step replaces the oldest
+block. With `pool_refresh`, the whole pool is replaced every `pool_refresh` steps instead, or never if that is 0.
 """
 
 from __future__ import annotations
@@ -56,7 +57,7 @@ def has_pool(config: Config, phase: Phase) -> bool:
     plan = config.plan()
     earlier_experts = {earlier.expert for earlier in plan.before(phase)}
     experts_in_training: set[int] = set()
-    for stage_phases in plan.stages:
+    for stage_phases in plan.stages:  # a stage is a group of phases that are trained together
         if phase in stage_phases:
             experts_in_training.update(trained.expert for trained in stage_phases)
     return bool(earlier_experts and config.pool and earlier_experts.isdisjoint(experts_in_training))
@@ -72,9 +73,13 @@ def block_sizes(config: Config) -> list[int]:
 def streams(config: Config, step: int, earlier_draws: int) -> list[tuple[int, ...]]:
     """Return the key of each block's random stream at a step. A block is sampled again whenever its key changes.
 
-    `earlier_draws` counts the earlier steps that took samples from the pool. By default, each of them gives the oldest
-    block the next key. For example, three blocks have the keys 3, 1, 2 at first, then 3, 4, 2, and then 3, 4, 5. With
-    `pool_refresh`, a key is the number of refills so far together with the index of the block's first sample.
+    By default a key is a serial number. `earlier_draws` counts the earlier steps that took samples from the pool, and
+    each of these steps gave the oldest block the next number. For example, with three blocks:
+
+        earlier_draws   0          1          2
+        keys            3, 1, 2    3, 4, 2    3, 4, 5
+
+    With `pool_refresh`, a key is the number of refills so far together with the index of the block's first sample.
     """
     block_count = len(block_sizes(config))
     if config.pool_refresh is None:

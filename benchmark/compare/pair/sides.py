@@ -1,14 +1,16 @@
 """Finds out what has to be measured before a base and a student can be compared. Nothing is measured here.
 
-The two paths of `pdmd compare` are called its sides. A side is one of three things:
+The two paths of `pdmd compare` are called its sides: first the base, and then the student that is judged against it. A
+side is one of three things:
 
 - A folder of media, which has to be measured.
-- A saved result, which is used as it is.
+- A saved result (a result.json with its CSV files), which is used as it is.
 - An outdated result, which was measured with other estimators than the base, such as another estimator of optical flow.
   Its values are not comparable, so its samples are measured again.
 
 `pair` sorts the paths into these kinds, pairs their files (folders.py), and returns the plan as `Sides`.
-compare/steps.py carries it out. The `gates` are the user's limits on each metric's loss, or None for the defaults.
+compare/steps.py carries it out. The `gates` are the user's limits on how much worse each metric may get, or None for
+the defaults. A suite, such as "motion" or "diversity", says which metrics are measured.
 """
 
 from __future__ import annotations
@@ -48,7 +50,7 @@ class Sides:
     paths       the paths that the user named, with the folder of its samples in place of an outdated result
     to_measure  the media of each side without a usable result, by resolved path
     request     how to measure these media; None if there are none
-    gates       the gates that may choose the estimators
+    gates       the gates to measure for: their metrics may decide which estimators and networks are needed
     replaced    the outdated results, by the resolved path of their samples
     """
 
@@ -63,7 +65,7 @@ class Sides:
 class _Inputs:
     """What the user's paths have turned out to be.
 
-    folders     the resolved paths of the sides that are no results
+    folders     the resolved paths of the sides that are folders of media
     saved       all results, by the path that the user gave
     outdated    the paths in `saved` whose results have to be measured again
     unmeasured  the folders of all samples that have to be measured, each once, by resolved path
@@ -104,9 +106,9 @@ def pair(
     out             new results go into out/NAME, by default into bench/SUITE/NAME
     clips           make the diversity suite compare clips instead of images
     name_patterns   how the files are named, from --names
-    most_must_pair  a few pairs among many other files count as none, and so do numbered files of different sizes
+    most_must_pair  refuse pairs that may be accidents: a few among many files, or numbered files of different sizes
     downscale       measure the larger sample of a pair at its partner's size, even if it has a result already
-    flow            a version of the flow estimator DIS. A result with another estimator is measured again
+    flow            a version of DIS, OpenCV's estimator of flow. A result with another estimator is measured again
     settings        other fields of a benchmark Request
 
     Raises UserError if a path is neither a result nor a folder of media, if no files belong together or have the same
@@ -154,7 +156,9 @@ def pair(
         return Sides(paths)
     only_student_is_saved = bool(saved) and paths[0] not in saved
     if only_student_is_saved:
-        gates = NO_GATES  # optional gates are skipped if the base lacks their metric
+        # With gates, measuring would insist on the networks that the saved result has for their metrics. The base can
+        # do without those networks, because an optional gate is skipped if the base lacks its metric.
+        gates = NO_GATES
     return _sides_to_measure(paths, to_measure, request, gates, inputs)
 
 
@@ -166,7 +170,7 @@ def _sides_to_measure(
     if downscales_usable_result:  # the new results go into a subfolder, so that they do not overwrite that result
         folders = [media.path for media in to_measure.values()]
         request = replace(request, media=folders, name_patterns=(), out=request.out / "downscaled")
-    for folder, outdated in inputs.replaced.items():
+    for folder, outdated in inputs.replaced.items():  # the new result keeps the old result's sampling speed
         to_measure[folder] = replace(to_measure[folder], speed=outdated.result.speed)
         log(f"{outdated.path.parent} has to be measured again, so that both sides have the same estimators")
     return Sides(paths, to_measure, request, gates, inputs.replaced)
@@ -199,10 +203,11 @@ def _read_inputs(paths: Sequence[Path], gates: Gates | None, flow: str | None, u
 
 
 def check_not_above_results(folder: Path) -> None:
-    """Raise UserError if a folder that is no result holds results in place of samples, as bench/motion and bench do.
+    """Raise UserError if the user has named a folder above the results, such as bench/motion for bench/motion/student.
 
-    The folder passes if it holds a single result whose samples pdmd generated, since it is then a folder of these
-    samples. It also passes if it has other content, and none of its direct subfolders is a result.
+    That is the case if a direct subfolder is a result, or if the folder holds nothing but subfolders with results.
+
+    A folder with only one result, whose samples pdmd generated, always passes. It counts as a folder of these samples.
     """
     result_folders = [file.parent for file in saved_in(folder)] if folder.is_dir() else []
     if not result_folders or (len(result_folders) == 1 and read_record(result_folders[0])):
@@ -220,8 +225,10 @@ def _outdated_results(
     """Return the paths of the results that have to be measured again.
 
     A result is outdated if its estimator of optical flow is not `flow`. If neither is outdated for that reason, the
-    student's result is outdated if it was measured without the base's weights. A result stays as it is if its samples
-    are gone, or if it is a baseline that keeps a first baseline (compare/accept.py).
+    student's result is outdated if it was measured without the base's networks, or with other weights for them.
+
+    Two kinds of result are never measured again: a result whose samples are gone, and a base that was stored with
+    --accept and keeps an earlier base in its subfolder first/ (compare/accept.py).
     """
     base, student = saved.get(paths[0]), saved.get(paths[-1])
     if base and student and base.result.suite != student.result.suite:  # they cannot be compared anyway
@@ -251,7 +258,7 @@ def _check_keeps_metrics(saved: SavedResult, available: Sequence[str]) -> None:
     `available` has the names of the metrics whose code was given with --metric.
     """
     for metric in user_metrics_of(saved.result):
-        name = metric.removesuffix(DIS)
+        name = metric.removesuffix(DIS)  # a metric of flow has this suffix in a result if DIS measured it
         if name not in available:
             raise UserError(
                 f"{saved.path.parent} has to be measured again with other estimators, which needs the code of "
@@ -260,9 +267,10 @@ def _check_keeps_metrics(saved: SavedResult, available: Sequence[str]) -> None:
 
 
 def _without_outdated(paths: Sequence[Path], inputs: _Inputs) -> tuple[Sequence[Path], Mapping[Path, SavedResult]]:
-    """Return the paths with the folder of its samples in place of each outdated result, and the remaining results.
+    """Return the sides' new paths, and the results that are still usable, by new path.
 
-    If any result is outdated, the path of a remaining result becomes that of its result.json.
+    Nothing changes if no result is outdated. Otherwise an outdated result's path becomes the folder of its samples, and
+    a usable result's path becomes its result.json.
     """
     if not inputs.outdated:
         return paths, inputs.saved
@@ -339,15 +347,16 @@ def _each_required(gates: Gates | None, saved: Mapping[Path, SavedResult]) -> li
 def _any_required(gates: Gates | None, saved: Mapping[Path, SavedResult]) -> list[str]:
     """Return the metrics of the user's gates, optional or not, apart from the metrics of prompt fidelity.
 
-    The run stops early if none of these metrics can be measured. The list is empty, which turns that check off, if a
-    saved result has one of the metrics. It is also empty if a metric compares embeddings, since only measuring shows
-    whether such a metric is available.
+    The run stops early if none of these metrics can be measured. An empty list turns that check off, in two cases:
+
+    - A saved result already has one of the metrics.
+    - One of the metrics compares embeddings. Only measuring shows whether such a metric is available.
     """
     if not gates:
         return []
     names = [gate.metric for gate in gates.gates if gate.metric not in PROMPT_FIDELITY_METRICS]
     for name in names:
-        if name in MISSING_REASON_FROM or _is_in_any(name, saved):
+        if name in MISSING_REASON_FROM or _is_in_any(name, saved):  # that table lists the metrics on embeddings
             return []
     return names
 

@@ -5,7 +5,8 @@ Otherwise a grainy student would seem to move more than the base, the model that
 prompt. If a clip is noisier than its partner, noise is added to the partner, and the partner's flow is measured again
 with DIS, OpenCV's estimator.
 
-Compression alters weak noise. So with weak noise, only the part of a difference that noise cannot explain counts.
+Video compression alters weak noise, so added noise only roughly imitates it. With weak noise, the new measurement may
+therefore bring the two flows closer together, but never further apart (see `_equalised_flow`).
 """
 
 from __future__ import annotations
@@ -37,8 +38,8 @@ from ...scoring.workers import TaskProgress, in_parallel
 from ..paired_tests import PairedValues
 from .aligned_results import AlignedResults
 
-#: Noise is a standard deviation (SD) in grey levels. If two clips differ by more than this, the noise changes the flow.
-#: Clean films differ by up to 0.8.
+#: Noise is a standard deviation (SD) in grey levels. If the noise of two clips differs by more than this, it affects
+#: their flow. The noise of clean films differs by up to 0.8.
 NOISE_TOLERANCE = 1
 #: The most noise that may remain in the frames once DIS has downscaled them. At 8 to 10, DIS misses up to four fifths
 #: of the motion.
@@ -93,9 +94,11 @@ class NoisyFrames:
 def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[PairedValues, list[str]]:
     """Return the paired optical flow as it would be at equal noise levels, and a list of at most one note about it.
 
-    A clip of pure noise counts as still. For any other noisy clip, the partner is measured again. That is impossible if
-    the partner's file is gone, if RAFT measured the flow, or if the noise hides the motion. The prompt is then left
-    out, unless the noisier clip has less flow despite its noise.
+    A clip of pure noise gets a flow of 0. For any other noisy clip, the partner is measured again with added noise.
+
+    That is impossible if the partner's file is gone, if RAFT measured the flow, or if the noise hides the motion. If
+    the noisier clip has less flow than its partner, noise does not explain the difference, so both flows stay as they
+    are. Otherwise the prompt is left out.
     """
     clips = list(_paired_clips(paired, results))
     pure_noise = [clip for clip in clips if clip.is_pure_noise]
@@ -129,7 +132,8 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
             left_out.add(clip.row["id"])
 
     is_kept = [prompt not in left_out for prompt in paired.ids]
-    # A flow may have become negative, since a prompt's value may already lack the flow of blank frames.
+    # The changes for partners are differences of whole clips' flows, but a prompt's value already excludes the flow of
+    # blank frames. A change may therefore take away more than is left, so flows are clamped at 0.
     base, student = np.maximum(flows, 0.0)[:, is_kept]
     ids = tuple(compress(paired.ids, is_kept))
     notes = [_note(noisier, left_out)] if noisier else []
@@ -166,7 +170,10 @@ def _note(noisier: list[PairedClip], left_out: set[str]) -> str:
 
 
 def _paired_clips(paired: PairedValues, results: AlignedResults) -> Iterator[PairedClip]:
-    """Yield every clip whose flow is compared: first the student's clips, then the base's."""
+    """Yield every clip whose flow is compared: first the student's clips, then the base's.
+
+    Pairs in which the base's clip is pure noise or blank (`ruined_in_base`) are skipped.
+    """
     prompts, metric = set(paired.ids), paired.metric
     for side, partner_side in (STUDENT, BASE), (BASE, STUDENT):
         samples = results.samples[side]
@@ -190,7 +197,7 @@ def _paired_clips(paired: PairedValues, results: AlignedResults) -> Iterator[Pai
 
 def _flow_of_partner(results: AlignedResults, clip: PairedClip, progress: TaskProgress) -> float | None:
     """Return the flow of a clip's partner with the extra noise added, or None if it cannot be measured."""
-    progress.advance(0)
+    progress.advance(0)  # only to raise if the work has been stopped, as by Ctrl-C
     estimator = VERSIONS.get(results.base.result.provenance.get("flow", {}).get("name", ""))
     if not estimator:  # only DIS can be run here
         return None
@@ -203,8 +210,10 @@ def _flow_of_partner(results: AlignedResults, clip: PairedClip, progress: TaskPr
 
 
 def _mostly_blank(row: ItemRow, metric: str) -> bool:
-    """Return whether most of a clip's flow is RAFT's guess on blank frames. Noise cannot explain that flow, so the pair
-    is compared without adding any."""
+    """Return whether most of a clip's flow comes from blank frames, in which RAFT reports motion that is not there.
+
+    Noise cannot explain that flow, so no noise is added to such a pair.
+    """
     corrected = without_blank_frames(row, metric)
     return corrected is not None and corrected < float(row[metric]) / 2
 

@@ -1,8 +1,11 @@
-"""Pairs each metric's values in two results, prompt by prompt, so that a gate can judge the loss.
+"""Pairs each metric's values in two benchmark results, prompt by prompt, so that a gate can judge them.
 
-The student is the model being judged, and the base is the model that it is compared with. values.py calls `pair_all`,
-which returns one `PairedValues` for each metric. The usual case is `pair_values`, which takes the values from the
-results' CSV files. A `Key` is the id of a prompt and a seed, and the seed is empty for a value of the whole prompt.
+The two sides are the student, which is the model being judged, and the base that it is compared with. A gate is a limit
+on how much worse the student may be in one metric. values.py calls `pair_all`, which returns one `PairedValues` for
+each metric. The usual case is `pair_values`, which takes the values from the results' CSV files.
+
+A `Key` is the id of a prompt and a seed, and the seed is empty for a value of the whole prompt. A sample is "ruined" if
+it is pure noise or blank. A user's metric is one whose code was given with --metric.
 
 Some metrics are only computed here, because they compare the stored embeddings of both results' samples:
 
@@ -72,7 +75,7 @@ MIN_CONTENT_PROMPTS = 3  # the metrics on content compare prompts with each othe
 
 def can_compare(saved: SavedResult, metric: str) -> bool:
     """Return whether a result has what a comparison by this metric needs: its values, or the embeddings for it."""
-    if metric in CONTENT:  # the toy worlds have `fidelity`, which measures this better
+    if metric in CONTENT:  # pdmd's test worlds have the metric `fidelity`, which replaces these metrics and is better
         return has_dinov2(saved) and saved.result.metric("fidelity") is None
     if metric == LIKENESS:
         return saved.result.metric(SIMILARITY) is not None and _embeddings_file(saved, metric).is_file()
@@ -123,11 +126,12 @@ def pair_all(results: AlignedResults) -> list[PairedValues]:
 def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = frozenset()) -> PairedValues:
     """Return each prompt's mean of a stored metric in the base and in the student, in the order of the base's prompts.
 
-    A prompt counts if it has a value on both sides, and if its samples have the same size and frame rate. Anything else
-    is either only noted in `left_out`, or is a `problem`, which fails the metric's gate.
+    A prompt counts if it has a value on both sides, and if its samples have the same format (size and frame rate).
+    Harmless gaps are noted in the result's `left_out`. Serious gaps become its `problem`, which fails the gate.
 
     `recomputed` names the prompts whose values the caller will compute again from single samples.
     """
+    # Read the values, with blank frames counted as still, and average the seeds that can be compared.
     base, student = without_blank(results.base, metric), without_blank(results.student, metric)
     base_values, student_values = results.in_both(base.samples, student.samples)
     base_means, student_means = prompt_means(base_values), prompt_means(student_values)
@@ -146,10 +150,11 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
     elif not ids:
         problem = "no prompt has it on both sides"
     problem = why_incomparable(results, metric) or problem
-    if why_other_code(results, metric):
+    if why_other_code(results, metric):  # values from different code are not paired at all
         ids = ()
 
-    # The built-in metrics leave out black images, and the pairs in which the base is noise or blank.
+    # Built-in metrics skip the prompts whose stored values include black images (as from a safety checker), provided
+    # that two prompts remain. They also skip each pair of samples in which the base's is ruined.
     is_built_in = not is_custom(results.base.result, metric)
     without_black = tuple(prompt for prompt in ids if prompt not in results.averaged_with_black)
     if is_built_in and 1 < len(without_black) < len(ids):
@@ -188,7 +193,8 @@ def _explain_missing_values(
     problems: list[str] = []
     notes: list[str] = []
 
-    # Some metrics and some files may rightly have no value, provided that both sides lack it.
+    # A value that both sides lack is harmless if other tools made both sides' samples, if the metric is a user's, or if
+    # the metric needs the prompt.
     by_other_tools = results.base.may_lack_prompts and results.student.may_lack_prompts
     may_skip_samples = by_other_tools or user_spec or spec_in(results.student.result, metric).needs_prompt
     missing_in_both = base.missing.keys() & student.missing.keys() if may_skip_samples else set()
@@ -217,8 +223,12 @@ def _explain_missing_values(
 def _lacks_too_many(results: AlignedResults, saved: SavedResult, missing: Set[Key], is_user_metric: bool) -> bool:
     """Return whether the values that are `missing` in `saved`, one of the two results, make a metric's gate fail.
 
-    Usually no sample may lack its value. If another tool made the samples, MAX_DAMAGED_SHARE of them may. A user's
-    metric may skip that share of the student's samples too, and any of the base's, which is not the student's fault.
+    The share of the samples that may lack their value is:
+
+    a built-in metric, samples by pdmd          none
+    a built-in metric, samples by another tool  MAX_DAMAGED_SHARE
+    a user's metric, in the student             MAX_DAMAGED_SHARE
+    a user's metric, in the base                any, since that is not the student's fault
     """
     lost = sum(_lost_samples(results, saved, key) for key in missing)
     if is_user_metric and saved is results.base:
@@ -231,8 +241,9 @@ def _lacks_too_many(results: AlignedResults, saved: SavedResult, missing: Set[Ke
 def _keys_with_ruined_base(results: AlignedResults, ids: Sequence[str], recomputed: Set[str]) -> set[Key]:
     """Return the keys of the values to skip because a sample of the base is noise or blank.
 
-    A value of a whole prompt includes such a sample, so it is skipped too, unless the prompt will be `recomputed`. If
-    that would lose most of the prompts `ids`, all values of whole prompts stay.
+    The ruined samples are always skipped. A value of their whole prompt, such as its diversity, was computed with them,
+    so it is skipped too. Such a value stays in two cases: the caller will replace it (`recomputed`), or skipping these
+    values would lose more than half of the prompts `ids`.
     """
     skipped = set(results.ruined_in_base)
     whole_prompts = {(prompt, "") for prompt, _ in skipped if prompt in ids and prompt not in recomputed}
@@ -252,7 +263,8 @@ def why_incomparable(results: AlignedResults, metric: str) -> str:
 def why_other_code(results: AlignedResults, metric: str, unreached: bool = False) -> str:
     """Return how the code of a user's metric differs between the results, with the remedy, or an empty string.
 
-    With `unreached`, changes to code and weights that the metric never reaches count too.
+    Usually only the code and the weights that the metric uses are compared. With `unreached`, changes to code and
+    weights that the metric never reaches count too.
     """
     code = code_in(results.student, metric)
     difference = code_difference(results.base, metric, code, unreached)
@@ -268,9 +280,12 @@ def _means_without(skipped: Set[Key], values: Mapping[Key, float]) -> dict[str, 
 def _lost_samples(results: AlignedResults, saved: SavedResult, key: Key) -> int:
     """Return how many samples count as lost because `saved`, one of the two results, has no value for this key.
 
-    Usually these are all samples behind the value. If some of them are unreadable, only the unreadable ones count, and
-    only in the base, since missing_samples.py counts the student's. Nothing counts as lost if the prompt has fewer
-    seeds than on the other side.
+    A value belongs to one sample, or to all samples of a prompt. The first case that applies decides:
+
+    - The prompt has fewer seeds here than on the other side: none.
+    - All of the value's samples are readable: all of them.
+    - Some are unreadable, in the student: none, since missing_samples.py counts them.
+    - Some are unreadable, in the base: the unreadable samples.
     """
     prompt, seed = key
     other = results.student if saved is results.base else results.base
@@ -287,8 +302,8 @@ def _lost_samples(results: AlignedResults, saved: SavedResult, key: Key) -> int:
 def pair_over_shared_samples(results: AlignedResults, metric: str) -> PairedValues:
     """Return the paired values of `sharpness` or `pictures_alike`, computed again on the samples that both sides have.
 
-    The stored values would mislead if one side had more samples: sharpness differs much between seeds, and the nearest
-    picture is closer in a folder with more images.
+    The stored values would mislead if one side had more samples. Sharpness differs much between seeds. `pictures_alike`
+    is an image's similarity to the most similar other image of its folder, which rises with the number of images.
     """
     base_means, student_means = statistic_by_prompt(results, metric)
     stored = pair_values(results, metric, recomputed=base_means.keys() & student_means.keys())
@@ -299,7 +314,10 @@ def pair_over_shared_samples(results: AlignedResults, metric: str) -> PairedValu
 
 
 def contrast_gain(results: AlignedResults, ids: Sequence[str]) -> np.ndarray | None:
-    """Return the student's contrast divided by the base's for each prompt (n,), or None if a result has no contrast."""
+    """Return the student's contrast divided by the base's for each prompt (n,), or None if a result lacks that column.
+
+    A contrast that is missing or below 1 counts as 1.
+    """
     base, student = statistic_by_prompt(results, CONTRAST)
     if not (base and student):
         return None
@@ -317,7 +335,7 @@ def statistic_by_prompt(results: AlignedResults, column: str) -> tuple[dict[str,
         values = samples.column(column)[is_counted]
         if column == SHARPNESS:  # pure noise has no detail
             values = np.where(newly_pure_noise(samples)[is_counted], MIN_SHARPNESS, values)
-        elif column == PICTURES_ALIKE and is_counted.any():  # a ruined image adds no diversity
+        elif column == PICTURES_ALIKE and is_counted.any():  # a ruined image counts as a copy, with similarity 1
             is_ruined = newly_pure_noise(samples) | blank(samples)
             values = np.where(is_ruined[is_counted], 1.0, nearest(samples.thumbnails[is_counted]))
         keys = [key_of(row) for row in compress(samples.rows, is_counted)]
@@ -339,10 +357,12 @@ def _without_diversity_of_noise(paired: PairedValues, results: AlignedResults) -
         has_noise = np.isin(paired.ids, [row["id"] for row in noise_rows if key_of(row) not in skipped])
         return np.where(has_noise, NO_DIVERSITY[paired.metric], values)
 
-    # The base's stored values include its noise, whereas the metrics of CONTENT were computed without those samples.
+    # The metrics of CONTENT were computed without the base's ruined samples, so those samples need no correction there.
+    # The other metrics use stored values, which include the ruined samples.
     skipped_in_base = results.ruined_in_base if paired.metric in CONTENT else {}
     base = corrected(paired.base, results.base_samples, skipped_in_base)
-    # The student's texture is not called noise if the base's sample of that pair is ruined.
+    # Noise is recognised by comparing a sample with the other side's. Against a ruined sample of the base, the
+    # student's texture could be mistaken for noise, so those pairs are skipped.
     student = corrected(paired.student, results.student_samples, results.ruined_in_base)
     return replace(paired, base=base, student=student)
 
@@ -362,8 +382,8 @@ def pair_entropy(results: AlignedResults, metric: str) -> PairedValues:
 def content_embeddings(results: AlignedResults) -> tuple[Embeddings, Embeddings]:
     """Return DINOv2's embeddings of the base and of the student, each by prompt and then by seed.
 
-    They cover the samples that both results have and that are not skipped. Both sides have the same prompts, and both
-    are empty if either result has no embeddings.
+    They cover the samples that both results have, except pairs with a black image or a ruined sample of the base. Both
+    sides have the same prompts, and both are empty if either result has no embeddings.
     """
     if not (has_dinov2(results.base) and has_dinov2(results.student)):
         return {}, {}
@@ -391,6 +411,7 @@ def pair_content(results: AlignedResults) -> list[PairedValues]:
     paired = []
     if len(shared) >= MIN_CONTENT_PROMPTS:
         content = partial(prompt_discrimination, base=[base[prompt] for prompt in shared])
+        # With one sample for each prompt, the base's `content` compares each of its samples with itself.
         one_sample_each = all(len(base[prompt]) == 1 for prompt in shared)
         paired.append(replace(pair("content", content, shared), base_against_itself=one_sample_each))
         paired.append(pair("prompts_alike", prompts_alike, shared))
@@ -400,8 +421,10 @@ def pair_content(results: AlignedResults) -> list[PairedValues]:
 
 
 def _shared_embeddings(saved: SavedResult, readable: Mapping[str, Sequence[ItemRow]], skipped: Set[Key]) -> Embeddings:
-    """Return a result's DINOv2 embeddings of the samples in `readable`, which both results have, except the
-    `skipped`."""
+    """Return a result's DINOv2 embeddings, without its `skipped` samples and those that are not in `readable`.
+
+    `readable` has the rows of the samples that can be read on both sides, by prompt.
+    """
     paired = {key_of(row) for row in chain.from_iterable(readable.values())}
     unpaired = {key_of(row) for row in saved.items} - paired
     unpaired.update(skipped)
@@ -440,7 +463,8 @@ def _check_same_run(saved: SavedResult, vectors: Embeddings, ids: Sequence[str],
 def _embeddings(saved: SavedResult, metric: str) -> Embeddings:
     """Load a result's embeddings for a metric.
 
-    Pairing may have given the samples other ids and seeds than the file has, so the embeddings get the new ones too.
+    To pair two results, their samples may have been given new ids and seeds (`saved.renamed`). The file still has the
+    old ids and seeds, so the embeddings are renamed too. A seed without an entry gets only its prompt's new id.
     """
     new_ids = {stored_id: new_id for (stored_id, _), (new_id, _) in saved.renamed.items()}
     vectors: Embeddings = {}

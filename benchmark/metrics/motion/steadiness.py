@@ -4,8 +4,8 @@ An object that moves takes its points with it. Boiling texture and shaking move 
 popping content move them once, and leave them there. All of these raise the optical flow too.
 
 So points are followed through the flow for a quarter of a second. Steadiness is their net distance from the start,
-divided by the length of their path. A single jump does not count as getting somewhere, because the net distance per
-frame may not exceed the point's median step.
+divided by the length of their path. A single jump should not count as getting somewhere. So a point's net distance per
+frame is capped at the length of its median step, which one jump hardly changes.
 """
 
 from __future__ import annotations
@@ -22,12 +22,13 @@ from ..common.diagnoses import UNSTABLE
 from ..common.inputs import ClipsByPrompt, ClipView, PairFlow
 from ..common.spec import MetricSpec, bounded
 
-#: A point is followed for WINDOW seconds, and for at least MIN_PAIRS steps, since a median of fewer shows no jump.
+#: A point is followed for WINDOW seconds. It takes one step for each pair of consecutive frames, and at least MIN_PAIRS
+#: steps, because the median of fewer steps cannot tell a jump from motion.
 WINDOW, MIN_PAIRS = 0.25, 4
 POINT_SPACING = 4  # pixels between the start points, up to a short side of REFERENCE_SIDE; more in larger frames
 REFERENCE_SIDE = 480  # pixels
 SMALL_SIDE = 240  # in frames with a shorter side, every pixel is followed
-SLOW_MOTION = 1 / 1000  # of the short side, per frame: slower motion hardly counts
+SLOW_MOTION = 1 / 1000  # a speed, as a share of the short side per frame; slower motion hardly counts
 
 
 @dataclass
@@ -53,7 +54,7 @@ class PointTracks:
 
     def __init__(self, height: int, width: int, fps: float) -> None:
         self.pairs = max(MIN_PAIRS, round(WINDOW * fps))
-        self.still = SLOW_MOTION * min(height, width)  # added to both distances, so that a still clip gets 1
+        self.still = SLOW_MOTION * min(height, width)  # added to net distance and path, so that a still clip gets 1
         short = min(height, width)
         step = 1 if short < SMALL_SIDE else max(POINT_SPACING, POINT_SPACING * short // REFERENCE_SIDE)
         across, down = (np.arange(0, side, step, dtype=np.float32) for side in (width, height))
@@ -73,8 +74,8 @@ class PointTracks:
         self.seen += 1
         # `scale` converts a position in the frame to a position in the flow's array.
         scale = np.divide(flow.shape[1::-1], [side + 1 for side in self.last], dtype=np.float32)
-        scale = np.tile(scale, (self.grid.shape[1], 1))  # NumPy is slow on short last axes
-        for window in self.open:
+        scale = np.tile(scale, (self.grid.shape[1], 1))  # only for speed: broadcasting a last axis of 2 is slow
+        for window in self.open:  # read the flow at each point's position, and move the point by it
             positions = (window.now + 0.5) * scale - 0.5
             window.steps.append(
                 cv2.remap(flow, positions, np.empty(0), cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE)
@@ -142,10 +143,11 @@ class Steadiness:
         self.tracks = PointTracks(clip.height, clip.width, float(clip.fps or 0))
 
     def add(self, pair: PairFlow) -> None:
-        if pair.stride == 1:
+        if pair.stride == 1:  # only consecutive frames
             self.tracks.add(pair.flow)
 
     def value(self) -> float:
+        """Return the clip's steadiness, and record its net flow among the clip's `facts`, where `details` reads it."""
         if not self.clip.fps and self.clip.frames > 2:
             raise ValueError(NO_FRAME_RATE)
         self.clip.facts["net_flow"] = self.tracks.net_flow

@@ -65,7 +65,7 @@ class FastWanScheduler(FlowMatchEulerDiscreteScheduler):
 
 
 class FastWanPipeline(WanPipeline):
-    """Wan's pipeline with FastVideo's noise. It needs a FastWanScheduler, unless the user has chosen another."""
+    """Wan's pipeline with FastVideo's starting noise. Its scheduler is a FastWanScheduler, or the user's choice."""
 
     def prepare_latents(self, *args: Any) -> Tensor:
         """Return the starting noise in FastVideo's order, and hand the sample's generator to the scheduler."""

@@ -55,9 +55,10 @@ from pdmd.teachers.sources.run_layout import run_of_checkpoint
 TRIED_LEVELS = (0.02, 1.0, 0.5)
 #: A fingerprint has the velocities at these noise levels, and the conditions of up to this many prompts.
 FINGERPRINT_LEVELS, FINGERPRINT_PROMPTS = (0.7, 0.2), 32
-#: The domain of a user's module. A built-in module has its own, and needs no code of the user.
+#: A model's domain says what its samples show. A user's module has this domain. A module that is built into pdmd has
+#: another domain, and needs no code of the user.
 OPEN = "open"
-#: The file in a student's folder with the numbers of each step, for programs without pdmd.
+#: The file in a student's folder that describes each sampling step, so that code without pdmd can run the student.
 STEPS_FILE = "steps.json"
 
 
@@ -82,6 +83,9 @@ class ModuleTeacher(Teacher):
 
     The copies are in evaluation mode, because in training mode a conditional network often drops its condition at
     random. Creating the teacher raises UserError if the module or one of its functions does not do what FlowModel says.
+
+    `net` is the user's own module, which is only copied. `experts` holds one frozen copy, which acts as the teacher.
+    `caller` calls a copy in the module's own convention for time and prediction, and converts the result to a velocity.
     """
 
     kind = MODULE
@@ -119,9 +123,9 @@ class ModuleTeacher(Teacher):
 
     @torch.no_grad()
     def _try_out(self) -> Tensor:
-        """Call the module on two samples, so that a mistake shows at once. Return its last estimate of x0."""
+        """Call the module on two samples, so that a mistake shows at once. Return its x0 at the last level."""
         x, cond = self._two_samples()
-        call = self.caller.in_words
+        call = self.caller.in_words  # how the module is called, for the messages
         hint = "" if self.model.forward else " (for another call, give forward=)"
         for t in TRIED_LEVELS:
             x_t = x.clone()
@@ -145,7 +149,7 @@ class ModuleTeacher(Teacher):
         return [warning for warning in warnings if warning]
 
     def _convention_warning(self) -> str:
-        """Return a warning if the module seems to have another time or prediction than FlowModel says, and else ""."""
+        """Return a warning if FlowModel seems to misstate how the module counts time or what it predicts, or ""."""
         cond = self.encode(_evenly_spaced(self.model.prompts, sample_count(self.model))).to(self.device)
         try:
             return convention_warning(self.model, self.caller.dtype, self.experts[0], _unwrapped(cond), self.device)
@@ -168,6 +172,7 @@ class ModuleTeacher(Teacher):
             parts["condition"] = projections(tree_leaves(_unwrapped(self.encode(prompts))))
         if self.negative is not None:
             parts[f"condition for {self.negative_prompt!r}"] = projections(tree_leaves(_unwrapped(self.negative)))
+        # The checksum covers all prompts that were used, and `projected_velocity` also uses the last prompt.
         return Fingerprint(self.caller.dtype, json_sha256([*prompts, all_prompts[-1]]), parts)
 
     @cached_property
@@ -176,7 +181,10 @@ class ModuleTeacher(Teacher):
 
     @cached_property
     def first_sample(self) -> str:  # type: ignore[override]
-        """A checksum of what the user's code computes. Unlike the hash of the weights, it changes with that code."""
+        """A checksum of what the user's code computes. Unlike the hash of the weights, it changes with that code.
+
+        The name comes from `Teacher`. Here the checksum covers the fingerprint and the pixels of the trial samples.
+        """
         return json_sha256([self.pixels_sha256, coarse_sha256(self.fingerprint.parts.values())])
 
     @property
@@ -196,7 +204,7 @@ class ModuleTeacher(Teacher):
         return self.caller.schedule.student_grid(wanted) if self.caller.schedule else tuple(wanted)
 
     def check_student(self, grid: Sequence[float], lora: bool) -> None:
-        """Raise UserError if no student can be trained with these noise levels, or with a LoRA.
+        """Raise UserError if `lora` is set, or if no student can be trained with the noise levels in `grid`.
 
         One backward pass also checks that a copy of the module can learn.
         """
@@ -217,7 +225,9 @@ class ModuleTeacher(Teacher):
         """Return a new copy of the module, in float32 on the device."""
         with explained(f"{self.name} cannot be copied by copy.deepcopy"):
             net: Any = copy_of(self.net).to(self.device).float().eval()
-        net.shards_as_one = True  # not block by block: the modules in a user's list may never be called
+        # A sharded run usually gathers each block's weights when that block is called. But the modules in a user's
+        # list of blocks may never be called, so the whole network is gathered at once.
+        net.shards_as_one = True
         return net
 
     def velocity(self, net: nn.Module, x: Tensor, t: Tensor, cond: Any) -> Tensor:
@@ -228,7 +238,7 @@ class ModuleTeacher(Teacher):
         v = self.velocity(self.experts[0], x, t, cond)
         if self.negative is None:
             return v
-        negative = self.negative[torch.zeros(len(x), dtype=torch.long)].to(self.device)  # its one row, for each sample
+        negative = self.negative[torch.zeros(len(x), dtype=torch.long)].to(self.device)  # repeats its only row
         return guide(v, self.velocity(self.experts[0], x, t, negative), self.guidance)
 
     def calls_at(self, t: float) -> int:
@@ -328,7 +338,10 @@ class ModuleTeacher(Teacher):
         return identity
 
     def earlier_identities(self) -> Iterator[dict[str, Any]]:
-        """Yield the hash that version 0.5.0 recorded. It included torch.compile's prefix in the names of layers."""
+        """Yield the entries of `identity` that an older pdmd recorded differently, so that its records still match.
+
+        Version 0.5.0 hashed the names of the layers with torch.compile's prefix.
+        """
         if any(COMPILED in name for name in self.net.state_dict()):
             yield {"sha256": weights_sha256(self.experts[0], ignored_prefix="")}
 
@@ -355,8 +368,9 @@ def _for_training(x: Tensor) -> Tensor:
 def _as_clips(pixels: object, count: int, frames: int | None) -> Tensor:
     """Convert `count` images (n, C, H, W) or clips to (n, frames, H, W, 3). Grey pixels are repeated as RGB.
 
-    A clip may be (n, C, frames, H, W) or (n, frames, C, H, W). If both readings fit its shape, `frames` must say how
-    many frames it has. Raises ValueError if it does not, and for any other shape.
+    Clips may be (n, C, frames, H, W) or (n, frames, C, H, W), with C = 1 or 3. Some shapes, such as (n, 3, 1, H, W),
+    fit both layouts, and then `frames` must say how many frames a clip has. Raises ValueError if the layout remains
+    ambiguous, or if no layout fits.
     """
     layouts = []  # each way to read the pixels as (n, frames, C, H, W)
     if isinstance(pixels, Tensor) and pixels.ndim in (4, 5) and len(pixels) == count:
@@ -385,7 +399,7 @@ def _save_student(
 ) -> None:
     """Write a file for each expert, student.json and STEPS_FILE. `steps` has the expert of each step."""
     for k, expert in enumerate(experts):
-        # safetensors takes neither tied weights nor strided ones.
+        # The weights are copied, because safetensors refuses tensors that share memory or are not contiguous.
         weights = {name: x.cpu().clone().contiguous() for name, x in expert.state_dict().items()}
         save_file(weights, folder / f"expert_{k}.safetensors")
     record = teacher.identity() | {"name": teacher.name, "network_calls": teacher.network_calls(teacher.steps)}
@@ -413,7 +427,10 @@ def _start_student(teacher: ModuleTeacher, source: ModelSource, net: nn.Module, 
 
 
 def _load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
-    """Return a student's teacher, its experts and its identity. Raises UserError if its teacher had other weights."""
+    """Return a student's teacher, its experts, and the dict that identifies the student in results.
+
+    Raises UserError if the student was distilled from other weights than the module has now.
+    """
     assert source.student
     teacher = _load_teacher(source, TeacherOptions(compute))
     checksums = [teacher.sha256, *(keys["sha256"] for keys in teacher.earlier_identities())]
@@ -429,7 +446,9 @@ def _warn_of_changed_code(teacher: ModuleTeacher, source: ModelSource) -> None:
     """Warn if a student is about to run with another forward or condition than it was trained with."""
     assert source.student
     file, record = source.folder / STUDENT_FILE, source.student.teacher
-    if source.checkpoint:  # its folder was written just now, with this teacher, so only the run has the old record
+    if source.checkpoint:
+        # The student's folder was made from a checkpoint just now, so it has the fingerprint of the current code. The
+        # fingerprint from the time of training is in the run's config.json.
         file = run_of_checkpoint(source.checkpoint) / "config.json"
         record = read_table(file)
     if change := teacher.fingerprint.change_since(record.get(FINGERPRINT), file):

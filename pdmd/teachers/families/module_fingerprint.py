@@ -30,7 +30,7 @@ FINGERPRINT = "fingerprint"
 PROJECTIONS = 16
 #: The relative difference that rounding explains, by dtype. GPUs round the input of float32 convolutions to 10 bits.
 ROUNDING = {"float32": 0.005, "bfloat16": 0.05}
-#: A larger relative difference cannot come from rounding, whatever precision the user's code has inside.
+#: A relative difference above this cannot come from rounding, even if the user's code lowers the precision internally.
 SURELY_CHANGED = 0.2
 #: What torch.compile adds to the names of a module's weights.
 COMPILED = "_orig_mod."
@@ -62,8 +62,8 @@ def _plain_tensors(value: object) -> Iterator[Tensor]:
 def projections(tensors: Iterable[Tensor]) -> list[float]:
     """Return PROJECTIONS sums over all values of the tensors. Each sum has its own fixed, random signs.
 
-    Integers, such as class labels, are first scattered by a cosine, so that neighbouring labels lie as far apart as any
-    others.
+    An integer k, such as a class label, counts as cos(2.4 k). Otherwise a change from label 900 to 901 would be so
+    small that it passed for rounding.
     """
     flattened = []
     for x in tensors:
@@ -93,7 +93,7 @@ def coarse_sha256(parts: Iterable[list[float]]) -> str:
 
 @dataclass(frozen=True)
 class FingerprintChange:
-    """The part of a fingerprint that differs most, such as "condition", and its relative difference."""
+    """The `part` of a fingerprint that differs most, such as "condition". `size` is its relative difference."""
 
     part: str
     size: float

@@ -6,7 +6,8 @@ functions here find the right names in the signature of the "stock call", which 
 The setting `call` holds any further arguments that the user wants to pass.
 
 `default_settings` reads a pipeline's defaults, and `stock_arguments` turns settings into arguments. They serve the
-generic teacher (teacher.py), and the sampling of unmodified pipelines (pdmd/sample/foreign).
+generic teacher (teacher.py), which works with any pipeline, and the sampling of unmodified pipelines
+(pdmd/sample/foreign). A "family", such as `Wan`, is pdmd's dedicated teacher class for one kind of pipeline.
 """
 
 from __future__ import annotations
@@ -29,8 +30,8 @@ from pdmd.teachers.sources.model_files import SETTINGS_FILE, Settings
 
 Arguments = dict[str, Any]
 
-#: The arguments that can hold the weight of classifier-free guidance. In a pipeline that has both, `guidance_scale` is
-#: an input of a guidance-distilled network, and a student keeps it.
+#: The arguments that can hold the scale of classifier-free guidance (CFG). If a pipeline has both, `true_cfg_scale` is
+#: the scale of CFG. `guidance_scale` is then only an input of a guidance-distilled network, and a student keeps it.
 GUIDANCE_ARGUMENTS = ("true_cfg_scale", "guidance_scale")
 #: Pipelines that still guide at guidance_scale=1, because they compute v_cond + guidance_scale (v_cond - v_uncond).
 OFF_AT_ZERO = re.compile(r"ZImage|Krea2")
@@ -49,9 +50,9 @@ def default_settings(pipeline: Any) -> Settings:
 
     Height, width and frames are then 0, because most pipelines decide them only during a call.
 
-    A pipeline that has a model family in pdmd gets that family's defaults instead. For the image families, these are
-    the guidance and the steps. Wan gets all of its makers' settings, which may include a shift, and a guidance scale
-    for each expert.
+    If the pipeline has a family for images, the guidance and the steps come from that family. Wan takes all of its
+    settings from its family. These may include a time shift, and a guidance scale for each expert (Wan2.2 has two
+    transformers, or experts, for different noise levels).
     """
     for family in Wan, WanI2V:
         if isinstance(pipeline, family.pipeline_class):
@@ -60,7 +61,7 @@ def default_settings(pipeline: Any) -> Settings:
     parameters = call_parameters(pipeline_class)
     image = parameters.get("image")
     needs_image = False
-    if image is not None:
+    if image is not None:  # the image is needed if the argument has no default, or if the class's name says so
         needs_image = image.default is image.empty or bool(TAKES_IMAGE.search(pipeline_class.__name__))
     settings = Settings(
         domain="open",
@@ -159,10 +160,10 @@ def argument_names(pipeline_class: Any) -> dict[str, str]:
 
 
 def with_call_unpacked(pipeline_class: Any, overrides: dict[str, Any], allowed: Collection[str] = ()) -> dict[str, Any]:
-    """Return the keys of a pdmd.json, with each argument in "call" that has a setting moved to that setting.
+    """Return the content of a pdmd.json (`overrides`), with arguments in "call" moved to their own settings.
 
-    For example, {"call": {"num_inference_steps": 8}} becomes {"steps": 8, "call": {}}. `allowed` names arguments that
-    "call" may have although pdmd otherwise sets them itself, such as "timesteps".
+    For example, {"call": {"num_inference_steps": 8}} becomes {"steps": 8, "call": {}}. `allowed` names RESERVED
+    arguments that "call" may have nevertheless, such as "timesteps".
 
     Raises UserError for an argument that the pipeline does not take, that pdmd sets, or that contradicts its setting.
     """
@@ -176,6 +177,7 @@ def with_call_unpacked(pipeline_class: Any, overrides: dict[str, Any], allowed: 
         value = call.pop(name, None)
         if value is None:  # as in the stock call, None stands for the default
             continue
+        # `check` raises UserError if the value is not valid for this setting.
         value = check(Settings, {setting: value}, f"{SETTINGS_FILE}, call")[setting]
         if setting == "guidance" and isinstance(value, int | float):
             value += guidance_offset(pipeline_class)
@@ -215,7 +217,9 @@ def stock_arguments(pipeline_class: Any, settings: Settings) -> Arguments:
     if arguments.get("true_cfg_scale", 1) > 1:  # without a negative prompt, such a pipeline would not guide
         arguments.setdefault("negative_prompt", " ")
 
-    if "use_kv_cache" in parameters:  # the cache would be filled in the first step, in which loop.py runs no network
+    # A pipeline fills its KV cache in its first step. But the generic teacher runs no network in that step (loop.py),
+    # so the cache has to be off.
+    if "use_kv_cache" in parameters:
         arguments["use_kv_cache"] = False
 
     # The user's further arguments come from JSON, which has no tuples.
@@ -235,10 +239,10 @@ def _guidance_of_experts(pipeline_class: Any, weights: Sequence[float]) -> Argum
 
 
 def lora_scale_problem(settings: Settings) -> str:
-    """Return a message if the settings use diffusers' argument for weakening a LoRA, and otherwise "".
+    """Return a message if `call` scales a LoRA, as in {"attention_kwargs": {"scale": 0.5}}, and otherwise "".
 
-    pdmd merges a LoRA into the weights, where that scale does not reach it. The scale would weaken the student's
-    adapters instead, but not in an exported model.
+    pdmd merges the user's LoRA into the weights, so this scale has no effect on that LoRA. It would scale the student's
+    own adapters instead, though no longer once the student is exported.
     """
     for name, value in (settings.call or {}).items():
         if name.endswith("attention_kwargs") and isinstance(value, dict) and value.get("scale", 1) != 1:
@@ -251,9 +255,10 @@ def lora_scale_problem(settings: Settings) -> str:
 def guidance_note(pipeline_class: Any, guidance: float, call: Collection[str]) -> str:
     """Return a note for the user if the setting `guidance` is not the `guidance_scale` that model cards quote.
 
-    That is the case for Z-Image, and for a pipeline that also has `true_cfg_scale`. The note is "" for other pipelines,
-    without guidance, and if the user has set `guidance_scale`. `call` has the names of the further arguments that the
-    user gave.
+    That is the case for Z-Image, and for a pipeline that also has `true_cfg_scale`. Other pipelines get "".
+
+    No note is needed either if guidance is off, or if the user has set `guidance_scale`. `call` has the names of the
+    further arguments that the user gave.
     """
     if guidance in GUIDANCE_OFF or "guidance_scale" in call:
         return ""
