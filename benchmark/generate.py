@@ -1,4 +1,4 @@
-"""Step 2, generate: a model makes a file for each prompt and seed. Scoring reads these files and nothing else.
+"""Step 2 of a benchmark, generate: a model makes a file for each prompt and seed. Scoring reads only these files.
 
     media/ID-SEED.mp4   a file for each sample, written under a temporary name, then renamed
     manifest.jsonl      which file shows which prompt and seed
@@ -54,17 +54,22 @@ def generate(
 
     In a distributed run, each rank (`shard`) generates a share of the batches, and only rank 0 returns all samples.
 
-    A model may be a user's Python function, whose old samples are checked before they are reused. That check is skipped
-    if this call `continues` an earlier round of --until-decided in this process. A model that `is_warm` needs no
-    warm-up before it is timed. Raises UserError if a file cannot be written.
+    With --until-decided, a benchmark adds prompts in rounds, and calls this function for each round. `continues` says
+    that this process has run an earlier round. A model that `is_warm` needs no warm-up before it is timed.
+
+    A model may be a user's Python function. Its old samples are checked before they are reused, unless this call
+    `continues`. Raises UserError if a file cannot be written.
     """
     model: Any = generation.model
     is_function = model.identity.get("kind") == FUNCTION
-    if is_function:  # its first sample is part of its identity
+    if is_function:
+        # pdmd recognises a function partly by the first sample that it returns. So that sample has to be made before
+        # the samples' identities are computed. It also shows whether the function makes clips or images.
         call_model(model.warm_up, generation, generation.samples()[:1])
         check_length(generation, getattr(model, "first_length", 0))
 
-    # Find what is missing. A key is a sample's identity. With --until-decided, a round wants only some planned samples.
+    # Find what is missing. Each key is a sample's identity. `planned` has the samples of the whole benchmark, and
+    # `wanted` has those that are due by this round.
     planned = {generation.identity(prompt, seed): (prompt, seed) for prompt, seed in generation.samples()}
     wanted = {key: (prompt, seed) for key, (prompt, seed) in planned.items() if generation.is_in_round(prompt)}
     check_old = partial(check_old_samples, generation, out, planned, log) if is_function and not continues else None
@@ -85,7 +90,7 @@ def generate(
         outputs = generate_batches(generation, inputs, is_warm, without_copy=is_function)
         for batch, videos in zip(batches, outputs, strict=True):
             if shard.rank == 0 and batch is batches[0]:
-                record_schedule(generation, out, log)
+                record_schedule(generation, out, log)  # the timesteps are only known once a batch has been sampled
             new_samples = []
             for key, video in zip(batch, videos, strict=True):
                 if key not in existing:  # a batch is made whole, even if only some of its samples are missing
@@ -134,11 +139,13 @@ def check_old_samples(
     log: Callable[[str], object],
     old: Mapping[str, Sample],
 ) -> None:
-    """Check that a user's function still makes its `old` samples, by making the first few of them again. If these
-    differ, all old samples are set aside.
+    """Check that a user's function still makes its `old` samples, by making the first few of them again.
 
-    The engine behind the function may have changed. One sample is not enough, because a cache that leaks from call to
-    call still gets the very first sample right. The calls come in their old order, since a function may have state.
+    The function may call an inference engine, which can change although the function's file does not. If the new
+    samples differ, all old samples are moved out of the way, and the new ones are saved.
+
+    One sample is not enough. For example, an engine may have gained a cache that wrongly carries over from one call to
+    the next, and its first sample would still be right. The calls keep their old order, as a function may have state.
     """
     name = generation.model.name
     keys = list(old)[:REDRAWN_SAMPLES]

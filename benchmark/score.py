@@ -1,4 +1,4 @@
-"""Step 3, score: frames become features, features become a value for each sample, and values become means.
+"""Step 3 of a benchmark, score: frames become features, features become each sample's values, and these become means.
 
 A metric is a row of metrics/table.py, whose formula asks for one feature:
 
@@ -15,7 +15,8 @@ gates/SUITE.toml. From outside pdmd, pass --metric FILE.py:NAME.
 The scorer (scoring/scorer.py) says which metrics apply to a folder, and holds their networks. A file that cannot be
 read, or a formula's ValueError, becomes a problem of that sample, and the run continues.
 
-A test world, such as `sprites`, is a small built-in domain with a reader, which recognises what a sample shows.
+An `Item` holds one sample's values and problems. Its `facts` are what the formulas note beside their values. A test
+world, such as `sprites`, is a small built-in domain with a reader, which recognises what a sample shows.
 """
 
 from __future__ import annotations
@@ -58,6 +59,7 @@ Metrics = Sequence[ActiveMetric]
 
 def score(folder: SampleFolder, scorer: Scorer, progress: Update = no_progress) -> Scored:
     """Return the values of a folder's samples, and each metric's mean over the prompts."""
+    # The last step may embed the samples with DINOv2, for later comparisons. It then gets half of the progress bar.
     progress, embedding_progress = split_progress(progress, scorer.content_encoder is not None)
     metrics = scorer.metrics_for(folder)
     groups = score_groups(folder, scorer.groups(folder), scorer, progress)
@@ -128,7 +130,8 @@ def score_clip(
         in_memory = video.whole() if is_test_world else None  # its reader needs all frames, and its clips are small
         all_frames = video if in_memory is None else in_memory
 
-        # The first pass. On their way to the flow, the frames run through `statistics`, and `kept` picks out a few.
+        # The first pass is a chain of iterators that ends in the flow. On the way, `statistics` measures each frame,
+        # and `kept` collects the few frames that DINOv2 and the report need.
         statistics, kept = ClipStatistics(all_frames, video.fps), KeptFrames(video, scorer)
         item.height, item.width, frames = with_size(kept.watch(FramesWithProgress(statistics, task, passes)))
         item.frames = len(video)
@@ -136,7 +139,7 @@ def score_clip(
         score_flow(item, video, frames, scorer.flow, metrics)
         for _ in frames:  # finish the pass, if the flow ended early
             pass
-        kept.keep()
+        kept.keep()  # stores the collected frames on disk
 
         # The other metrics. Some need only the key frames: the first, the middle and the last.
         text = f"{folder.first_frame(sample)} {sample.prompt}".strip()
@@ -159,12 +162,13 @@ def score_clip(
 
 
 def score_flow(clip: Item, video: Clip, frames: Iterable[np.ndarray], flow: FlowEstimator, metrics: Metrics) -> None:
-    """Compute a clip's optical flow once, and store the value of each metric of flow in `clip`.
+    """Compute the optical flow of `video` once, and store the value of each metric of flow in its Item, `clip`.
 
     Each metric has a meter, which is fed the flow of one pair of frames after another. `flow` is RAFT
     (features/raft.py). Without RAFT's weights it is OpenCV's DIS, and the metrics' names end in _dis.
     """
-    frame_gap = kept_interval(video.fps)  # VBench also needs the flow between frames that are this far apart
+    # VBench's dynamic degree needs the flow between frames that are this far apart, not only between neighbours.
+    frame_gap = kept_interval(video.fps)
     clip.facts = {"interval": frame_gap, "pair_scores": None}
     size = clip.frames, clip.height, clip.width
     marks_blank_pairs = guesses_on_blank_frames(flow)  # RAFT reports motion even in blank frames
@@ -209,7 +213,7 @@ def score_images(
                 seen = key_frames if metric.spec.key_frames else picture[None]
                 file = folder.file_of(sample)
                 view = SampleView(item.prompt, seen, None, metric.estimator, item.facts, file, scorer.device)
-                if metric.user and item.frames > 1:
+                if metric.user and item.frames > 1:  # the sample is a clip, which is read again for the user's metric
                     formula = partial(folder.read_through, sample, partial(value_of_clip, metric, view))
                 else:
                     formula = partial(value_of_sample, metric, view)
@@ -219,6 +223,7 @@ def score_images(
         return prompt
 
     for metric in metrics:
+        # Built-in metrics skip the black images that a safety checker saves in place of a sample.
         items, pixels = images.images_that_count(prompt.items, pictures, metric, folder)
         if metric.spec.of_seeds:
             readings = [item.facts for item in items]
@@ -234,7 +239,8 @@ def value_of_sample(metric: ActiveMetric, sample: SampleView) -> float:
     assert metric.spec.of_sample
     if metric.spec.needs_prompt and not sample.prompt:
         raise ValueError("its prompt is not known")
-    with guarded(metric.spec.network, *READING_ERRORS):  # an optional network never costs the main result
+    # If an optional network such as MUSIQ fails, `guarded` turns that into a ValueError, so that the run continues.
+    with guarded(metric.spec.network, *READING_ERRORS):
         return metric.spec.of_sample(sample)
 
 

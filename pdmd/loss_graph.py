@@ -19,7 +19,9 @@ SAME_GRADIENT = 1e-5
 def paths_to_student(loss: Tensor, x_s: Tensor, student: nn.Module) -> tuple[bool, bool]:
     """Return whether the loss's graph reaches x_s, and whether it reaches the student's weights by another path."""
     nodes = _graph(loss, until=x_s.grad_fn)
-    weights = _leaves(_graph(x_s)) | set(student.parameters())  # a sharded network computes with gathered copies
+    # A sharded network computes with gathered copies of its weights, which `parameters()` does not return. So all
+    # tensors that x_s has been computed from, and that take a gradient, count as weights too.
+    weights = _leaves(_graph(x_s)) | set(student.parameters())
     return x_s.grad_fn in nodes, not weights.isdisjoint(_leaves(nodes))
 
 
@@ -47,6 +49,7 @@ def on_gradient(loss: Tensor, x_s: Tensor, receive: Callable[[Tensor], None]) ->
     A second backward pass would be simpler, but a compiled or checkpointed reward may not allow one. The update
     multiplies the loss by a weight, such as the micro-batch's share of the batch, and that weight is divided out.
     """
+    # The gradient that arrives at the loss itself is that weight. Its hook runs before the hook of x_s.
     loss_weights: list[float] = []
     loss.register_hook(lambda gradient: loss_weights.append(gradient.item()))
     x_s.register_hook(lambda gradient: receive(gradient / loss_weights[0]))

@@ -1,5 +1,7 @@
 """Reduces a frame to a coarse grid of cells, each with its mean colour and its amount of detail.
 
+A pixel's detail is how much a slight blur changes it.
+
 Cells are cheap to compare, and small enough to store with a result. same_sample.py judges the cells of two samples from
 the same seed, and decay.py compares the cells of one clip at several times.
 
@@ -23,8 +25,10 @@ TONE = slice(LUMA, BLUE + 1)  # Y, Cr and Cb
 CHROMA = slice(RED, BLUE + 1)  # Cr and Cb
 GRID = 30  # cells along the short side
 CELL_SIDES = 8, 4, 2  # pixels along a cell's side in the reduced frame; the smaller sides are for small frames
-DOUBLING = 32  # detail is logarithmic, and rises by this much if it doubles
-DETAIL_FLOOR = 1.0  # grey levels; rounding and compression add or remove this much in flat areas
+#: A cell stores its mean detail d as DOUBLING * log2(1 + d / DETAIL_FLOOR). Detail below DETAIL_FLOOR hardly counts,
+#: because rounding and compression add or remove that much in flat areas.
+DOUBLING = 32
+DETAIL_FLOOR = 1.0  # grey levels
 
 
 def cells_of(frame: np.ndarray, earlier: np.ndarray | None = None) -> np.ndarray:
@@ -95,7 +99,8 @@ def _resized(picture: np.ndarray, width: int, height: int) -> np.ndarray:
 def _log_means(detail: np.ndarray, columns: int, rows: int) -> np.ndarray:
     """Return each cell's mean of the pixels' `detail` (H, W), on a logarithmic scale: uint8 (rows, columns)."""
     corners, areas = _corners_and_areas(*detail.shape, rows, columns)
-    # The integral image may wrap around in a huge frame, which the differences undo.
+    # An integral image has the sum of all pixels above and left of each point, so a cell's sum follows from its four
+    # corners. In a huge frame these int32 sums may overflow and wrap around, but their differences are still right.
     at_corners = cv2.integral(detail).take(corners)
     row_sums = at_corners[1:] - at_corners[:-1]
     cell_sums = row_sums[:, 1:] - row_sums[:, :-1]

@@ -57,10 +57,14 @@ def report_on(paths: Sequence[Path], out: Path, base: str | None = None) -> tupl
         raise UserError(f"--out {out} is a file; reports need a folder")
     results = with_base_first(paths, base)
     base_result = next(iter(results.values()))
+    # Values of optical flow are only comparable if one estimator has measured them. So a result that got a newer
+    # default estimator than the base is measured again with the base's.
     results = {label: with_flow_of_base(base_result, saved) for label, saved in results.items()}
     if len(paths) > 1:
         overview = overview_of(results, judge_all(results), guessed_base=base is None)
-    else:  # a single file with several results is an earlier version's sets.json, which has no samples to pair
+    else:
+        # One path is usually one result, with nothing to judge it against. An earlier version's sets.json holds
+        # several results, but these cannot be judged either, because it has no samples to pair.
         overview = None
     return write_joint_report(results, overview, out), overview
 

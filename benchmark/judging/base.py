@@ -52,8 +52,11 @@ def _find_by_name(saved: Sequence[SavedResult], name: str) -> SavedResult:
 def _teacher_among(models: Sequence[SavedResult]) -> SavedResult | None:
     """Return the result of a student's teacher, or None if there is none among the `models`.
 
-    The teacher should have been sampled with as many network calls as in the student's training. Sampled in another
-    way, it may be meant as a fast model itself. It then counts only if the student is the first of the `models`.
+    A student records its teacher, and how many network calls that teacher takes for a sample. A result of that teacher
+    with the same number of calls is always accepted.
+
+    With another number of calls, the teacher may be meant as a fast model that competes with the student. Such a result
+    is only accepted if the student is the first of the `models`, which would otherwise make the student the base.
     """
     for student in models:
         if student.result.generation.get("model", {}).get("kind") != "student":
@@ -71,8 +74,8 @@ def _teacher_among(models: Sequence[SavedResult]) -> SavedResult | None:
 def _may_be_teacher(result: Result, recorded: Mapping[str, Any] | None) -> bool:
     """Return whether a result comes from a teacher with the weights and LoRAs that a student has `recorded`.
 
-    Results up to version 0.4.0 have no record, so any teacher will do for them. A student of those versions may also
-    have an older checksum of its teacher, so an equal name counts as well.
+    `recorded` is None for a student's result from pdmd 0.4.0 or earlier, and then any teacher will do. A student that
+    those versions trained may have recorded an older kind of checksum, so a teacher of the same name matches as well.
     """
     if not is_teacher(result):
         return False
@@ -85,6 +88,7 @@ def _may_be_teacher(result: Result, recorded: Mapping[str, Any] | None) -> bool:
 
 
 def _lora_checksums(identity: Mapping[str, Any]) -> list[str]:
+    """Return the checksums of the LoRA files that were merged into a teacher, from a result's record of the teacher."""
     return list((identity.get("fine_tune") or {}).get("files", {}).values())
 
 

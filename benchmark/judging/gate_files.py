@@ -7,6 +7,10 @@ benchmark/gates/, and --gates names a user's file. For example:
     [gate.optical_flow]
     margin = 0.2          # the student may lose 20 % of the flow
 
+Apart from the gates, a comparison counts the samples that have each artefact, such as flicker. A "count" that has risen
+can fail the student too, unless the file allows that artefact. With --same-seed, samples are also compared pair by
+pair, and a file may set limits for each pair, such as `min_psnr`.
+
 This module only parses and checks such files. judge.py and gates.py apply them.
 """
 
@@ -67,16 +71,17 @@ class Gates:
     """The content of a gates file, and two fields that judge.py sets: `share` and `is_early`.
 
     source           where the gates come from, for messages
-    level            the joint confidence of all gates, including those against the first accepted baseline
+    level            the confidence of all gates together, so 1 - level is the rate of false alarms. This includes the
+                     gates that compare the student with the first result that the user accepted as a baseline
     suite            the suite that the file is meant for; None for any
-    share            the share of the false-alarm rate, 1 - level, that these gates may use. The counts of artefacts
-                     get the same rate again
+    share            the share of that rate that these gates may use: half, if the student is compared with that first
+                     baseline too. The counts of artefacts have a separate rate of the same size
     allow, forbid    the counts of faulty samples that may pass, and those that may not; see `allows`
     min_speedup      if given, the student must denoise this many times as fast as the base
     is_default       whether these are the gates that come with pdmd
     pair_limits      the limits for each pair of samples under --same-seed, by metric
     has_suite_gates  False if the file has nothing but `pair_limits`
-    is_early         whether the gates are for a round of --until-decided that more prompts can follow
+    is_early         --until-decided adds prompts in rounds, and judges after each; True for all rounds but the last
     """
 
     source: str
@@ -95,9 +100,13 @@ class Gates:
     def allows(self, count: str) -> bool:
         """Return whether the count of faulty samples with this name, such as "flicker", passes whatever it finds.
 
-        Usually a count is allowed if `allow` names it, and `forbid` overrides that. Two rules keep older files working.
-        A count that is `opt_in` only decides if `forbid` names it. A file without `allow` is older than all counts, so
-        it allows every artefact that has a detector, and only missing samples fail it.
+        The first of these rules that applies gives the answer. Rules 2 and 3 keep older gates files working.
+
+        1. A count that `forbid` names is not allowed.
+        2. A count that is `opt_in` is allowed, since the file may be older than that count.
+        3. A file without `allow` is older than all counts. It allows every artefact that a detector finds in the
+           samples, but not missing samples, which have no detector.
+        4. Otherwise a count is allowed if `allow` names it.
         """
         fault = FAULTS[count]
         if count in self.forbid:
@@ -110,8 +119,10 @@ class Gates:
 
     @property
     def allowed_causes(self) -> list[str]:
-        """The kinds of damage in a pair of samples that `allow` permits. For example, allowing the artefact "soft"
-        permits its synonym, the cause "blur"."""
+        """The causes that `allow` permits. A cause is a kind of damage that --same-seed finds in a pair of samples.
+
+        Some causes are synonyms of artefacts. For example, allowing the artefact "soft" also permits the cause "blur".
+        """
         return [FAULTS[name].cause for name in self.allow or () if FAULTS[name].has_synonym and self.allows(name)]
 
 
@@ -248,8 +259,9 @@ def check_suite(gates: Gates, suite: str) -> None:
 def required_metrics(gates: Gates) -> list[str]:
     """Return the metrics that a result must have so that these gates can be judged.
 
-    Optional gates need nothing, and neither do the gates on fidelity to the prompt and on content. A metric that is
-    computed from both results is replaced by the metric that a single result stores for it.
+    Optional gates need nothing, and neither do the gates on fidelity to the prompt and on content. Some metrics compare
+    the embeddings of two results, so no single result has a value for them. In their place, the list has the metric
+    that comes with those embeddings: "dinov3_similarity" for "dinov3_likeness".
     """
     exempt = *PROMPT_FIDELITY_METRICS, *CONTENT
     names = [gate.metric for gate in gates.gates if not gate.optional and gate.metric not in exempt]

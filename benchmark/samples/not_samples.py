@@ -2,10 +2,12 @@
 
 Such images would distort the metrics, so `sample_files` leaves them out when it lists another tool's folder.
 
-A file's name or its unusual size makes it a suspect. Its pixels then decide, because a prompt may contain a word such
-as "grid", and samples may differ in size. Pixels alone never decide, because the samples of a collapsed student are all
-alike. To compare pixels, the suspect and a sample are shrunk and blurred, and the sample is searched for in the
-suspect. The shrunk sample is called a tile.
+A file's name or its unusual size makes it a suspect. That is usually not enough, because a prompt may contain a word
+such as "grid", and samples may differ in size. So the suspect's pixels are compared with those of the samples. Files
+that are no suspects are never compared, because the samples of a collapsed student would all pass for copies.
+
+To compare pixels, the suspect and a sample are shrunk and blurred, and the sample is searched for in the suspect. The
+shrunk sample is called a tile.
 """
 
 from __future__ import annotations
@@ -32,7 +34,8 @@ from .manifest import NotASample
 GRID_WORD = re.compile(r"(?<![a-z])((xyz?_)?grids?|montage|collage|mosaic|contact.?sheet)(?![a-z])", re.IGNORECASE)
 GRID_FOLDER = re.compile(r"(\w+[-_])?grids", re.IGNORECASE)
 COPY_FOLDER = re.compile(r"thumb(nail)?s?|previews?|resized|upscaled", re.IGNORECASE)
-#: A web UI saves these copies ahead of a step that changes the image, so their pixels cannot decide.
+#: A web UI saves these copies ahead of a step that changes the image. Their pixels differ from the finished image's, so
+#: they are recognised by name alone.
 EARLIER_STAGE = re.compile(r"-before-(highres-fix|face-restoration|color-correction)$", re.IGNORECASE)
 COUNTER = re.compile(r"^\d+-")  # a web UI gives a copy its own number
 WORD = re.compile(r"[^\W\d_]+|\d+")
@@ -41,8 +44,8 @@ LOSSLESS = (".png", ".tif", ".tiff", ".bmp")
 NEIGHBOURS = 16  # an image of an unusual size is compared with this many samples before it, after it, and at the start
 MIN_USUAL_SHARE = 1 / 3  # if fewer images share a size, as in a data set of photographs, no size is unusual
 MAX_TILES = 512  # a larger image is not searched for samples, which would take seconds
-#: A grid may have resized its samples. So a suspect is scaled to the area of 2 samples, then of more and more, up to
-#: 100, in steps of 6 % in length.
+#: A grid may have resized its samples by an unknown factor. So the search tries each of these guesses at how many
+#: samples would fill the suspect, and scales the suspect to match. Neighbouring guesses differ by 6 % in length.
 RESIZED_TILES = np.geomspace(2, 100, 35)
 #: A search takes about a second, so after this many failed searches only images named like grids are searched.
 MAX_FRUITLESS_SEARCHES = 4
@@ -86,7 +89,7 @@ class _Pictures:
         return math.prod(self.sizes[file])
 
     def is_copy(self, file: File, original: File, named: bool = False) -> bool:
-        """Return whether an image shows the whole `original`. Blank images only count if one is `named` like a copy."""
+        """Return whether an image shows the whole `original`. `named` says that its name suggests such a copy."""
         return self._shows(file, self.sizes[original], original, named)
 
     def is_grid(self, file: File, samples: Sequence[File]) -> bool:
@@ -124,7 +127,7 @@ class _Pictures:
         """Return where an image, if resized to `size`, shows a sample: (n, 2) rows and columns, in units of a tile.
 
         The sample is shrunk to about `side` pixels a side. `named` is true if the image is named like a copy of the
-        sample, which allows a larger difference.
+        sample. It may then differ more from the sample, and even a blank sample can be found in it.
         """
         scale = min(1, side / math.sqrt(self.area(sample)))
         image = self._cached_shrunk(file, size, scale)
@@ -158,6 +161,7 @@ def _named_copies(pictures: _Pictures) -> dict[File, str]:
     """
     sizes = pictures.sizes
     by_stem = _originals_by_stem(pictures)
+    # The originals by their folder and the words of their names, both without and with a leading counter.
     by_words = {(folder, _words(COUNTER.sub("", stem))): file for (folder, stem), file in by_stem.items()}
     by_words |= {(folder, _words(stem)): file for (folder, stem), file in by_stem.items()}
     has_other_sizes = len(set(sizes.values())) > 1
@@ -222,7 +226,9 @@ def _grids_and_unnamed_copies(pictures: _Pictures, files: Sequence[File]) -> dic
     size is usual, only the word makes a suspect.
     """
     sizes = pictures.sizes
-    by_name_length = sorted(files, key=lambda file: len(file.stem))  # in a tie, the samples have the shortest name
+    # The usual size is the most common one. If two sizes are equally common, the size that is counted first wins. The
+    # shortest name comes first, since it is more likely a sample's than a copy's.
+    by_name_length = sorted(files, key=lambda file: len(file.stem))
     size_counts = Counter(sizes[file] for file in by_name_length if not _is_called_grid(file))
     if not size_counts:
         return {}
@@ -251,7 +257,8 @@ def _grids_and_unnamed_copies(pictures: _Pictures, files: Sequence[File]) -> dic
                 extras[file] = f"a copy of {original}"
                 continue
 
-        # Is it a grid? The slow search for resized samples comes last.
+        # Is it a grid? For a file such as grid-0001.png, an odd size is proof enough. Any other file has to show
+        # several samples: first at their own size, and then resized, which is a slow search.
         is_obvious_grid = _is_called_grid(file) and (is_unusual or pictures.area(file) >= 2 * largest_area)
         if is_obvious_grid or pictures.is_grid(file, nearby):
             extras[file] = "a grid"

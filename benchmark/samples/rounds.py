@@ -2,7 +2,8 @@
 
 With that option, pdmd samples a few prompts, compares the model with its base, and only samples more prompts if the
 verdict is still undecided. A suite of 220 prompts has rounds that end after 16, 32, 64, 128 and 220 prompts. Each
-verdict is another chance to be wrong, so the rounds share the error rates that a single verdict would have.
+verdict is another chance to fail a good model or to pass a bad one. So the rounds split the error rates that a single
+verdict would have. Every round but the last is called "early".
 
 running/until_decided.py runs the rounds.
 """
@@ -67,12 +68,13 @@ def ids_in(round: Round, prompts: PromptSet, suite: Suite, batch_size: int) -> f
     """Return the ids of the prompts that are sampled by the end of a round.
 
     The prompts that ship with pdmd are shuffled already, so the rounds go through them in order. A user's file may be
-    sorted by topic, so the rounds take slices from all over that file. A slice is the fewest prompts whose samples fill
-    whole batches, since a batch is sampled as a whole.
+    sorted by topic, so the rounds take slices from all over that file. A batch is always sampled as a whole, so a slice
+    is the fewest prompts whose samples fill whole batches. With batches of 8 and 2 seeds a prompt, that is 4 prompts.
     """
     if prompts.is_shipped:
         ordered = list(prompts.prompts)
     else:
+        # If the user has changed the number of seeds, `seed_stride` still has the suite's own number.
         seeds_per_prompt = suite.seed_stride or len(suite.seeds)
         slice_size = batch_size // math.gcd(batch_size, seeds_per_prompt)
         ordered = []

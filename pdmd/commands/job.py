@@ -49,7 +49,7 @@ def _begin(job: Job) -> tuple[Run, Task]:
     # 1. Choose the settings.
     if job.out:
         check_new(job.out)
-    else:
+    else:  # the run will get a new folder in RUNS, which must be writable
         check_place("--out", RUNS, folder=True)
     if job.teacher_name and not job.module:
         check_name(job.teacher_name)
@@ -86,7 +86,7 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
 
     with closing(Run.reopen(folder, changes.get("teacher", ""))) as run:
         # 1. Take the run's settings, with the user's changes.
-        job.own_trainer.check_same_as_in(run, warn_on_rank_0)
+        job.own_trainer.check_same_as_in(run, warn_on_rank_0)  # compares the user's subclass of Trainer, if any
         step = last_step(run.checkpoints)
         checkpointed = step > 0
         config = with_changes(folder, run.config, changes)
@@ -100,7 +100,8 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
         # 2. Load the teacher and the prompts.
         task = _load(job, config, teacher_of_run(job, run, config), run, checkpointed)
         if task.teacher.kind == MODULE:
-            check_same_teacher(run, task)
+            check_same_teacher(run, task)  # the user's code may have changed, even if the weights have not
+        # Earlier versions could start a student from the wrong one of a teacher's two networks.
         warning = first_expert_warning(run, task.teacher.bounds) if checkpointed else ""
         if warning:
             warn_on_rank_0(warning)
@@ -114,8 +115,9 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
 def _confirm_finished(job: Job, run: Run, config: Config, changes: Mapping[str, Any], checkpointed: bool) -> None:
     """Check that a finished run is the run that the job means, and record its teacher's new place if it has moved.
 
-    A job with a module, or with both another teacher and other prompts, may describe a different run. Its teacher is
-    loaded and compared, since the caller would otherwise get the student of the wrong run.
+    The caller gets a finished run's student without any training, so a job that reuses `out` by mistake would get the
+    wrong student. That is a risk if the teacher is a module, or if the job names both another teacher and other
+    prompts. In these cases the teacher and the prompts are loaded, and compared with those that the run began with.
     """
     if job.module or ("teacher" in changes and "prompts" in changes):
         task = _load(job, config, teacher_of_run(job, run, config), run, checkpointed)
@@ -149,9 +151,9 @@ def _train(job: Job, run: Run, task: Task, resume: bool, origin: str) -> None:
     from pdmd.train import loop
 
     config = task.config
-    record_fingerprint(run, task)
+    record_fingerprint(run, task)  # what a module computes, so that a resumed run can notice a change in its code
     method = f"{config.method} with {task.trainer.__name__}" if job.trainer else config.method
     job.log(f"training {method} from {config.teacher} into {run.folder}, by {origin}")
-    if config.fake == "full" and config.plan().has_fake:
+    if config.fake == "full" and config.plan().has_fake:  # settings call the critic "fake"
         job.log(f"the critic is fully fine-tuned, at a learning rate of {config.fake_lr:g}")
     run_with_progress(job, run, config.generator_steps, lambda report: loop.train(run, task, resume, report))

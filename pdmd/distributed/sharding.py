@@ -39,7 +39,10 @@ def _context_mesh(device: str, neighbours: int) -> Any:
 
 
 class _SumGradients(torch.autograd.Function):
-    """The identity, whose backward pass sums over the group: each rank has only the gradient of its own tokens."""
+    """Passes a network's input on unchanged, and sums its gradient over the context-parallel group.
+
+    Each rank computes only its own tokens, so its backward pass yields only its part of the input's gradient.
+    """
 
     @staticmethod
     def forward(ctx: Any, x: Tensor, group: Any) -> Tensor:
@@ -85,7 +88,7 @@ def _enable_context_parallelism(net: Any, device: torch.device, context: int) ->
         logging.getLogger(f"diffusers.{name}").setLevel(logging.ERROR)
 
     def accept_config(config: Any) -> Any:
-        """Replace diffusers' method of completing the config, which finds no device without a GPU."""
+        """Store the config as it is. diffusers' own method would set it up, but finds no device without a GPU."""
         net._parallel_config = config
         return config
 
@@ -136,12 +139,15 @@ def shard(net: nn.Module, device: torch.device, context: int = 1) -> nn.Module:
     warnings.filterwarnings("ignore", message="FSDP2-wrapped module .* returned a view")
     # With context parallelism, diffusers gathers tokens through a deprecated function of torch.
     warnings.filterwarnings("ignore", message=".*all_gather_tensor. is deprecated")
-    if context > 1 and hasattr(net, "enable_parallelism"):  # an adapter uses its base's context parallelism
+    # diffusers' transformers have this method. An adapter does not need it, because it uses the context parallelism of
+    # its base network.
+    if context > 1 and hasattr(net, "enable_parallelism"):
         _enable_context_parallelism(net, device, context)
     if not getattr(net, "shards_as_one", False):
         for block in blocks_of(net):
             fully_shard(block, mesh=_mesh(device.type))
-    with explained("the network cannot be sharded over several processes"):  # a user's may have scalar parameters
+    # FSDP refuses scalar parameters, which a user's own network may have. `explained` turns that into a UserError.
+    with explained("the network cannot be sharded over several processes"):
         fully_shard(net, mesh=_mesh(device.type), reshard_after_forward=True)
     return net
 
@@ -151,8 +157,9 @@ def sharded_copy(net: Any, device: torch.device) -> nn.Module:
     from accelerate import init_empty_weights
 
     with init_empty_weights(include_buffers=False):
-        copy = type(net).from_config(net.config)  # FSDP's subclass constructs the original class
-    buffers = dict(copy.named_buffers())  # `to_empty` discards their values
+        # FSDP has replaced the class of `net` with a subclass, but constructing that gives the original class.
+        copy = type(net).from_config(net.config)
+    buffers = dict(copy.named_buffers())  # kept to be restored, since `to_empty` discards their values
     parallel = getattr(net, "_parallel_config", None)
     context = parallel.context_parallel_config.ulysses_degree if parallel else 1
     shard(copy, device, context).to_empty(device=device)
@@ -176,7 +183,8 @@ def weights_of(net: nn.Module) -> dict[str, Any]:
 def own_shard(tensor: Tensor) -> tuple[Tensor, int]:
     """Return this rank's part of a tensor, without a copy, and the index of its first element in the flattened whole.
 
-    FSDP gives each rank equally many rows, until none are left. A tensor that is not sharded is returned whole.
+    FSDP splits the first dimension: 10 rows on 4 ranks become 3, 3, 3 and 1. A tensor that is not sharded is returned
+    whole.
     """
     if not hasattr(tensor, "to_local"):
         return tensor, 0

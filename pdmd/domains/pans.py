@@ -20,6 +20,7 @@ class PansReader:
 
     name = reader.NAME
     size = (scenery.SIZE, scenery.SIZE)
+    # The reader's name in results of diversity. It has to change whenever the factors in `choices` change.
     choices_name = f"{reader.NAME} with direction and speed"
 
     def stated(self, prompt: str) -> dict[str, str]:
@@ -49,9 +50,11 @@ class PansReader:
 class Pans(Domain):
     name = "pans"
     reader = PansReader()
-    flow = "dis-3"  # the whole picture moves, so plain DIS is both quicker and closer to the truth
+    # The estimator of optical flow: OpenCV's DIS, without pdmd's corrections of single pixels. The whole picture moves,
+    # so this version is both quicker and closer to the truth.
+    flow = "dis-3"
     validation_seeds = 128  # the noise alone decides the motion, and clips are cheap
-    inapplicable_artefacts = ("dead",)  # only the camera can move
+    inapplicable_artefacts = ("dead",)  # "dead" means that only the camera moves, which is right in this world
 
     def module(self) -> FlowModel:
         from pdmd.pans import teacher  # loads torch

@@ -1,7 +1,8 @@
 """Repeat a request after a transient error of the network or the server.
 
-huggingface_hub's `http_backoff` does not fit. The light install lacks it, it obeys HF_HUB_OFFLINE for every server, it
-does not cover a connection that breaks after the headers, and it keeps an offline machine waiting.
+huggingface_hub's `http_backoff` is not used, for four reasons. pdmd's light install lacks that package. The function
+obeys HF_HUB_OFFLINE even for servers other than the hub. It does not cover a connection that breaks after the headers.
+And it keeps an offline machine waiting.
 """
 
 from __future__ import annotations

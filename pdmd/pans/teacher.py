@@ -2,7 +2,10 @@
 
 `load` returns the teacher with the weights that ship with pdmd. `python -m pdmd.pans.teacher` trains these weights
 again, in a minute. The teacher has no text encoder: its condition has a 1 for each word of the prompt that states a
-factor, such as "dunes" or "night".
+property ("factor") of the scene, such as "dunes" or "night".
+
+The camera moves round a ring of CELLS positions. A latent has a row of that length for each frame, and one more row for
+the scene, so its SHAPE is (FRAMES + 1, CELLS).
 """
 
 from __future__ import annotations
@@ -106,6 +109,7 @@ def train(network: Callable[[], nn.Module] = Mlp, top_speed: float = TOP_SPEED, 
         t = MIN_T + (1 - MIN_T) * torch.rand(BATCH, generator=rng)
         level = t.view(-1, 1, 1)
         x_t = torch.lerp(x0, eps, level)
+        # The weight t damps the errors at small t, which grow when the predicted x0 is turned into a velocity.
         loss = (level * (net(x_t, t, cond) - (eps - x0)) ** 2).mean()
         optimizer.zero_grad()
         loss.backward()

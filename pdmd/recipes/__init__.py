@@ -2,7 +2,8 @@
 
 The .toml files in this folder are the built-in recipes, and each kind of teacher has one. A user may name another
 built-in recipe with `--recipe`, or a file whose settings override the built-in ones. config.py calls `find_recipe`,
-which is the place to start reading, and then applies the command's options on top.
+which is the place to start reading, and then applies the command's options on top. A teacher's `module` is set if the
+teacher is a plain torch module, such as a user's own network, instead of a diffusers pipeline.
 
 micro_batch.py  how many images of a teacher like Stable Diffusion fit a GPU at once
 module.py       the settings that suit a user's own torch module
@@ -27,11 +28,11 @@ from pdmd.teachers.sources.model_source import ModelSource, find_planned
 
 FOLDER = Path(__file__).parent
 DEFAULT_METHOD = "phased"
-#: The default method for image teachers, where it matches DEFAULT_METHOD with one network in place of two. On clips,
-#: every method with one network lost something (reports/lora).
+#: The default method for image teachers. On images it is as good as DEFAULT_METHOD, and its student has one network in
+#: place of two. On clips, every method with one network was worse in some respect (reports/lora).
 FOR_IMAGES = "trajectory"
-#: These settings concern the phases or the critic of DEFAULT_METHOD, and so does a table with its name. A user who sets
-#: one of them and names no method gets DEFAULT_METHOD, also for an image teacher.
+#: The settings that concern the phases or the critic ("fake") of DEFAULT_METHOD. The first is the TOML table [phased].
+#: A user who sets one of them and names no method gets DEFAULT_METHOD, also for an image teacher.
 DEFAULT_METHOD_KEYS = (
     DEFAULT_METHOD,
     *("phases", "boundary", "sgts", "interval", "early_steps", "phase_steps", "pool", "pool_refresh"),
@@ -52,7 +53,8 @@ class Recipe:
     base         the settings of the built-in recipe
     stated       the settings in the user's file; empty without a file
     for_images   whether the default method is FOR_IMAGES, because the teacher makes images
-    micro_batch  how many of the teacher's samples fit a GPU at once; None if `base` alone decides `accumulate`
+    micro_batch  how many of the teacher's samples fit a GPU at once. It decides the setting `accumulate`, the number of
+                 micro-batches in a batch. None leaves that setting as it is in `base`
     """
 
     name: str
@@ -92,17 +94,17 @@ class Recipe:
 def recipe_of(teacher: ModelSource, user_keys: Collection[str] = ()) -> str:
     """Return the name of the built-in recipe for a teacher. `user_keys` are the settings that the user has set.
 
-    The two learning rates of the recipe `vectors` work only together, so that recipe is not chosen if the user sets
-    either of them.
+    The recipe `vectors` is for small modules whose samples are vectors. Its learning rates for the student (`lr`) and
+    the critic (`fake_lr`) work only together, so that recipe is not chosen if the user sets either of them.
     """
     if teacher.name in EMBEDDED and not teacher.module:  # a built-in teacher has a recipe of the same name
         return teacher.name
-    if teacher.module and "domain" in teacher.settings:  # so has the module of one of pdmd's test worlds
+    if teacher.module and "domain" in teacher.settings:  # a module of one of pdmd's toy worlds gets that world's recipe
         return str(teacher.settings["domain"])
     sets_learning_rates = "lr" in user_keys or "fake_lr" in user_keys
     if teacher.module and suits_vector_recipe(teacher.module) and not sets_learning_rates:
         return "vectors"
-    if not teacher.takes_prompts:
+    if not teacher.takes_prompts:  # each kind of teacher without prompts has a recipe of the same name
         return teacher.kind
     return "stable-diffusion" if teacher.pipeline.predicts_noise else "default"
 
@@ -140,7 +142,8 @@ def find_recipe(
 
     if not stated:
         return Recipe(f"the recipe {name}", model, base, {}, for_images, micro_batch)
-    # A file that sets all the main keys is used without the built-in recipe, as in earlier versions.
+    # In earlier versions, a user's file replaced the built-in recipe entirely. A file that sets all the main keys, such
+    # as `steps`, `batch` and `lr`, is still used that way.
     if compat.is_complete(stated, base) and not model.module and not chosen_name:
         return Recipe(f"{recipe}, a complete recipe", model, compat.complete_recipe_defaults(stated), stated)
     return Recipe(f"{recipe} over the recipe {name}", model, base, stated, for_images, micro_batch)

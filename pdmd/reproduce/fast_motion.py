@@ -4,9 +4,13 @@ The teacher is `pans`, a test world whose camera pans quickly, and whose true sp
 latents. Motion is a model's mean speed in percent of its teacher's. Blur matters too, because a student that has learnt
 little keeps all motion. The table of methods in the project's README comes from this page.
 
+A "row" is a distillation method with its settings, such as PHASED (Phased DMD) or SGTS (DMD with stochastic gradient
+truncation). The MAIN rows get the statistical tests, and the CHALLENGERS are further rows that might beat Phased DMD.
+A "trial" is one student, and a row has a trial for each training seed. A "world" is `pans` or a variant of it.
+
 `make` has the page's outline, and most other functions return one of its Markdown tables. They take a `JudgedStudents`,
-which lists the students (trials) of each row, a method with its settings, with one student for each training seed.
-`outcome` and `measured` return the students' saved values, and train the students that have none.
+which lists each row's trials at the row's chosen learning rate. `outcome` and `measured` return the students' saved
+values, and train the students that have none. `saved_line` only looks up what is saved.
 
 pans_protocol.py defines the rows, pans_trials.py trains and measures the students, and pans_pictures.py draws them.
 """
@@ -36,7 +40,7 @@ from .tables import FAST_MOTION
 from .verdict import ALPHA, holm, t_test
 
 TEACHER, UNDISTILLED = Teacher(), Teacher(steps=4)
-#: A lead in motion counts if the leader's blur is at most this many times the other's.
+#: Of two rows, the one with more motion only wins if its blur is at most this many times the other's.
 EQUAL_BLUR = 1.05
 #: A challenger beats Phased DMD if it keeps this percentage of the teacher's motion, and has no more blur.
 WINNING_MOTION = 90
@@ -53,10 +57,13 @@ def make(options: ReproduceOptions, trains_ablations: bool = False) -> Path:
     raft = features.weights.find(RAFT, options.weights, options.fetch)
     options = replace(options, weights={RAFT: raft} if raft else {})
     judged = JudgedStudents(options, protocol.choose_rates(options))
-    measured(options, [*judged.main(), *judged.others()])  # all at once, so that several processes can share them
+    # Train and measure the students now, in one call, so that several processes can share the work. The tables then
+    # read the saved values.
+    measured(options, [*judged.main(), *judged.others()])
     page = options.out / f"{FAST_MOTION}.md"
     _plot(judged, options.out)
-    if not page.with_suffix(".webp").exists():  # it needs two students, which saved results do not have
+    # An existing animation is kept. Making it needs the weights of two students, and saved results hold only numbers.
+    if not page.with_suffix(".webp").exists():
         _animate(judged, page.with_suffix(".webp"))
     text = f"""# The methods on fast motion
 
@@ -145,7 +152,7 @@ def verdicts(judged: JudgedStudents, rows: Sequence[PansMethod] = MAIN) -> str:
     phased = outcomes.pop(PHASED)
     if len(phased.motion) < MAIN_SEEDS:
         return f"**No verdict:** the protocol tests {MAIN_SEEDS} seeds, and this page has {len(phased.motion)}."
-    # With this many seeds, `t_test` never returns None.
+    # With this many seeds, `t_test` never returns None, so `or 0.0` only serves the type checker.
     p_values = holm([t_test(phased.motion - other.motion) or 0.0 for other in outcomes.values()])
     lines = []
     for (row, other), p in zip(outcomes.items(), p_values, strict=True):
@@ -172,7 +179,7 @@ def ablations(judged: JudgedStudents, trains: bool) -> str:
     Missing students are only trained if `trains` is set. Otherwise the section just says how to train them.
     """
     options = judged.options
-    sweeps = protocol.ABLATION_RATES
+    sweeps = protocol.ABLATION_RATES  # the learning rates that each ablation is tried with
     not_trained = "These students are not trained yet. `pdmd reproduce ablations` trains them, and adds them here."
     if not trains and not protocol.are_saved(options, protocol.all_tuning_trials(options, sweeps)):
         return not_trained
@@ -199,7 +206,8 @@ def ablations(judged: JudgedStudents, trains: bool) -> str:
 def main_table(judged: JudgedStudents) -> str:
     """Return the table of the teacher and the main rows: true motion, blur, and the motion suite's metrics.
 
-    The suite estimates optical flow with DIS for all models, and with RAFT for the teacher and the first seeds.
+    The motion suite is the benchmark's test of motion, which sees only pixels. It estimates optical flow with OpenCV's
+    DIS for all models, and with RAFT for the teacher and the students of the first training seeds.
     """
     options = judged.options
     by_label: dict[str, Sequence[Subject]] = {"teacher, 80 NFE": [TEACHER], "undistilled, 4 NFE": [UNDISTILLED]}
@@ -249,7 +257,7 @@ def costs(judged: JudgedStudents) -> str:
 
 
 def _tuning_outcomes(options: ReproduceOptions, sweeps: protocol.Sweeps = RATES) -> dict[str, list[MotionAndBlur]]:
-    """Return the motion and blur of the tuning students at each learning rate, by the label of their row."""
+    """Return the motion and blur at each learning rate that a row was tried with, by the label of the row."""
     curves = {}
     for row, rates in sweeps.items():
         curves[row.label] = [outcome(options, protocol.tuning_trials(options, row, lr)) for lr in rates]

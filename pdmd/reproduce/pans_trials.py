@@ -6,7 +6,8 @@ chooses one: LATENTS, DIS, RAFT, LPIPS or DINOV2.
 
 The entry point is `measured`, which returns saved values, and trains and measures whatever is missing. Each measurement
 is a line in OUT/results/PAGE.jsonl, so a later run continues with the missing measurements, and several processes can
-share the work.
+share the work. A line also records its "identity", which is the teacher and the settings behind its values. The line is
+only reused while these stay the same.
 """
 
 from __future__ import annotations
@@ -51,7 +52,8 @@ EARLIER_SHARE = 5 / 6
 #: The ways to measure a model's motion: exactly from its latents, or by the benchmark's motion suite with either
 #: estimator of optical flow.
 LATENTS, DIS, RAFT = "latents", "dis", "raft"
-#: The ways to measure a model's diversity, named by their networks. LPIPS also includes the true spread of the latents.
+#: The ways to measure a model's diversity, named by their networks. The way LPIPS also measures the true diversity,
+#: from the latents.
 LPIPS, DINOV2 = "lpips_trunk", "dinov2"
 PANS_DIVERSITY = "diversity"  # the name of the page on diversity, and of its file of results
 #: The metrics that are kept of a run of the motion suite.
@@ -91,6 +93,7 @@ class Teacher:
         return self.world.name
 
     def identity(self, options: ReproduceOptions) -> dict[str, Any]:
+        """Return the settings that a saved measurement of this model must have been made with."""
         return asdict(self.world)
 
     def load(self, options: ReproduceOptions) -> Sampler:
@@ -118,12 +121,19 @@ class Trial:
         return options.runs / "students" / self.name
 
     def config(self, options: ReproduceOptions) -> Config:
-        """Return the student's config. Its number of updates gives it the training compute of the default `phased`."""
+        """Return the student's config.
+
+        All students get the same training compute, which is that of the method `phased` with its default settings. So
+        the number of updates, `generator_steps`, is scaled to meet this budget.
+        """
         budget = training_compute(_config("phased", options.overrides))
         chosen = {**self.row.settings, "lr": self.lr, "seed": self.seed, "probe_every": 0}
         config = replace(_config(self.row.method, options.overrides), **chosen)
-        for _ in range(2):  # a warm start keeps its length, so the compute is not quite proportional to the updates
+        # A warm start has a fixed length, so the compute is not quite proportional to the updates. Scaling a second
+        # time comes closer to the budget.
+        for _ in range(2):
             config = replace(config, generator_steps=round(config.generator_steps * budget / training_compute(config)))
+        # `_measure_latents` reads the earlier blur from this checkpoint.
         return replace(config, checkpoint_every=max(1, round(EARLIER_SHARE * config.generator_steps)))
 
     def settings(self, options: ReproduceOptions) -> dict[str, Any]:
@@ -132,6 +142,7 @@ class Trial:
         return {key: value for key, value in config.items() if key != "teacher" and value != defaults[key]}
 
     def identity(self, options: ReproduceOptions) -> dict[str, Any]:
+        """Return the settings that a saved measurement of this model must have been made with."""
         return asdict(self.world) | self.settings(options)
 
     def load(self, options: ReproduceOptions) -> Sampler:
@@ -173,7 +184,8 @@ def _network(name: str, weights: Path) -> Any:
 def _identity(options: ReproduceOptions, subject: Subject, way: str) -> dict[str, Any]:
     """Return what a saved line must agree with to be used.
 
-    If the options have weights for this way's network, values from other weights are measured again.
+    That is the teacher's checksum, the model's settings and the limit on the number of prompts. If the options name a
+    file of weights for this way's network, such as RAFT, the checksum of that file must agree too.
     """
     limit = None if way == LATENTS else options.limit
     identity = {"teacher_sha256": _sha256(WEIGHTS), "settings": subject.identity(options), "limit": limit}
@@ -211,7 +223,8 @@ def measured(options: ReproduceOptions, subjects: Sequence[Subject], way: str = 
 def _measure_and_save(options: ReproduceOptions, subject: Subject, way: str, wait: bool) -> None:
     """Measure a model and save its line. If another process has locked the model, `wait` for it or do nothing."""
     try:
-        lock = lock_folder(options.runs / "locks" / subject.name, log=print if wait else None)  # with a log, it waits
+        # If the folder is locked, `lock_folder` waits when it is given a log, and raises UserError when it is not.
+        lock = lock_folder(options.runs / "locks" / subject.name, log=print if wait else None)
     except UserError:
         if wait:
             raise
@@ -271,7 +284,10 @@ def _measure_by_suite(options: ReproduceOptions, subject: Subject, way: str) -> 
 
 
 def _measure_diversity(options: ReproduceOptions, subject: Subject, way: str) -> Values:
-    """Return the measures of diversity by the network `way`, whose weights must be in the options."""
+    """Return the measures of diversity by the network `way`, whose weights must be in the options.
+
+    The network sees `decoded_clips` clips of each prompt. The true diversity needs no decoding, and uses LATENT_CLIPS.
+    """
     network = _network(way, options.weights[way])
     model = subject.load(options)
     prompts = pans_spread.prompts_of(subject.world, options.limit)

@@ -2,7 +2,8 @@
 
 loop.py and validation.py put this advice into their errors and warnings. The advice starts from the run's current
 settings, and names only settings that a resumed run may change, so it can end in a command that continues the run.
-Settings call the critic "fake", as in `fake_lr`.
+Settings call the critic "fake", as in `fake_lr`. A run trains in numbered stages. It may begin with the stage
+WARM_START, which has its own learning rate.
 """
 
 from __future__ import annotations
@@ -35,8 +36,9 @@ def after_nan(run: Run, task: Task, stage: int) -> str:
     if not saved:
         return f"there is no checkpoint yet; lower the learning rates with: {command}"
     newest = saved[-1]
+    # If the user has already resumed from this checkpoint with other settings, the NaN has come back in spite of them.
     has_tried_other_settings = any(change.step == checkpoints.step_of(newest) for change in run.changes)
-    if has_tried_other_settings:  # and they have not helped
+    if has_tried_other_settings:
         return f"{newest} may have diverged already; delete it to go further back, and continue with: {command}"
     return f"the last good checkpoint is {newest}; lower the learning rates with: {command}"
 
@@ -50,6 +52,7 @@ def lower_rates(task: Task, stage: int) -> dict[str, float]:
     """
     config = task.config
     source = task.source or find_model(config.teacher)
+    # The settings that a new run would get with the same method, teacher and kinds of network (LoRA or full).
     network_settings = f"student={config.student}", f"fake={config.fake}"
     default = choose(config.method, config.teacher, None, network_settings, lambda _: source).config
     if stage == WARM_START:
@@ -90,14 +93,16 @@ def memory_advice(run: Run, kind: str) -> Iterator[None]:
 def _setting_that_saves_memory(config: Config, kind: str, activity: str) -> dict[str, Any]:
     """Return the next setting to try after running out of memory, such as {"accumulate": 4}; empty if none is left.
 
-    `activity` names what the run was doing, as in `errors.during`, and `kind` is the kind of its teacher. The result is
-    the first setting that saves memory during that activity, and that the run does not have yet.
+    `activity` names what the run was doing, as in `errors.during`. `kind` is the kind of its teacher: a diffusers
+    PIPELINE, a user's own MODULE, or the built-in toy MIXTURE, for example. The result is the first setting that saves
+    memory during that activity, and that the run does not have yet.
     """
     micro_batch_size = config.rows_at_once(processes.world_size())
     if activity == "validation":
-        return {"probe_every": 0}
-    # "training" is what is left outside the named activities: the networks and their optimisers, whose size does not
-    # depend on the micro-batches.
+        return {"probe_every": 0}  # switches validation off
+    # More and smaller micro-batches help in any activity but "training". Unlike "a training step", that name is only
+    # the fallback for an error outside all named activities. The memory then goes to the networks and their optimisers,
+    # whose size does not depend on the micro-batches.
     if micro_batch_size > 1 and activity != "training":
         samples_per_rank = math.ceil(config.batch * config.context / processes.world_size())
         return {"accumulate": min(2 * config.accumulate, samples_per_rank)}
@@ -105,7 +110,7 @@ def _setting_that_saves_memory(config: Config, kind: str, activity: str) -> dict
         return {}
     if activity == "a training step":
         if config.keep_attention:
-            return {"keep_attention": False, "tune": False}
+            return {"keep_attention": False, "tune": False}  # `tune` is what switches `keep_attention` on
         if kind != MODULE and not config.checkpointing:
             return {"checkpointing": True}
         if kind == PIPELINE and config.device != "cpu" and not config.offload:

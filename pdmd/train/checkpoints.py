@@ -4,7 +4,7 @@ saving.py and loop.py decide when to save and to load. A checkpoint is a folder 
 tensors are in safetensors files, and with torch.distributed.checkpoint each rank writes its own shard of every tensor.
 A tensor's name begins with its "group":
 
-    experts.K   the student's network K
+    experts.K   the student's network K; a student may have several networks, which each make some of its steps
     fake        the critic
     average     the EMA of the student's networks that are in training
     optimizers  the optimisers' moments
@@ -47,13 +47,16 @@ VERSION = 2
 NOTE = "checkpoint.json"
 #: The file with a checkpoint's pools, the cached samples that a later phase starts from (pool.py).
 POOLS = "pools.pt"
-#: The subfolder with the spare checkpoint, a precaution that joins the others only if the run stops (saving.py).
+#: The subfolder with the spare checkpoint. A run writes that checkpoint before work during which it could not save,
+#: such as validation. If the run then stops, the spare checkpoint becomes an ordinary one (saving.py).
 SPARE = ".spare"
-#: A key in NOTE. For a checkpoint from the middle of an update, it counts the critic's optimiser steps in that update.
+#: A key in NOTE. An update consists of several optimiser steps of the critic and one of the student. If a checkpoint
+#: was written in the middle of an update, this key says how many of its steps the critic had taken.
 CRITIC_STEPS = "critic_steps"
 #: The approximate size of a safetensors file. Each file is assembled in host memory before it is written.
 FILE_BYTES = 2**30
-#: The start of such a file's name. Files whose names differ only in this part hold shards of the same tensors.
+#: The start of a safetensors file's name, which says what rank wrote the file. Files whose names differ only in this
+#: part hold shards of the same tensors.
 RANK_IN_NAME = re.compile(r"^shard-\d+-")
 
 
@@ -176,10 +179,13 @@ def _damaged_file_of_groups(checkpoint: Path, groups: Collection[str]) -> Path |
     """
     from safetensors import SafetensorError
 
-    path = checkpoint / SUMS  # always the file that is being read, which an error then blames
+    # Both loops reuse `path`, so it is always the file that is being read. If reading fails, that file is returned.
+    path = checkpoint / SUMS
     try:
         checksums = _recorded_checksums(checkpoint)
-        needed_names = set()  # without the rank, since a damaged header may hide that a rank has a shard of a tensor
+        # A file's header lists its tensors, but a damaged header may leave some out. So if one rank's file has tensors
+        # of these groups, the matching files of all ranks are verified. `needed_names` has their names without ranks.
+        needed_names = set()
         for path in checksums:
             if path.suffix == ".safetensors" and _has_tensors_of(path, groups):
                 needed_names.add(RANK_IN_NAME.sub("", path.name))
@@ -265,7 +271,7 @@ def save(trainer: RunTrainer, folder: Path, keep: int, critic_steps: int = 0, su
     The files are written into a temporary folder, which is renamed at the end, so a checkpoint is whole or absent.
 
     The last two arguments are for a checkpoint in the middle of an update. `critic_steps` counts the critic's optimiser
-    steps in that update, and `subclass_bytes` is the state of the user's subclass from before the update.
+    steps in that update, and `subclass_bytes` is the state of the user's subclass of Trainer from before the update.
 
     Raises UserError on all ranks if any rank cannot write.
     """
@@ -299,6 +305,7 @@ def _write_files_of_rank(checkpoint: Path, tensors: dict[str, Tensor], subclass_
     """Write this rank's shards of the tensors, and its state of the user's subclass. Returns the files' names."""
     import torch.distributed.checkpoint as dcp
 
+    # Split the tensors, in their order, into files of about FILE_BYTES. The files are numbered from 1.
     end_offsets = accumulate(x.nbytes for x in tensors.values())
     file_numbers = {name: 1 + end // FILE_BYTES for name, end in zip(tensors, end_offsets, strict=True)}
     writer = dcp.HuggingFaceStorageWriter(str(checkpoint), file_numbers, save_distributed=True)
@@ -330,7 +337,8 @@ def _savable(tensors: Mapping[str, Tensor]) -> dict[str, Tensor]:
     savable = {}
     seen_storages: set[int] = set()
     for name, x in tensors.items():
-        storage = getattr(x, "_local_tensor", x).untyped_storage()._cdata  # of this rank's shard, if x is sharded
+        # `_cdata` identifies the memory behind a tensor. A sharded tensor has this rank's shard in `_local_tensor`.
+        storage = getattr(x, "_local_tensor", x).untyped_storage()._cdata
         if storage in seen_storages:
             x = x.clone()
         savable[name] = x.contiguous()
@@ -363,14 +371,15 @@ def load_network(net: nn.Module, checkpoint: Path, group: str) -> None:
         else:
             dcp.load(targets, storage_reader=dcp.HuggingFaceStorageReader(str(checkpoint)), no_dist=True)
     except (Exception, dcp.CheckpointException) as error:  # a damaged file may raise anything
-        check_intact(checkpoint)
+        check_intact(checkpoint)  # raises a better error if the cause is damage or removal
         raise UserError(f"checkpoint {checkpoint} does not fit its run's settings: {_cause(error)}") from error
 
 
 def _load_pools(trainer: RunTrainer, stored: Mapping[Any, Any]) -> None:
     """Restore the trainer's pools of cached samples, which take half an hour to sample for a large model.
 
-    `stored` has the fields of each Pool, by bucket. A missing pool is sampled again when it is needed.
+    `stored` has the fields of each Pool by its bucket, which is the shape of its samples. A missing pool is sampled
+    again when it is needed.
     """
     device = next(trainer.student.net.parameters()).device
     trainer.pools = {}
@@ -392,7 +401,7 @@ def _tensors(trainer: RunTrainer, optimizers: bool) -> dict[str, Tensor]:
         groups["fake"] = get_model_state_dict(trainer.critic.net)
     groups["average"] = trainer.ema
     if optimizers:
-        for role, trainee in trainer.trainees.items():
+        for role, trainee in trainer.trainees.items():  # a trainee is a network in training, with its optimiser
             moments: Any = get_optimizer_state_dict(trainee.net, trainee.optimizer)["state"]
             groups |= {f"optimizers.{role}.{name}": tensors for name, tensors in moments.items()}
     return compat.flat_tensors(groups)
@@ -401,8 +410,9 @@ def _tensors(trainer: RunTrainer, optimizers: bool) -> dict[str, Tensor]:
 def _load_targets(trainer: RunTrainer, saved_names: Collection[str]) -> dict[str, Tensor]:
     """Return the trainer's tensors that a checkpoint with these tensor names is loaded into.
 
-    A parameter that no loss depends on has no optimiser moments in a checkpoint. torch creates moments for every
-    parameter, so this also removes those moments from the optimiser again.
+    A parameter that no loss depends on never gets optimiser moments, so a checkpoint has none for it. But asking torch
+    for an optimiser's tensors creates moments for every parameter. The moments that the checkpoint lacks are therefore
+    removed from the optimiser again, and left out of the result.
     """
     has_moments = any(name.startswith("optimizers.") for name in saved_names)
     tensors = _tensors(trainer, optimizers=has_moments)
@@ -441,7 +451,7 @@ def _load_folder(trainer: RunTrainer, folder: Path) -> None:
         saved = reader.read_metadata().state_dict_metadata
         dcp.load(_load_targets(trainer, saved), storage_reader=reader, no_dist=processes.world_size() == 1)
     except (Exception, dcp.CheckpointException) as error:  # a damaged file may raise anything
-        if processes.lost_peer(error):
+        if processes.lost_peer(error):  # the connection to another rank broke, which is not the checkpoint's fault
             raise
         raise UserError(f"checkpoint {folder} is damaged or does not fit this teacher: {_cause(error)}") from error
 

@@ -7,6 +7,10 @@ generates anything.
 
 Each group of properties has a function that yields `Agreement`s. The first agreement whose two values differ becomes an
 error, which names both values and says what to do.
+
+An estimator is the network or algorithm behind a metric, such as RAFT or OpenCV's DIS for optical flow. A result is a
+folder: generation.json says how its samples were made, and items.csv has a row for each sample. Its provenance is the
+record of the estimators that measured it.
 """
 
 from __future__ import annotations
@@ -41,9 +45,9 @@ from .estimators import RAFT, flow_of, weights_of
 from .libraries import VERSION_KEYS, estimator_versions
 from .pair_checks import check_formats, check_pairs, format_pairs, formats_of
 
-#: The settings that two results must share: the name in messages -> the section and the key in generation.json. If a
-#: result does not record a setting, items.csv decides. The batch size may differ: it only changes the last digits of
-#: samples.
+#: The settings that two results must share: the name in messages -> the section and the key in generation.json. A
+#: setting that one result does not record is skipped, which leaves the later checks on the rows of items.csv. The batch
+#: size is not listed, because it only changes the last digits of samples.
 SETTINGS = {
     "suite version": ("suite", "version"),
     "prompt file's sha256": ("prompts", "sha256"),
@@ -76,7 +80,8 @@ Agreements = Iterator[Agreement]
 def with_same_ids(base: SavedResult, student: SavedResult) -> AlignedResults:
     """Pair the samples of two results, so that paired samples have the same id and comparable seeds.
 
-    Results whose files were paired by name before keep those pairs, with the notes on how the names were read.
+    Another tool's samples may be known only by their file names. If an earlier comparison has paired such files, those
+    pairs are kept, together with its notes on how it interpreted the names.
     """
     table = paired_before(base.samples, student.samples)
     if table:
@@ -94,8 +99,10 @@ def check_comparable(
     """Return two results with their samples paired. Raises UserError if the results do not measure the same thing.
 
     The models, their steps and their guidance may differ, since they are what is compared. Without `same_noise`, the
-    seeds may differ too. With `by_prompt`, mixed sizes or frame rates are allowed, because the samples will be compared
-    pair by pair. Without `by_prompt`, both results' means must be over samples of the same format.
+    seeds may differ too.
+
+    `by_prompt` says that the samples will be compared pair by pair, so a result may mix sizes or frame rates. Without
+    it, the two results' means are compared, and these must be over samples of the same size and frame rate.
     """
     check_has_samples(base)
     check_has_samples(student)
@@ -145,8 +152,11 @@ def _require(agreements: Agreements, base: SavedResult, student: SavedResult) ->
 
 
 def _limit_to_student_prompts(results: AlignedResults) -> AlignedResults:
-    """Return the results without the base's prompts that the student did not reach, if `--until-decided` stopped the
-    student early. Raises UserError if the base stopped before the student did."""
+    """Return the results with the base limited to the student's prompts, if the student's benchmark stopped early.
+
+    With `--until-decided`, a benchmark adds prompts in rounds, and stops as soon as it has a verdict. Raises UserError
+    if the base stopped before the student did.
+    """
     base, student = results.base, results.student
     if base.result.stopped_early and not student.by_prompt.keys() <= base.by_prompt.keys():
         raise UserError(_stopped_early_message(base))
@@ -170,8 +180,9 @@ def _without_clashing_sharpness(saved: SavedResult, other: SavedResult) -> Saved
 def _with_shared_factors(saved: SavedResult, other: SavedResult) -> SavedResult:
     """Return `saved` with its `factor_diversity` computed from only the factors that the `other` result has.
 
-    In a toy world, a reader recognises the factors of each sample, such as its colour. An earlier reader knew fewer
-    factors. Unless `other` was measured by such a reader, `saved` is returned as it is.
+    In pdmd's toy worlds, a "reader" recognises the factors of each sample, such as its colour. The metric is the mean
+    entropy of the factors that a prompt does not state. An earlier reader knew fewer factors, so the metric is computed
+    again if `other` was measured by such a reader. Otherwise `saved` is returned as it is.
     """
     other_metric, metric = other.result.metric("factor_diversity"), saved.result.metric("factor_diversity")
     if not (other_metric and metric):
@@ -193,7 +204,7 @@ def _with_shared_factors(saved: SavedResult, other: SavedResult) -> SavedResult:
             readings.append({name: item[name] or None for name in shared_factors})
         try:
             row[metric.name] = str(fmean(open_entropies(reader, items[0]["prompt"], readings).values()))
-        except ValueError:  # the prompt leaves none of these factors open
+        except ValueError:  # the prompt states all of these factors
             row[metric.name] = ""
     renamed = replace(metric, estimator=other_metric.estimator)
     metrics = tuple(renamed if entry is metric else entry for entry in saved.result.metrics)
@@ -256,14 +267,14 @@ def _settings(base: SavedResult, student: SavedResult, same_noise: bool) -> Agre
         if in_base is None or in_student is None:
             continue
         if key == "seeds":
-            # One list may continue the other, since --seeds adds further seeds at the end.
+            # Only the common start of the lists must agree, since a larger --seeds adds further seeds at the end.
             if same_noise and in_base[: len(in_student)] != in_student[: len(in_base)]:
                 yield Agreement(what, in_base, in_student, "seeds")
         elif key == "fps":
             if not has_images and not _is_same_rate(in_base, in_student):
                 yield Agreement(what, in_base, in_student)
         elif key == "n":
-            # A benchmark in rounds may stop early, so the number of prompts that it planned counts.
+            # With --until-decided, a benchmark may stop early. So compare how many prompts each side has planned.
             in_base = base.result.generation[section].get(PLANNED, in_base)
             in_student = student.result.generation[section].get(PLANNED, in_student)
             yield Agreement(what, in_base, in_student, "prompts")
@@ -275,6 +286,7 @@ def _is_same_rate(base_fps: object, student_fps: object) -> bool:
     """Return whether two frame rates agree, allowing for tools that round the rate when they convert a clip."""
     if nearly(base_fps, student_fps):
         return True
+    # `frame_format` only serves to parse the rates here, so the size of 0 x 0 means nothing.
     return is_rounded_rate(frame_format(0, 0, str(base_fps)).fps, frame_format(0, 0, str(student_fps)).fps)
 
 
@@ -309,6 +321,7 @@ def _estimators(base: SavedResult, student: SavedResult) -> Agreements:
     """Yield what the provenance records about each network or algorithm that measured both results, its name first."""
     for name, in_base in base.result.provenance.items():
         in_student = student.result.provenance.get(name)
+        # The provenance also has other entries, such as the command. That of an estimator is a mapping with a "name".
         if not (isinstance(in_base, Mapping) and isinstance(in_student, Mapping) and "name" in in_base):
             continue
         keys = (in_base.keys() | in_student.keys()) - {*INCIDENTAL, *VERSION_KEYS}
@@ -333,8 +346,9 @@ def _prompt_texts(base: SavedResult, student: SavedResult) -> Agreements:
 def _sample_formats(base: SavedResult, student: SavedResult, by_prompt: bool) -> Agreements:
     """Yield the sizes and frame rates of the samples behind the two results' means, if they differ.
 
-    With `by_prompt`, nothing is yielded for results of mixed formats, or for two results from other tools. Their
-    formats are checked pair by pair instead.
+    A result's means leave out any sample whose size or frame rate differs from the rest, and `averaged` is false for
+    such a sample. With `by_prompt`, nothing is yielded if a result has such samples, or if other tools made the samples
+    of both results. Their formats are checked pair by pair instead.
     """
     is_mixed = not all(map(base.averaged, base.items)) or not all(map(student.averaged, student.items))
     by_other_tools = base.may_lack_prompts and student.may_lack_prompts

@@ -54,7 +54,10 @@ def word_accuracy(words: Iterable[str], lines: Iterable[str]) -> float:
 
 
 def of_sample(sample: SampleView) -> float:
-    """Return the value of an image, or of a clip's first frame."""
+    """Return the value of an image, or of a clip's first frame.
+
+    `sample.network` is the text reader of features/ocr.py. It also stores what it has read in `sample.facts["read"]`.
+    """
     first_frame = next(iter(sample.frames))
     return sample.network.words_right(sample.prompt, first_frame, sample.facts)
 

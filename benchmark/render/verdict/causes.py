@@ -1,4 +1,4 @@
-"""Chooses what a comparison that did not pass is about.
+"""Chooses the main finding of a comparison that did not pass.
 
 A comparison of a student with its base often has several findings. The headline, the advice and the samples at the top
 of the page must all be about the same finding, so they all take it from here:
@@ -7,8 +7,11 @@ of the page must all be about the same finding, so they all take it from here:
 - For an undecided comparison, it is the `leading_count`, or else the first of `ranked_estimates`.
 
 A finding is a Check. Its evidence is either the Outcome of a gate, which limits the loss in one metric, or an
-ArtefactCount, which says how many samples have an artefact. A check that is `since_first` compares the student with the
-first accepted baseline instead of the base. A check that `is_repeat` duplicates another check, and is skipped.
+ArtefactCount, which says how many samples have an artefact. A check that `is_repeat` duplicates another check, and is
+skipped.
+
+A user may accept a result as the baseline for later comparisons, and replace it over time. pdmd then also compares the
+student with the first such baseline. That comparison is `comparison.first`, and its checks are `since_first`.
 """
 
 from __future__ import annotations
@@ -48,7 +51,7 @@ def _rank(check: Check, suite: str) -> tuple[int, int]:
     2  the suite's main metrics
     3  other artefacts
     4  sharpness
-    5  unspecific damage
+    5  damage that no detector has a better name for (`is_catch_all`)
     6  the other gates
     """
     if not isinstance(check.evidence, ArtefactCount) or check.fault is None:  # a gate
@@ -74,8 +77,8 @@ def open_checks(comparison: Comparison) -> list[Check]:
 def leading_count(comparison: Comparison) -> tuple[Check, ArtefactCount] | None:
     """Return the check and the artefact count that an undecided comparison is about, or None if it has no such count.
 
-    A count that blocks the pass is preferred to a count that is only notable. Both come before any gate's estimate,
-    because artefacts are visible.
+    A count that keeps the comparison from passing is preferred to a count that is only worth a remark. Both come before
+    the estimated loss of any gate, because artefacts are visible.
     """
     for check in [*open_checks(comparison), *notable_counts(comparison)]:
         if isinstance(check.evidence, ArtefactCount):
@@ -125,7 +128,7 @@ def doubtful_prompts(comparison: Comparison) -> tuple[list[str], str]:
         return [], ""
     if leading := leading_count(comparison):
         _, count = leading
-        count = count.as_judged
+        count = count.as_judged  # if several artefacts were judged together, their joint count
         prompts = [] if count.name == MISSING else list(count.prompts)
         return prompts, f"{comparison.results.what} that {count.says}"
     estimates = ranked_estimates(comparison)
@@ -142,14 +145,18 @@ def doubtful_prompts(comparison: Comparison) -> tuple[list[str], str]:
 def _worst_prompt(change: Change, comparison: Comparison) -> str:
     """Return the id of the prompt with the greatest loss, or "" if no prompt has lost anything.
 
-    Flow and sharpness can each be judged in two ways, called rows. The loss is measured as in the row that was judged.
+    Usually each prompt's own `loss` is used. But two metrics have a second way of being judged, and `change.judged`
+    says which way has decided. Flow may be judged by its arithmetic MEAN, and sharpness AT_EQUAL_CONTRAST. The prompts'
+    losses are then measured in that way too.
     """
     losses = {prompt.id: prompt.loss for prompt in change.prompts}
     if change.judged.name == MEAN:  # the mean flow depends on absolute losses, not on ratios
         losses = {prompt.id: prompt.base - prompt.student for prompt in change.prompts if prompt.loss > 0}
     elif change.judged.name == AT_EQUAL_CONTRAST:
         gains = contrast_gain(comparison.results, list(losses))
-        if gains is not None:  # the losses are logarithms, and sharpness grows with the square of the contrast
+        if gains is not None:
+            # A gain is the student's contrast divided by the base's. Sharpness grows with the square of the contrast,
+            # and the losses are logarithms of ratios, so adding 2 log(gain) takes the contrast out.
             losses = {key: losses[key] + 2 * math.log(gain) for key, gain in zip(losses, gains, strict=True)}
     worst = max(losses, key=lambda key: losses[key], default="")
     return worst if worst and losses[worst] > 0 else ""
@@ -160,7 +167,7 @@ def is_in_most_samples(check: Check) -> bool:
     count = check.evidence
     if not isinstance(count, ArtefactCount) or count.joint or (check.fault and check.fault.is_catch_all):
         return False
-    return 2 * (count.student - count.base) > count.of
+    return 2 * (count.student - count.base) > count.of  # `of` is the number of samples on each side
 
 
 def is_main_metric(metric: str, suite: str) -> bool:

@@ -3,6 +3,9 @@
 Metrics and artefacts map to a few diagnoses, such as "the student moves too little" (metrics/common/diagnoses.py). Each
 diagnosis has a list of remedies, and only those that apply to this student are shown. For example, a student that was
 trained with SGTS is not told to use SGTS. docs/symptoms.md has the evidence for the remedies.
+
+The remedies name three of pdmd's methods: "phased" is Phased DMD, "sgts" is DMD with stochastic gradient truncation,
+and "trajectory" is a regression on the teacher's steps, which needs no critic.
 """
 
 from __future__ import annotations
@@ -33,9 +36,9 @@ class Training:
     method             such as "phased" or "sgts"
     guidance           the teacher's highest CFG weight
     checkpoints        the number of saved checkpoints
-    finished_rollouts  whether the critic learnt from finished rollouts
-    shift, t_shift     the run's settings of these names. `shift` is also None if the teacher's scheduler has fixed the
-                       steps
+    finished_rollouts  whether the critic learnt from samples that took all steps, instead of stopping at a random step
+    shift              the time shift of the student's steps; also None if the teacher's scheduler has fixed the steps
+    t_shift            the time shift of the noise levels t in training
     """
 
     method: str | None = None
@@ -51,6 +54,7 @@ def remedy(name: str, student: Result, most: int | None = None) -> str:
 
     Returns "" if the name has no diagnosis.
     """
+    # `gate_spec_in` also knows the user's own metrics, and `diagnosis_of` also knows the artefacts.
     diagnosis = gate_spec_in(student, name).diagnosis or diagnosis_of(name)
     if not diagnosis:
         return ""
@@ -75,7 +79,7 @@ def diagnosis_of(name: str) -> str:
 def _remedies_by_diagnosis(student: Result, training: Training) -> dict[str, dict[str, bool]]:
     """Return the table {diagnosis: {remedy: whether it applies to this student}}. Remedies are in the order to try."""
     method = training.method
-    # The folder of a pdmd student fixes its steps, and it is sampled without CFG.
+    # A student of pdmd needs no advice on sampling: its folder fixes its steps, and it is sampled without CFG.
     is_by_pdmd = student.generation.get("model", {}).get("kind") == "student"
     has_prompts = student.suite not in (UNCONDITIONAL, MIXTURE)
     has_one_step = student.sampling.steps == 1
@@ -135,7 +139,8 @@ def _shift_remedies(training: Training, steps: int | None) -> dict[str, bool]:
     """Return the remedies for a Phased DMD student whose time shift may be too low, and whether each applies.
 
     Phased DMD loses motion if `shift` or `t_shift` is too low for the latents (reports/paper/shift.md). The advice
-    doubles the lower setting, up to HIGHEST_TRIED_SHIFT. It never goes below the default or the higher setting.
+    gives both settings one value: twice the lower of the two, up to HIGHEST_TRIED_SHIFT. If DEFAULT_SHIFT or the higher
+    setting is larger still, that is advised instead. So a run with 4 and 4 is told 8, and a run with 7 and 1 is told 7.
     """
     if training.method != "phased" or training.shift is None or steps == 1:
         return {}

@@ -1,12 +1,14 @@
 """Describes the findings of a comparison in plain words, which all report formats share.
 
-A comparison judges a student against its base, and consists of checks of two main kinds:
+A comparison judges a student against its base, the model that it is compared with. Each finding is a Check, and there
+are two main kinds:
 
 - A gate limits the loss in one metric to a margin. Its evidence is an Outcome, and a Change has the metric's values.
 - A count says how many samples have an artefact, such as clips that stand still. Its evidence is an ArtefactCount.
 
-A Change usually has one row, which is an estimate with its confidence interval. Optical flow has a second row for the
-typical prompt, and sharpness has a second row at equal contrast.
+A Change has a "main row", which is an estimate with its confidence interval. Two metrics have a second row. Optical
+flow is also compared by geometric means, which reports call "the typical prompt". Sharpness is also compared at equal
+contrast. `Change.judged` is the row that gets described. At first it is the worst row, which has decided the gate.
 
 The main entry points are `answers`, which gives a sentence for each metric, and `notes` and `background`, which give
 the lines below the table. The other functions supply phrases and numbers, also to headline.py and tables.py.
@@ -31,6 +33,7 @@ from ..result_report.overview import DISTANCE, DISTANCE_LEGEND, distance_text
 from ..result_report.summary import EARLY_STOP, counted
 from .sampler_notes import SAMPLING, other_sampling
 
+#: The note for a comparison in which no metric has judged whether the samples match their prompts.
 UNGUARDED = "nothing here checks that the samples show their prompts: look at them before you trust a gain"
 ARTEFACT_CAVEAT = "artefacts also raise motion and diversity"
 SAME_FILES = "both folders hold the same files: was the student's LoRA applied?"
@@ -67,7 +70,7 @@ def current_answers(comparison: Comparison) -> list[Check]:
     sentences = [answer(changes.get(metric), outcome) for metric, outcome in outcomes.items()]
     sentences += [answer(change, None) for metric, change in changes.items() if metric not in outcomes]
     for check, count in comparison.with_evidence(ArtefactCount):
-        if count.student > count.base:
+        if count.student > count.base:  # a rise that has passed is shown too, but without a status
             sentences.append(replace(check, status="") if check.status == PASSED else check)
     sentences += [Check(preference.name, "", str(preference)) for preference in comparison.people]
     if speed_gate:
@@ -82,7 +85,8 @@ def current_answers(comparison: Comparison) -> list[Check]:
 def answers_since_first(comparison: Comparison) -> list[Check]:
     """Return an answer for each failure or significant loss since the first accepted baseline.
 
-    When a baseline is replaced, pdmd keeps the first baseline, so that a series of small losses is noticed.
+    A baseline is a result that the user has accepted as the base of later comparisons. When it is replaced, pdmd keeps
+    the first baseline, so that a series of small losses is noticed.
     """
     first = comparison.first
     if first is None:
@@ -95,7 +99,7 @@ def answer(change: Change | None, outcome: Outcome | None) -> Check:
     """Return the answer for one metric, such as "36 % less motion (34 to 38), more than the 20 % allowed".
 
     `outcome` is None for a metric without a gate, and `change` is None for a gate without values. The answer has the
-    gate's status.
+    gate's status. `outcome.bound` is the end of the interval that the gate has tested, or None without an interval.
     """
     if outcome:
         failed_without_interval = outcome.bound is None and outcome.status == FAILED
@@ -137,8 +141,8 @@ def _against_margin(change: Change, margin: float) -> str:
 def with_leading_row(change: Change) -> Change:
     """Return the change with `judged` set to the row that the headline, the table and the advice quote.
 
-    Readers expect the plain row, which is the row without a qualifier such as "in the typical prompt". The worst row
-    is quoted instead if it is undecided, or if it has a worse status than the plain row.
+    Readers expect the main row, which needs no qualifier such as "in the typical prompt". The worst row is quoted
+    instead if it is undecided, or if it has a worse status than the main row.
     """
     main_row = next(row for row in change.rows if row.name not in ROW_WORDS)
     worst_row = change.judged
@@ -208,7 +212,9 @@ def notes(comparison: Comparison) -> list[str]:
     """Return the notes that affect the answer, such as gates with too few prompts, and samples that were left out."""
     lines = []
     blind = [f"{title(outcome.metric)} {unchanged_words(outcome)}" for outcome in comparison.outcomes if outcome.blind]
-    if blind:  # these non-inferior gates would often fail even an unchanged model
+    # A strict ("non-inferior") gate fails unless the loss is proven to be within its margin. It is `blind` if it has so
+    # few prompts that it would often fail even an unchanged model.
+    if blind:
         units = "prompts" if comparison.has_prompts else "samples"
         lines.append(f"too few {units}: {', '.join(blind)}")
     if comparison.round and comparison.round.is_early:
@@ -217,11 +223,13 @@ def notes(comparison: Comparison) -> list[str]:
 
 
 def unchanged_words(outcome: Outcome) -> str:
+    """Say how often a strict gate would pass a model that has lost nothing."""
     return f"passes an unchanged model {100 * (outcome.unchanged or 0):.0f} % of the time"
 
 
 def background(comparison: Comparison) -> list[str]:
     """Return the notes that do not change the answer: numbers without a gate, and metrics that were not judged."""
+    # The suffix DIS only says that OpenCV's DIS has estimated the optical flow in place of RAFT.
     judged = {outcome.metric.removesuffix(DIS) for outcome in comparison.outcomes if outcome.status != NOT_MEASURED}
     lines = []
     if comparison.distance:
@@ -237,7 +245,7 @@ def background(comparison: Comparison) -> list[str]:
 def _not_judged(comparison: Comparison, judged: Set[str]) -> Iterator[str]:
     """Yield up to two notes on the gated metrics that neither result has. The second says what `--fetch` would add.
 
-    `judged` has the metrics that were judged. A metric that only one result has is left to the comparison's caveats.
+    `judged` has the metrics that were judged. A metric that only one result has is reported by caveats.py instead.
     """
     absent = [outcome.metric for outcome in comparison.outcomes if outcome.metric.removesuffix(DIS) not in judged]
     absent = [metric for metric in absent if not why_one_sided(comparison.results, metric)]
@@ -256,8 +264,9 @@ def _not_judged(comparison: Comparison, judged: Set[str]) -> Iterator[str]:
 
 def _fetchable(absent: Sequence[str], judged: Set[str], comparison: Comparison) -> list[str]:
     """Return the `absent` metrics that could be measured after `--fetch` has downloaded their networks."""
+    # qwen_vl is left out, because by default it runs only on a large GPU, even if it is downloaded.
     missing_networks = SOURCES.keys() - {"qwen_vl"} - {spec(metric).network for metric in judged}
-    if "fidelity" in judged:  # the samples are of the built-in world, which does not need these networks
+    if "fidelity" in judged:  # only pdmd's toy worlds have this metric, and they do not need these networks
         missing_networks -= {"dinov2", "musiq"}
     fetchable = [metric for metric in absent if spec(metric).network in missing_networks]
     has_one_seed = all(len(samples) == 1 for samples in comparison.results.student.by_prompt.values())
@@ -270,10 +279,10 @@ def _fetchable(absent: Sequence[str], judged: Set[str], comparison: Comparison) 
 
 
 def each_count_once(checks: Iterable[Check]) -> list[Check]:
-    """Return the checks, keeping only the first part of each joint count.
+    """Return the checks, keeping only the first of those that share a joint count.
 
-    Artefacts that get their status only together share a joint count. Each of them has a check, and all these checks
-    would print the same number.
+    Several artefacts may each be too rare to matter, and yet get a worse status when they are counted together. Each of
+    them still has its own check, and all these checks would print the same `joint` count.
     """
     kept_checks, seen = [], set()
     for check in checks:
@@ -285,7 +294,10 @@ def each_count_once(checks: Iterable[Check]) -> list[Check]:
 
 
 def notable_counts(comparison: Comparison) -> list[Check]:
-    """Return the counts that have not failed but are worth a remark, with the most frequent artefact first."""
+    """Return the counts that have not failed but are worth a remark, with the most frequent artefact first.
+
+    A check that `is_repeat` is skipped, because another check reports the same fault under a better name.
+    """
     counts = [(check, count) for check, count in comparison.with_evidence(ArtefactCount) if count.notable]
     counts.sort(key=lambda pair: -pair[1].student)
     return each_count_once(check for check, _ in counts if check.status != FAILED and not check.is_repeat)
@@ -299,7 +311,7 @@ def artefacts_in_brief(comparison: Comparison) -> list[str]:
 
 
 def switched_off(comparison: Comparison) -> str:
-    """Return a clause that names the counts that pass only because the gates allow them, or "" if there are none."""
+    """Return a clause that names the artefacts that pass only because the user's gates allow them, or ""."""
     allowed = dict.fromkeys(check.name for check in comparison.checks if check.would_fail)
     names = [f'"{name}"' for name in allowed]
     if not names:
@@ -343,7 +355,7 @@ def with_gate(metric: str) -> str:
 
 
 def check_title(check: Check) -> str:
-    """Return the title of a count or of a gate. A gate's title leaves out DIS, the estimator of optical flow."""
+    """Return the title of a count or of a gate. A gate's title does not say which estimator has measured the flow."""
     return check.evidence.title if isinstance(check.evidence, ArtefactCount) else title(check.name.removesuffix(DIS))
 
 
@@ -417,6 +429,7 @@ def _side_of_margin(end: float, margin: float) -> int:
 def is_open_ended(change: float, low: float, high: float) -> bool:
     """Return whether the upper bound of a relative change is uninformative, as with a few very uneven prompts.
 
-    Reports then print only the lower bound. The upper bound is a large gain, so it cannot decide a gate.
+    That is so if the interval reaches from no gain or a loss up to a large gain, and much further up than down. Reports
+    then print only the lower bound. Nothing is lost by that, since a gain cannot decide a gate.
     """
     return low <= 0 and high > LARGE_GAIN and high - change > LOPSIDED * (change - low)

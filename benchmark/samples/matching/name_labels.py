@@ -5,8 +5,11 @@ identify the prompt, and what remains of a name is its key. If it has ignored th
 a_red_fox-1.png, both files get the prompt "a_red_fox", with the seeds 0 and 1. The log line says so, because the user
 may have to correct that guess with --names.
 
-In this module, a `side` is the state of one folder, and a `row` is the index of a file. `has_sample_groups` is true if
-some prompt has several samples, in this folder or in the folder that it is compared with.
+Some names mark their seed with a word, as cat_seed42.png does. `folder.seeds` is then the column of these seeds, and
+otherwise it is None. Marked seeds are never part of a key.
+
+In this module, a `side` is one of the folders that are compared, with what has been decided about its names. A `row` is
+the index of a file. `has_sample_groups` is true if some prompt has several samples, on either side.
 """
 
 from __future__ import annotations
@@ -30,7 +33,7 @@ class Label:
     prompt      the name without its seed and ignored numbers. Files with the same text are samples of one prompt, and
                 the text becomes the prompt's id. It is empty if nothing was left out, or if nothing remains
     seed        None if the name states no seed
-    keys        the name's key with all its folders, with the nearest folder, and with none (DEPTHS)
+    keys        three keys: of the file's path with all its folders, with only the nearest folder, and with none
     short_keys  the same keys without the words that only one folder adds to its names, such as "student"
     """
 
@@ -82,6 +85,7 @@ def _seed_column(side: FolderState, has_sample_groups: bool) -> NameColumn | Non
     keys = side.folder.keys(side.ignored, keep_added=True)
     spellings = _spellings(side)
     for column in candidates:
+        # Two prompts that differ only in case or punctuation share a key, and their spellings tell them apart.
         distinct_samples = set(zip(keys, spellings, column.values, strict=True))
         if len(distinct_samples) == len(keys):
             return column
@@ -89,10 +93,11 @@ def _seed_column(side: FolderState, has_sample_groups: bool) -> NameColumn | Non
 
 
 def _possible_seed_columns(side: FolderState) -> list[NameColumn]:
-    """Return the ignored columns of plain numbers that may be seeds, the most likely first.
+    """Return the ignored columns that may be seeds, the most likely first.
 
-    Later columns are more likely. A column that just counts the files tells samples apart too, so it is the last
-    resort, and only if it is the names' last number.
+    Only "plain" numbers may be seeds, unlike a time, or a number with letters such as rank0. Later columns are more
+    likely. A column that just numbers the files 0, 1, 2 and so on tells samples apart too. It comes last, and is only
+    listed if it is the names' last number.
     """
     plain = [column for column in reversed(side.folder.columns) if column in side.ignored and column.kind == "plain"]
     likely = [column for column in plain if not column.counts_files]
@@ -126,14 +131,14 @@ def log_line(
 
         names: in a_red_fox-0.png, 0 is the seed; if it tells the prompt, add --names "{prompt}"
 
-    `folders` has the files of each side. `doubt` is name_rule.py's warning about the pairs, and may be empty. If
-    nothing had to be assumed, the line is just the `doubt`.
+    `folders` has the file names of each side. `doubt` is name_rule.py's warning that the files may be paired wrongly,
+    and may be empty. It takes the place of the advice. If nothing had to be assumed, the line is just the `doubt`.
     """
     examples: dict[tuple[str, ...], str] = {}  # by their roles, so that two folders named alike give one example
     for side, files in zip(sides, folders, strict=True):
         roles = _roles(side, has_sample_groups)
         other_roles = {column: role for column, role in roles.items() if role != TELLS_PROMPT}
-        if not other_roles and not _could_be_seeds(side):
+        if not other_roles and not _could_be_seeds(side):  # every number clearly identifies the prompt
             continue
         row = _fullest_row(roles, len(files))
         if has_sample_groups and other_roles:  # the rest of the name tells the prompt, which needs no saying

@@ -1,11 +1,14 @@
-"""Makes those decisions of `pdmd.sample.resolve` that need diffusers, which is slow to import.
+"""Makes two decisions on how to sample a diffusers pipeline, for `pdmd.sample.resolve`.
 
-The first decision is whose loop samples a pipeline: pdmd's Euler steps (EULER), as in training, or the pipeline's own
-call. The second is what the arguments in `call` mean. `call` is the key of a pdmd.json that holds further arguments for
-the pipeline, and some of these stand for a setting: `num_inference_steps` is `steps`, for example.
+They have their own module because they need diffusers, which is slow to import.
 
-A `Layer` holds the settings that one source states, together with the name of that source. "Levels" are stated
-timesteps or sigmas. `public` is the published few-step model that pdmd has recognised the model as, if any.
+1. Whose loop samples the pipeline: pdmd's Euler steps (EULER), as in training, or the pipeline's own.
+2. What the arguments in `call` mean. A model's settings file, pdmd.json, may have the key `call` with further arguments
+   for the pipeline. Some of these stand for one of pdmd's settings: `num_inference_steps` is `steps`, for example.
+
+A model's settings can come from several places, such as its pdmd.json and pdmd's defaults. A `Layer` holds the settings
+from one place, with the name of that place as its origin. "Levels" are explicit lists of timesteps or sigmas. `public`
+is the published few-step model, such as FastWan, that pdmd has recognised the model as, if any.
 """
 
 from __future__ import annotations
@@ -52,7 +55,7 @@ def sampler_of(source: ModelSource, values: Mapping[str, Any], public: PublicStu
     as_stated = Layer(Origin.DEFAULT, {})
 
     # Some models leave no choice.
-    is_student = (source.alias_of or source).student
+    is_student = (source.alias_of or source).student  # an alias is a pdmd.json that names another model as its base
     if is_student and (scheduler not in (None, EULER) or has_levels):
         raise OptionError(f"{source.name} is based on a student of pdmd, which takes no other scheduler or timesteps")
     if public is FASTWAN:
@@ -62,7 +65,7 @@ def sampler_of(source: ModelSource, values: Mapping[str, Any], public: PublicStu
     if files.is_modular:
         return as_stated
     if not pipeline_class(files.class_name):
-        return euler  # the teacher's loader says what is wrong with an unknown class
+        return euler  # the class is unknown; with EULER the model is loaded as a teacher, and that loader reports it
 
     # For all others, the settings decide.
     if scheduler is not None or has_levels:
@@ -75,8 +78,8 @@ def sampler_of(source: ModelSource, values: Mapping[str, Any], public: PublicStu
 def _defaults_to_euler(source: ModelSource, values: Mapping[str, Any]) -> bool:
     """Return whether a pipeline gets pdmd's Euler steps although no setting asks for them.
 
-    Its scheduler must take plain Euler steps too. It must also be a model of one of pdmd's test worlds, such as
-    `sprites`, or a pipeline in SAME_AS_EULER without the keys `call` and `image`.
+    Only a pipeline whose own scheduler takes plain Euler steps can get them. Two kinds then do: a model of one of
+    pdmd's toy worlds, such as `sprites`, and a pipeline in SAME_AS_EULER whose settings have no `call` and no `image`.
     """
     files = source.pipeline.files
     if not is_plain_euler(files.config(SCHEDULER_CONFIG)):
@@ -90,6 +93,8 @@ def unpack_settings(
     pipeline_type: Any, settings: dict[str, Any], options: dict[str, Any], predicts_noise: bool
 ) -> dict[str, Any]:
     """Return the `settings` with the `options` on top, after moving arguments out of `call` to their own keys.
+
+    Both are keys of a pdmd.json. Training follows the `settings` too, whereas the `options` are only for sampling.
 
     For example, {"call": {"num_inference_steps": 4}} becomes {"steps": 4, "call": {}}. Timesteps and sigmas are moved
     too, and give the number of steps unless that is stated. `predicts_noise` is True for a model that is not a flow,
@@ -122,11 +127,15 @@ def _count_steps(key: str, numbers: object, predicts_noise: bool) -> int:
 
 
 def unpack_layer(pipeline_type: Any, layer: Layer, predicts_noise: bool) -> Layer:
-    """Apply `unpack_settings` to the settings of one source. If that fails, return the layer without its `call`."""
+    """Apply `unpack_settings` to one layer. If that fails, return the layer without its `call`.
+
+    The caller has unpacked the settings that take effect already, which reports any mistake in them. So an error here
+    comes from a `call` that another layer has replaced, and does not matter.
+    """
     try:
         settings, options = split_keys(layer.values)
         return Layer(layer.origin, unpack_settings(pipeline_type, settings, options, predicts_noise))
-    except UserError:  # a mistake in a `call` that another file has replaced
+    except UserError:
         other_keys = layer.values.keys() - {"call"}
         return layer.only(*other_keys)
 

@@ -27,7 +27,8 @@ from pdmd.teachers.sources.pipeline_folder import CONVERTED
 #: The prefixes of the U-Net's tensors, and of those of the other networks.
 UNET = "model.diffusion_model."
 NETWORKS = ("first_stage_model.", "cond_stage_model.", "conditioner.")
-#: Tensors that hold no weights of a pipeline: marks, the noise schedule, and constants of CLIP.
+#: Tensors that hold no weights of a pipeline: the noise schedule, constants of CLIP, and "marks". A mark is a tensor
+#: such as `v_pred`, whose mere presence says how the model must be sampled.
 NOT_WEIGHTS = re.compile(
     r"^(v_pred|ztsnr|betas|logvar|denoiser\.sigmas|model_ema\.(decay|num_updates)|posterior_\w+|\w*alphas_cumprod\w*)$"
     r"|\.(position_ids|logit_scale)$"
@@ -92,7 +93,7 @@ def read_checkpoint(file: Path) -> Checkpoint:
     """
     if file.suffix != ".safetensors":
         raise UserError(f"{file} is not a folder or a .safetensors file; convert a .ckpt first: it can hold code")
-    refuse_pointers([file])
+    refuse_pointers([file])  # a clone without Git LFS has a small pointer in place of the weights
     with explained(f"cannot read {file}"), open_tensors(file) as opened:
         names = set(opened.keys())
         dtypes = {opened.get_slice(name).get_dtype() for name in names if name.endswith(".weight")}
@@ -139,7 +140,7 @@ def converted(file: Path) -> Path:
         # Another process may finish the same conversion first.
         with suppress(FileExistsError), whole_folder(folder) as temporary:
             _convert(file, checkpoint, temporary)
-            _unused_tensors(file, checkpoint, temporary)  # stores the list with the folder
+            _unused_tensors(file, checkpoint, temporary)  # writes UNUSED_FILE, which the next call only has to read
     unused = _unused_tensors(file, checkpoint, folder)
     if in_unet := [name for name in unused if name.startswith(UNET)]:
         raise UserError(
@@ -156,8 +157,9 @@ def converted(file: Path) -> Path:
 def _checksum(file: Path, checkpoint: Checkpoint) -> str:
     """Return the name of the converted folder, which also identifies the model. It is usually the file's checksum.
 
-    Earlier versions of pdmd ignored scales, and followed only the scheduler options in `sampling.marked`. If they would
-    have made another model of this file, the name is a hash of the checksum and the scheduler's options.
+    Earlier versions of pdmd converted some files differently. They ignored the scales of 8-bit weights, and followed
+    only the scheduler options that the file's marks state (`sampling.marked`). Such a file now gives another model,
+    which must not share the old name. So its name is a hash of the checksum and the scheduler's options.
     """
     sha256, scheduler = cached_sha256(file), checkpoint.sampling.scheduler
     if checkpoint.has_scales or scheduler != checkpoint.sampling.marked:
@@ -181,16 +183,20 @@ def _convert(file: Path, checkpoint: Checkpoint, to: Path) -> None:
         raise UserError(f"{file} needs the configuration and tokenizer of its base model, but {error}") from error
     with explained(f"cannot convert {file} to a {class_name} in {to.parent}"), TemporaryDirectory(dir=to) as scratch:
         plain_file = file
-        if checkpoint.has_scales:  # diffusers would drop the scales, and reads a pipeline only from a file
+        if checkpoint.has_scales:
+            # diffusers would ignore the scales, so they are applied first. That needs a temporary file, because
+            # diffusers reads a pipeline only from a file.
             plain_file = Path(scratch, file.name)
             save_file(dequantised(load_file(file)), plain_file)
         precision = dtype_option("diffusers", dtype)
         pipeline_class = getattr(diffusers, class_name)
         pipeline = pipeline_class.from_single_file(str(plain_file), config=str(config.path), **precision)
-        if checkpoint.sampling.scheduler:  # SD 1.5's own scheduler cannot rescale its betas
+        if checkpoint.sampling.scheduler:
+            # The checkpoint needs other scheduler options than its base. It gets DDIM, because SD 1.5's own scheduler
+            # cannot rescale its betas to a terminal SNR of zero.
             options = checkpoint.sampling.scheduler | {"clip_sample": False}
             pipeline.scheduler = diffusers.DDIMScheduler.from_config(pipeline.scheduler.config, **options)
-        for part in pipeline.components.values():
+        for part in pipeline.components.values():  # a weight that the file lacks stays on the meta device
             if isinstance(part, torch.nn.Module) and any(weight.is_meta for weight in part.parameters()):
                 raise ValueError("it lacks some weights")
         pipeline.save_pretrained(to)
