@@ -62,8 +62,7 @@ def velocity_at(velocity: Velocity, expert: nn.Module, phase: Phase, step: int, 
     """Return the student's velocity (n, ...) at the samples x (n, ...), at the start of a step of the phase."""
     t = x.new_full((len(x),), phase.times[step])
     index = str(phase.experts[step])
-    is_ambiguous = type(expert) is nn.ModuleDict and not phase.boundary and index in expert
-    if not is_ambiguous:
+    if type(expert) is not nn.ModuleDict or phase.boundary or index not in expert:  # the usual case
         return velocity(network_of(expert, phase, step), x, t, cond)
     # A plain ModuleDict with numbered members may hold layers or experts. First try the whole dict as one network. If
     # `velocity` fails on that, the members are taken for experts.

@@ -70,6 +70,8 @@ class UserMetric:
     1. With gradients. This is tried after a RuntimeError, unless the memory ran out.
     2. In `directory`, if there is one. This is tried after any other error, or if gradients have not helped.
 
+    A metric of the flow keeps a state from frame to frame, so only the call that creates its meter is repeated.
+
     The error that turns a fallback on is appended to `errors_without_gradients` or `errors_in_job_folder`. So a list
     that is not empty means that its fallback is on, and it stays on for all later calls.
     """
