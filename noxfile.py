@@ -68,6 +68,11 @@ BASELINES = Path("reports/baselines")
 QUICKSTART_STUDENTS = {"sgts": "SGTS", "phased": "Phased DMD"}
 #: The quickstart's seeds for each prompt. With one seed, the gate of Phased DMD is undecided (reports/speed).
 QUICKSTART_SEEDS = 6
+#: What the study on the length of training adds to the quickstart's result.
+EARLY_SGTS = (
+    "That lead depends on the length of training: SGTS loses motion as it trains, and if it is stopped early, its "
+    "clips look much like Phased DMD's (reports/paper/length.md)."
+)
 #: The demo's suites, each with its folder and a batch size that divides its number of samples. Large batches are
 #: faster for the built-in model.
 DEMO_SUITES = {"motion": (Path("bench/demo"), 20), "diversity": (Path("bench/demo/diversity"), 24)}
@@ -443,7 +448,7 @@ def claim_line(phased_against_sgts: dict[str, Any]) -> str:
         return "The motion of the two students could not be compared."
     figure = f"keeps {kept['share']:.2f} times as much motion as SGTS ({kept['low']:.2f} to {kept['high']:.2f})."
     if kept["low"] > 1:
-        return f"The paper's claim holds here: Phased DMD {figure}"
+        return f"After equal training, Phased DMD {figure} {EARLY_SGTS}"
     return f"The paper's claim is not shown here: Phased DMD {figure}"
 
 

@@ -48,7 +48,7 @@ from pdmd.libraries.requirements import problem_of
 from pdmd.media import contact_sheet, write_png
 from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.sources.model_files import STUDENT_FILE, SettingChange, has_student, pin_record
-from pdmd.teachers.sources.run_layout import CHECKPOINTS, RUNS, STUDENT
+from pdmd.teachers.sources.run_layout import BEST_NAME, CHECKPOINTS, RUNS, STUDENT
 from pdmd.train.run_config import VERSION, TrainerRecord, read_config, recorded_changes, recorded_trainer, trains_module
 from pdmd.version import __version__
 
@@ -58,8 +58,6 @@ LIBRARIES = ("torch", "diffusers", "peft", "numpy")
 PROBE_FILE = "probe.json"
 #: The name of a run's log. Earlier versions began a new log, with a number, every 100,000 steps.
 LOG_NAME = re.compile(r"metrics(-\d+)?\.jsonl")
-#: The name of the folder of a best student.
-BEST_NAME = re.compile(r"best-\d{6,}")
 #: Training changed in two ways after version 0.5.0: small updates are kept from being rounded away in bfloat16, and
 #: Wan's time shift follows the size of the samples. A run that began with these changes has "rules": 2 in config.json.
 RULES = 2

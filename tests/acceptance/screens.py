@@ -142,6 +142,7 @@ def quickstart(shown: Shown, folder: Path) -> None:
         for text in " ".join(result.split()), (folder / "bench/quickstart/report.md").read_text(encoding="utf-8"):
             assert all(percent in text for percent in figure), shown
     assert re.search(r"Phased DMD keeps [\d.]+ times as much motion as SGTS \(", shown.prose), shown
+    assert "not shown here" in shown.prose or "depends on the length of training" in shown.prose, shown
     (page,) = re.findall(r"^Open (\S+\.html)", result, re.MULTILINE)
     assert (folder / page).is_file(), shown
 

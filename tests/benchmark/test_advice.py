@@ -2,6 +2,7 @@
 
 import re
 import shlex
+import shutil
 from dataclasses import replace
 from pathlib import Path
 
@@ -65,6 +66,12 @@ def test_remedies_follow_the_students_run(cli, refused, wan_folder, tmp_path):
     student = load(tmp_path / "bench/motion/run/result.json")
     assert "fake_samples=finished" in remedy("optical_flow_dis", student)
     assert "guidance" not in remedy("optical_flow_dis", student)
+    assert "stop training earlier" in remedy("optical_flow_dis", student)
+    best = shutil.copytree("run/student", Path("run/best-000001"))
+    assert f"take the earlier student {best} (" in remedy("optical_flow_dis", student, most=1)
+    assert cli(*ONE_CLIP, best) == 0
+    (of_best,) = tmp_path.glob("bench/motion/*best-000001/result.json")
+    assert "best-000001" not in remedy("optical_flow_dis", load(of_best))
     assert remedy("lpips", student).endswith("alike: use --method phased in place of sgts (docs/symptoms.md)")
     assert "sgts" not in remedy("fidelity", student)
     assert remedy("garish", student) == "the samples are burnt (docs/symptoms.md)"

@@ -16,8 +16,8 @@ from typing import get_args
 
 from pdmd.errors import UserError
 from pdmd.plan import DEFAULT_SHIFT, Regression
-from pdmd.teachers.sources.model_files import read_student
-from pdmd.teachers.sources.run_layout import CHECKPOINTS
+from pdmd.teachers.sources.model_files import has_student, read_student
+from pdmd.teachers.sources.run_layout import BEST_NAME, CHECKPOINTS, STUDENT
 
 from ...artefacts.faults import FAULTS
 from ...metrics.common.diagnoses import ALIKE, BURNT, DECAYS, FAR, OFF_PROMPT, STILL, UNFINISHED, UNSTABLE
@@ -39,6 +39,7 @@ class Training:
     finished_rollouts  whether the critic learnt from samples that took all steps, instead of stopping at a random step
     shift              the time shift of the student's steps; also None if the teacher's scheduler has fixed the steps
     t_shift            the time shift of the noise levels t in training
+    best_student       the earlier student that the run's validation prefers to this one
     """
 
     method: str | None = None
@@ -47,6 +48,7 @@ class Training:
     finished_rollouts: bool = False
     shift: float | None = None
     t_shift: float = 1.0
+    best_student: Path | None = None
 
 
 def remedy(name: str, student: Result, most: int | None = None) -> str:
@@ -85,6 +87,8 @@ def _remedies_by_diagnosis(student: Result, training: Training) -> dict[str, dic
     has_one_step = student.sampling.steps == 1
     may_be_guided = has_prompts and (training.guidance is None or training.guidance > 1)
     may_have_checkpoints = training.checkpoints is None or training.checkpoints > 1
+    # Plain SGTS loses motion as it trains, so an earlier student moves more (reports/paper/length.md).
+    is_plain_sgts = method == "sgts" and not training.finished_rollouts
     method_keeps_motion = method in ("phased", "trajectory")
     is_shifted = (training.shift or 1) > 1
 
@@ -93,8 +97,10 @@ def _remedies_by_diagnosis(student: Result, training: Training) -> dict[str, dic
     use_sgts = "use --method sgts" if method else "use --method sgts if you used another"
     return {
         STILL: {
+            f"take the earlier student {training.best_student}": is_plain_sgts and training.best_student is not None,
             f"use --method phased or trajectory in place of {method or 'another method'}": not method_keeps_motion,
-            "keep sgts, and add --set fake_samples=finished": method == "sgts" and not training.finished_rollouts,
+            "keep sgts, and stop training earlier": is_plain_sgts and training.best_student is None,
+            "keep sgts, and add --set fake_samples=finished": is_plain_sgts,
             "give it several steps, with --set steps=4": method_keeps_motion and has_one_step,
             **_shift_remedies(training, student.sampling.steps),
             f"train with a higher guidance{than_now}": has_prompts and method_keeps_motion,
@@ -178,4 +184,16 @@ def training_of(student: Result) -> Training:
         finished_rollouts=config.fake_samples == "finished",
         shift=None if config.grid else config.shift,
         t_shift=config.t_shift,
+        best_student=_best_student_beside(folder),
     )
+
+
+def _best_student_beside(student: Path) -> Path | None:
+    """Return the folder best-STEP of a finished run, if `student` is that run's last student and validation has kept
+    such a folder. Validation keeps it only if its samples were clearly closer to the teacher's."""
+    if student.name != STUDENT:
+        return None
+    for folder in sorted(student.parent.iterdir()):
+        if BEST_NAME.fullmatch(folder.name) and has_student(folder):
+            return folder
+    return None

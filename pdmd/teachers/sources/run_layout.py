@@ -33,6 +33,8 @@ STUDENT = "student"  # the finished student's folder inside a run's
 CHECKPOINTS = "checkpoints"  # the folder of a run's checkpoints
 #: The name of a checkpoint. Earlier versions wrote it as a single file.
 CHECKPOINT_NAME = re.compile(r"step-\d{6,}(\.pt)?")
+#: The name of the folder in which validation keeps the best student so far, such as best-000150.
+BEST_NAME = re.compile(r"best-\d{6,}")
 
 
 def names_checkpoint(name: str) -> bool:
