@@ -44,18 +44,22 @@ def with_base(request: Request, model_names: Mapping[Path, str], is_dry_run: boo
     if request.until_decided:
         _check_has_students(request)
 
-    # The base's result.json, if this run does not measure the base itself.
-    stored_file = None if request.base in request.names else request.base_file
-    # `stored_base` is set only for a result that was named by its path, and not for a subfolder of the output folder.
-    if stored_file and (request.stored_base or request.until_decided):
-        _fit_to_stored_base(read_saved(stored_file), request, is_dry_run)
+    base_is_measured_now = request.base in request.names
+    earlier_file = None if base_is_measured_now else request.base_file
+    base_is_named_by_path = request.stored_base is not None
+    if earlier_file and (base_is_named_by_path or request.until_decided):
+        earlier = read_saved(earlier_file)
+        domain_of_base = earlier.result.generation.get("prompts", {}).get("domain")
+        for model in request.models:
+            _set_domain_of_function(model, domain_of_base)
+            _check_comparable(earlier, model, request, is_dry_run)
 
     if request.gates:
         request = _with_gated_metrics(request, request.gates)
     elif request.until_decided:
         default_gates(request.suite.name)  # called only to raise UserError if the suite has no default gates
-    if stored_file and not is_dry_run:  # this needs the code of each --metric, which a dry run does not load
-        _check_user_metrics(stored_file, request)
+    if earlier_file and not is_dry_run:  # this needs the code of each --metric, which a dry run does not load
+        _check_user_metrics(earlier_file, request)
     return request
 
 
@@ -125,25 +129,26 @@ def _check_has_students(request: Request) -> None:
         raise UserError("--until-decided needs the same prompts for all models, but theirs differ; add --prompts FILE")
 
 
-def _fit_to_stored_base(stored: SavedResult, request: Request, is_dry_run: bool) -> None:
-    """Raise UserError if a model's samples could not be compared with the stored base.
+def _set_domain_of_function(model: Model, domain_of_base: str | None) -> None:
+    """If the model is a Python function with the default domain, "open", give it the base's domain.
 
-    This may change a model's `domain`, which chooses its prompts. A model that is a Python function has the domain
-    "open" by default. If the base was measured on a built-in test world such as sprites, the function gets that world's
-    prompts, as it would in a run together with the base's model.
+    A model's `domain` chooses its prompts. If the base was measured on a built-in test world such as sprites, the
+    function must get that world's prompts too, as it would in a run together with the base's model.
     """
-    domain = stored.result.generation.get("prompts", {}).get("domain")
-    for model in request.models:
-        if model.identity.get("kind") == FUNCTION and model.domain == "open" and domain:
-            model.domain = domain
-        prompts = load_prompts(request.suite, model.domain, request.prompts, request.limit)
-        record = Generation(request.suite, prompts, model, request.batch_size, request.codec).record()
-        if is_dry_run:  # only a loaded model is sure of its frame rate and size
-            del record["media"]["fps"]
-        check_planned(stored, record, request.out / model.name)
-        size_may_follow_input_image = request.suite.first_frames
-        if not (is_dry_run or size_may_follow_input_image):
-            _check_size(stored, model)
+    if model.identity.get("kind") == FUNCTION and model.domain == "open" and domain_of_base:
+        model.domain = domain_of_base
+
+
+def _check_comparable(stored: SavedResult, model: Model, request: Request, is_dry_run: bool) -> None:
+    """Raise UserError if the samples that a model is going to make could not be compared with the `stored` base."""
+    prompts = load_prompts(request.suite, model.domain, request.prompts, request.limit)
+    record = Generation(request.suite, prompts, model, request.batch_size, request.codec).record()
+    if is_dry_run:  # only a loaded model is sure of its frame rate and size
+        del record["media"]["fps"]
+    check_planned(stored, record, request.out / model.name)
+    size_may_follow_input_image = request.suite.first_frames
+    if not (is_dry_run or size_may_follow_input_image):
+        _check_size(stored, model)
 
 
 def _check_size(stored: SavedResult, model: Model) -> None:

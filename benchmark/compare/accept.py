@@ -137,14 +137,14 @@ def _check_not_samples(new: Path) -> None:
 
 def _check_destination(baseline: Path, target: Path, new: SavedResult) -> None:
     """Raise UserError if the `new` result must not be written to `target`, the result.json of the path `baseline`."""
-    _check_first_folder(baseline, new)
+    _check_hides_nothing(baseline, new)
     if (target.parent / SETS_FILE).exists() or (baseline / SETS_FILE).exists():
         raise UserError(f"{baseline} is a benchmark's own folder; give the baseline a new folder")
     if target.resolve() == new.path.resolve():
         raise UserError(f"{target} is both the baseline and the new result")
 
 
-def _check_first_folder(baseline: Path, new: SavedResult) -> None:
+def _check_hides_nothing(baseline: Path, new: SavedResult) -> None:
     """Raise UserError if `baseline` is an existing folder without a result, and a baseline would hide its content.
 
     Once a folder has a result.json, every later comparison reads that result in place of the folder. Unrelated

@@ -220,23 +220,25 @@ def decide_with_groups(gates: Gates, counts: Mapping[str, PairedCounts]) -> tupl
     of them. If a group's status is worse than every status so far, it is passed on to the artefacts that explain most
     of the joint count. The returned list has these artefacts for the last such group, and is empty if there was none.
     """
-    judged = [name for name in counts if not gates.allows(name)]
-    total_failures, counts = _discount_hidden_artefacts(judged, counts)
+    not_allowed = [name for name in counts if not gates.allows(name)]
+    total_failures, counts = _discount_hidden_artefacts(not_allowed, counts)
     statuses = {name: _status_of_count([name], count, counts, gates) for name, count in counts.items()}
-    joint: list[str] = []
-    for group in *_artefact_groups(judged), *_groups_with_total_failures(judged, total_failures, counts):
-        together = PairedCounts.together([counts[name] for name in group])
-        status = _status_of_count(group, together, counts, gates)
-        worst_so_far = worst(statuses[name] for name in judged)
-        group_is_worse = WORST_FIRST.index(status) < WORST_FIRST.index(worst_so_far)
+
+    groups = [*_artefact_groups(not_allowed), *_groups_with_total_failures(not_allowed, total_failures, counts)]
+    blamed: list[str] = []
+    for group in groups:
+        joint_count = PairedCounts.together([counts[name] for name in group])
+        group_status = _status_of_count(group, joint_count, counts, gates)
+        worst_so_far = worst(statuses[name] for name in not_allowed)
+        group_is_worse = WORST_FIRST.index(group_status) < WORST_FIRST.index(worst_so_far)
         if group_is_worse:
-            joint = _main_artefacts(group, together, counts)
-            statuses |= dict.fromkeys(joint, status)
-    return statuses, joint
+            blamed = _main_artefacts(group, joint_count, counts)
+            statuses |= dict.fromkeys(blamed, group_status)
+    return statuses, blamed
 
 
 def _discount_hidden_artefacts(
-    judged: Sequence[str], counts: Mapping[str, PairedCounts]
+    names: Sequence[str], counts: Mapping[str, PairedCounts]
 ) -> tuple[list[str], Mapping[str, PairedCounts]]:
     """Return the names of the total failures (blank, pure noise, frozen), and the counts corrected for what they hide.
 
@@ -248,7 +250,10 @@ def _discount_hidden_artefacts(
     """
     total_failures = []
     for failure in TOTAL_FAILURES:  # in this order, since a blank clip hides that it stands still
-        if failure in judged and not counts[failure].better:
+        if failure not in names:
+            continue
+        has_fallen_in_a_prompt = counts[failure].better > 0
+        if not has_fallen_in_a_prompt:
             total_failures.append(failure)
             counts = {name: count.without_falls_in(counts[failure]) for name, count in counts.items()}
     return total_failures, counts
@@ -266,10 +271,10 @@ def _artefact_groups(names: Sequence[str]) -> list[list[str]]:
     if BRIGHT in names:
         names = [name for name in names if name != "dim"]
     detector_of = detectors()
-    not_in_twos = [name for name in names if not detector_of[name].in_twos]
-    not_paired = [name for name in not_in_twos if not detector_of[name].paired]
-    unambiguous = [name for name in not_paired if detector_of[name].unambiguous]
-    return [group for group in (unambiguous, not_paired, not_in_twos, list(names)) if len(group) > 1]
+    independent = [name for name in names if not detector_of[name].in_twos]
+    seen_in_one_sample = [name for name in independent if not detector_of[name].paired]
+    unambiguous = [name for name in seen_in_one_sample if detector_of[name].unambiguous]
+    return [group for group in (unambiguous, seen_in_one_sample, independent, list(names)) if len(group) > 1]
 
 
 def _groups_with_total_failures(
@@ -350,7 +355,8 @@ def _p_of_allowed_rise(tested: PairedCounts) -> float:
 
 def _may_rise_too_far(names: Sequence[str], tested: PairedCounts, allowance: float, alpha: float) -> bool:
     """Return whether a count that would pass an early round has a real chance to fail with more prompts (rule 9)."""
-    if tested.worse and set(names) <= set(TOTAL_FAILURES):
+    has_new_total_failure = tested.worse > 0 and set(names) <= set(TOTAL_FAILURES)
+    if has_new_total_failure:
         return True
     # A binomial test: if the true share were `too_frequent`, could so few of the student's samples have the artefact?
     too_frequent = tested.base.mean() + 2 * allowance

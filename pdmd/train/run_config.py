@@ -196,13 +196,13 @@ def changed_settings(folder: Path, stated: Stated) -> dict[str, Any]:
 
     # Look at each change that would take a setting back to a value that the run had before.
     earlier = _earlier_values(folder, content)
-    has_new_length = "generator_steps" in changes and ["generator_steps", changes["generator_steps"]] not in earlier
     # A requeued job never gives the run a length that it has not had before, so such a command is the user's own.
+    has_new_length = "generator_steps" in changes and ["generator_steps", changes["generator_steps"]] not in earlier
     for key, value in list(changes.items()):
         if [key, value] not in earlier:
             continue
         current = getattr(config, key)
-        is_deliberate = has_new_length and _comes_with_new_length(key, stated)
+        is_deliberate = has_new_length and _is_deliberate_beside_new_length(key, stated)
         if not is_deliberate and _is_from_first_command(key, stated, config, content):
             del changes[key]
             command = _command_to_set(key, value, folder, config, content)
@@ -226,7 +226,7 @@ def _check_may_change(folder: Path, config: Config, changes: Mapping[str, Any]) 
             )
 
 
-def _comes_with_new_length(key: str, stated: Stated) -> bool:
+def _is_deliberate_beside_new_length(key: str, stated: Stated) -> bool:
     """Return whether a setting is meant as a change, in a command that gives the run a new length.
 
     Only learning rates and numbers of critic updates can be. Such a setting is meant if it is an option, or if both it

@@ -105,7 +105,8 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
     pure_noise_keys = {(clip.side, key_of(clip.row)) for clip in pure_noise}
     noisier = []  # the clips whose partners have to be measured again
     for clip in clips:
-        if clip.extra_noise and (clip.partner_side, key_of(clip.partner)) not in pure_noise_keys:
+        partner_is_pure_noise = (clip.partner_side, key_of(clip.partner)) in pure_noise_keys
+        if clip.extra_noise and not partner_is_pure_noise:
             noisier.append(clip)
     have_same_files = paired.same
     if not (noisier or pure_noise) or have_same_files:
@@ -125,10 +126,11 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
     remeasured = in_parallel(noisier, partial(_flow_of_partner, results))
     for clip, partner_with_noise in zip(noisier, remeasured, strict=True):
         flow, partner_flow = float(clip.row[paired.metric]), float(clip.partner[paired.metric])
+        noise_cannot_explain_difference = flow < partner_flow
         if partner_with_noise is not None:
             equalised = _equalised_flow(flow, partner_flow, partner_with_noise, clip.extra_noise)
             change_flow(clip.partner_side, clip.row["id"], equalised - partner_flow)
-        elif not flow < partner_flow:
+        elif not noise_cannot_explain_difference:
             left_out.add(clip.row["id"])
 
     is_kept = [prompt not in left_out for prompt in paired.ids]
