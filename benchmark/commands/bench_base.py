@@ -1,9 +1,16 @@
 """Resolves and checks the options --base, --gates and --until-decided of `pdmd bench`.
 
 A run ends with a table that has a row for each model (--model) and for each folder of existing samples (--media).
-`request.names` has the names of these rows. The base is what the other rows are judged against. It is one of the rows,
-or a result that was stored earlier. A gate limits how much worse than the base a metric may be. With --until-decided, a
-model is sampled only until it has passed or failed its gates.
+`request.names` has the names of these rows. A gate limits how much worse than the base a metric may be. With
+--until-decided, a model is sampled only until it has passed or failed its gates.
+
+The base is what the rows are judged against. Once it is resolved, it is one of three things:
+
+a row of this run                       `request.base` is the row's name
+an earlier result in the output folder  `request.base` is the name of its subfolder
+an earlier result, named by its path    `request.stored_base` is its result.json, and `request.base` is None
+
+In all three cases, `request.base_file` is the path of the base's result.json.
 
 bench.py calls `with_base` before the first sample is made, so that no run ends with results that cannot be judged.
 """
@@ -72,8 +79,7 @@ def _check_user_metrics(base_file: Path, request: Request) -> None:
 
 
 def _with_named_base(request: Request, base: str, model_names: Mapping[Path, str]) -> Request:
-    """Return the request with the base that --base names. `request.base` is then a subfolder of `request.out`, or else
-    `request.stored_base` is the path of a result.json."""
+    """Return the request with the base that --base names, in one of the three forms in the module's docstring."""
     # A row of this run, by its name in the table.
     if base in request.names:
         return request
@@ -88,7 +94,7 @@ def _with_named_base(request: Request, base: str, model_names: Mapping[Path, str
     if suite_in(request.out / base) == request.suite.name:
         return request
 
-    # The path of a result. If this run replaces that result, the base is the row that does so.
+    # The path of a result. If a row of this run is about to overwrite that result, this row becomes the base.
     if not is_result(Path(base)):
         raise UserError(
             f"--base {base}: name a model or a folder of this run, or a stored result; {suggest(base, request.names)}"

@@ -162,7 +162,8 @@ def _archive_name(record: Mapping[str, Any]) -> str:
     if autocast := record.get("computed", {}).get("autocast"):
         media["autocast"] = autocast
     first_frames = list(record.get("first_frames", {}).get("of", {}).values())
-    # For image-to-video, the record lists each prompt's input image. Only one is hashed, since --limit cuts that list.
+    # For image-to-video, `first_frames` lists each prompt's input image. Only the first is hashed, since the list's
+    # length depends on --limit.
     prompts = record["prompts"].get("sha256"), first_frames[:1]
     sampler = re.sub(r"\W+", "-", str(model.get("sampler") or model.get("kind")))
     checksum = json_sha256([model, media, prompts], sort_keys=True)

@@ -31,12 +31,13 @@ from .gate_files import Gates
 from .gates import ALLOWED_GROWTH, ALLOWED_RISE, decide_artefacts, decide_with_groups
 from .paired_tests import PairedCounts
 
-#: Good samples differ in a paired artefact by chance. So it is only listed if p is at most LISTED_P, which takes four
-#: worse prompts and no better one. With a rise of LISTED_RISE, LISTED_P_IF_FREQUENT is enough, or three worse prompts.
+#: Good samples differ in a paired artefact by chance, so reports only list such an artefact if p is at most LISTED_P.
+#: Four worse prompts and no better one give that. If the rise is at least LISTED_RISE, p may be up to
+#: LISTED_P_IF_FREQUENT, which three worse prompts give.
 LISTED_P, LISTED_P_IF_FREQUENT, LISTED_RISE = 0.07, 0.13, 1 / 6
 #: If the base does not have an artefact at all, the headline also names a rise that is not significant. That takes
-#: HEADLINE_PROMPTS worse prompts and a rise of HEADLINE_RISE, or less for an artefact that is rare in good samples. See
-#: reports/artefacts.
+#: HEADLINE_PROMPTS worse prompts and a rise of HEADLINE_RISE. For an artefact that is rare in good samples, it takes
+#: HEADLINE_PROMPTS_IF_RARE worse prompts and a rise of ALLOWED_RISE. See reports/artefacts.
 HEADLINE_PROMPTS, HEADLINE_RISE, HEADLINE_PROMPTS_IF_RARE = 4, 0.25, 2
 NAMED_PARTS = 2  # a joint count names at most this many of its artefacts
 
@@ -113,13 +114,14 @@ def count_artefacts(
 
     There are no counts if a result lacks the artefacts' statistics.
 
-    `decays`, bool (n,), says which of the student's clips decay (decaying_clips.py). If it is given, a clip's drift in
-    colour only counts if the clip decays, or if its partner drifts too.
+    `decays`, bool (n,), says which of the student's clips get worse as they go on (decaying_clips.py). If it is given,
+    a clip's drift in colour only counts if the clip decays, or if its partner drifts too.
     """
     base, student = results.samples
     detected = _detect(base, student, decays)
     for name in results.base.inapplicable_artefacts:
         detected.pop(name, None)
+    # `joint_names` are the artefacts that got their status from being counted together (see `ArtefactCount.joint`).
     statuses, joint_names = decide_with_groups(gates, detected)
     joint = _joint_count(joint_names, detected, statuses, results) if len(joint_names) > 1 else None
     statuses |= _statuses_if_forbidden(gates, detected)
@@ -224,7 +226,8 @@ def _detect(base: Samples, student: Samples, decays: np.ndarray | None) -> dict[
         paired = PairedCounts(
             in_base[name], in_student[name], base.prompt_numbers, student.prompt_numbers, detector.in_twos
         )
-        # If the base is the brighter side at least as often, the student is too dark, which the artefact `dim` counts.
+        # The student is only too bright if it is the brighter side in more prompts than the base is. The opposite case
+        # is counted by the artefact `dim`.
         if name == BRIGHT and paired.worse <= paired.better:
             continue
         detected[name] = paired

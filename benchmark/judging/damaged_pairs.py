@@ -47,10 +47,10 @@ from .gate_files import Gates
 from .gates import decide_majority
 from .sound_changes import changed_cells, stuck_cells, with_things_in_place, with_tone_of
 
-#: Multiples of the limits in same_sample.py. Those limits allow for another GPU kernel, but a good cache changes more:
-#: its median pair reaches 1.2 times the limits, whereas swapped colours or a flash reach 4. Damage above TOLERANCE is
-#: mild, and leaves the verdict undecided if most pairs have it. Damage above GROSS_TOLERANCE is gross, and fails the
-#: verdict if most pairs have it.
+#: The limits in same_sample.py only allow for another GPU kernel. A good cache changes more: its median pair reaches
+#: 1.2 times these limits, whereas swapped colours or a flash reach 4 times. So larger multiples are used here:
+#: - Damage above TOLERANCE is "mild". If most pairs have it, the verdict is undecided.
+#: - Damage above GROSS_TOLERANCE is "gross". If most pairs have it, the verdict is failed.
 TOLERANCE, GROSS_TOLERANCE = 1.7, 3.0
 #: The causes of damage that are ignored here, because the gates on motion judge them.
 JUDGED_ELSEWHERE = ("speed",)
@@ -124,7 +124,11 @@ class _Pairs:
         return list(zip(student.partners, student.rows, strict=True))
 
     def against_partners(self) -> PairEvidence:
-        """Survey a few pairs to see how closely the student follows the base, and judge all pairs if it does."""
+        """Compare the student's samples with their partners.
+
+        Reading all pairs is pointless if the models draw different scenes, so a few pairs are surveyed first. The
+        survey also shows how closely the student follows the base.
+        """
         surveyed = list(self._usable_signatures(evenly(self.rows, SURVEYED_PAIRS)))
         if not surveyed:
             # Missing signatures are only worth a caveat if both models draw the same scenes. The samples' thumbnails,
@@ -149,10 +153,13 @@ class _Pairs:
         """Count the damaged pairs among all pairs. The evidence is empty if most pairs show different scenes.
 
         A good cache draws another scene now and then. So a pair with different scenes usually counts as undamaged, and
-        is only named in a note. But if most of the other pairs are damaged, it counts as damaged too. Otherwise such
-        pairs could push the damaged share below one half, and let a broken model pass.
+        is only named in a note.
+
+        But that could let a broken model pass. Of 10 pairs, 4 may be damaged, 2 sound, and 4 so badly damaged that they
+        look like other scenes: 4 of 10 is no majority. So if most pairs of the same scene are damaged, the pairs with
+        different scenes count as damaged too.
         """
-        all_damage = []  # of each pair
+        all_damage = []  # a list of Damages for each pair, with the most telling Damage first
         same_scene_damage: list[list[Damage]] = []  # likewise, but empty for a pair that shows different scenes
         other_scene_files = []
         for base_row, student_row in self.rows:
@@ -390,7 +397,9 @@ def _failing_damage(reference: Signature, new: Signature, allow: Collection[str]
 def _mild_if_mirrored(failed: list[Damage]) -> list[Damage]:
     """Return a pair's damage, reduced to mild damage if the sample is mirrored.
 
-    A mirrored sample is still a good picture. So it keeps a model from passing, but only wrong colours can fail it.
+    A mirrored sample differs from its partner nearly everywhere, yet it is still a good picture. It should keep the
+    model from passing, but not fail it. So its other damage is dropped, except for wrong colours, which mirroring does
+    not explain.
     """
     if not (failed and failed[0].fault.name == MIRRORED):
         return failed

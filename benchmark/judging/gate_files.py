@@ -71,11 +71,11 @@ class Gates:
     """The content of a gates file, and two fields that judge.py sets: `share` and `is_early`.
 
     source           where the gates come from, for messages
-    level            the confidence of all gates together, so 1 - level is the rate of false alarms. This includes the
-                     gates that compare the student with the first result that the user accepted as a baseline
+    level            the confidence of all gates together, so 1 - level is the rate of false alarms. The counts of
+                     artefacts have a separate rate of the same size
     suite            the suite that the file is meant for; None for any
-    share            the share of that rate that these gates may use: half, if the student is compared with that first
-                     baseline too. The counts of artefacts have a separate rate of the same size
+    share            the part of that rate that one comparison may use. It is half if the student is compared twice:
+                     with the base, and with the first result that the user has ever accepted as a baseline
     allow, forbid    the counts of faulty samples that may pass, and those that may not; see `allows`
     min_speedup      if given, the student must denoise this many times as fast as the base
     is_default       whether these are the gates that come with pdmd
@@ -103,7 +103,8 @@ class Gates:
         The first of these rules that applies gives the answer. Rules 2 and 3 keep older gates files working.
 
         1. A count that `forbid` names is not allowed.
-        2. A count that is `opt_in` is allowed, since the file may be older than that count.
+        2. A count that is marked `opt_in` in FAULTS is allowed. It was added to pdmd later, and must not change the
+           verdicts of older files.
         3. A file without `allow` is older than all counts. It allows every artefact that a detector finds in the
            samples, but not missing samples, which have no detector.
         4. Otherwise a count is allowed if `allow` names it.
@@ -259,9 +260,11 @@ def check_suite(gates: Gates, suite: str) -> None:
 def required_metrics(gates: Gates) -> list[str]:
     """Return the metrics that a result must have so that these gates can be judged.
 
-    Optional gates need nothing, and neither do the gates on fidelity to the prompt and on content. Some metrics compare
-    the embeddings of two results, so no single result has a value for them. In their place, the list has the metric
-    that comes with those embeddings: "dinov3_similarity" for "dinov3_likeness".
+    Nothing is required for optional gates, for the gates on fidelity to the prompt, or for those on what the samples
+    show (CONTENT).
+
+    No single result has a value for a metric such as "dinov3_likeness", which compares the embeddings of two results.
+    So the list has the metric whose measurement stores these embeddings instead, here "dinov3_similarity".
     """
     exempt = *PROMPT_FIDELITY_METRICS, *CONTENT
     names = [gate.metric for gate in gates.gates if not gate.optional and gate.metric not in exempt]

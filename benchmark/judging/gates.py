@@ -18,21 +18,26 @@ A gate without comparable values fails, unless it is optional (gate_fit.py).
 
 Counts
 
-4. A count fails if it is proven to have risen, and by more than is allowed. A rise by more than half of the samples
-   never passes. Without proof it is undecided, or fails if the artefact is one that no good sample has.
-   Several artefacts are also counted together, so that damage of several kinds weighs no less than damage of one kind.
-   A "total failure" is a blank, noisy or frozen sample. It hides other artefacts, so it is counted with each of them.
+4. A count fails if a statistical test proves that it has risen, and the rise is more than is allowed (ALLOWED_RISE).
+   Otherwise it passes, unless it has risen by more than half of the samples, as from 0 to 3 of 4 clips. Such a rise is
+   undecided without proof. It even fails without proof if no good sample has that artefact, as with blank clips.
 5. Some damage is measured against a reference, such as a clip's own beginning. It fails if most samples have it, and
    there are at least four samples.
 6. Artefacts can raise sharpness and flow. So if such a metric has clearly risen by more than in any good model, that
    is undecided.
 
+Joint counts
+
+Damage of several kinds must weigh no less than damage of one kind. If 3 clips flicker, 3 others are blurred and 3 more
+are blank, each count alone is too small to prove a rise, although 9 clips are bad. So rule 4 is also applied to "joint
+counts", which count the samples that have any artefact of a group.
+
 Error rates
 
-A false alarm is failing a good student, and its rate is 1 - level. One row is enough to fail, so all rows split that
-rate for the lower ends of their intervals (Bonferroni). Passing needs every row, so each upper end gets the full rate
-(intersection-union). Neither end falls if a prompt gets worse (stats.subset_interval), so more damage never improves a
-verdict.
+A false alarm is failing a good student, and its rate is 1 - `gates.level`. One row is enough to fail, so all rows split
+that rate for the lower ends of their intervals (Bonferroni). Passing needs every row, so each upper end gets the full
+rate (intersection-union). Neither end falls if a prompt gets worse (stats.subset_interval), so more damage never
+improves a verdict.
 
 Early rounds
 
@@ -43,8 +48,8 @@ needs more evidence, and what lacks that evidence stays undecided:
 7. A non-inferior gate fails only if the loss is shown to exceed the margin. The gate on speed does not fail.
 8. An undecided secondary gate is not ignored if its loss seems to be over half of its margin.
 9. A count fails only if its rise is proven to exceed the allowed rise. A count that has risen passes only if the rise
-   is proven to be less than twice the allowed rise. It never passes if the student has a total failure that the base
-   lacks.
+   is proven to be less than twice the allowed rise. A count of blank, noisy or frozen samples never passes if it has
+   risen in any prompt.
 10. For damage against a reference, it must be proven that most samples have it, or that most do not.
 """
 
@@ -107,7 +112,7 @@ class Outcome:
     bound       the end of the row's interval that can fail the gate: lower for not-worse, upper for non-inferior
     level       the one-sided confidence of that end
     rows        all rows of the gate, the worst first
-    counts      False if the gate is undecided but does not affect the verdict
+    counts      whether the gate counts towards the verdict. False for an undecided gate that rule 3 ignores
 
     The other numbers come from sensitivity.py, and decide nothing:
 
@@ -144,6 +149,9 @@ class Outcome:
 
 def losses_of(paired: PairedValues) -> dict[str, Difference]:
     """Return the ways in which a metric's loss is measured, by the name of their row. Most metrics have one, named "".
+
+    `paired` has the metric's value for each prompt in both models. A `Difference` holds these values as `first` and
+    `second`, ordered so that a drop from the first to the second is a loss of the student.
 
     For optical flow, the mean shows a loss in the fast clips, and the typical prompt shows a loss in the slow clips.
     Sharpness grows with the square of the contrast, so its second row takes away what added contrast has given.
@@ -216,9 +224,12 @@ def decide_artefacts(gates: Gates, counts: Mapping[str, PairedCounts]) -> dict[s
 def decide_with_groups(gates: Gates, counts: Mapping[str, PairedCounts]) -> tuple[dict[str, str], list[str]]:
     """Return the status of each artefact's count (rule 4), and the artefacts that owe their status to a joint count.
 
-    Each artefact is first judged alone. Then each group of artefacts gets a joint count, of the samples that have any
-    of them. If a group's status is worse than every status so far, it is passed on to the artefacts that explain most
-    of the joint count. The returned list has these artefacts for the last such group, and is empty if there was none.
+    A `PairedCounts` says which samples of each model have an artefact. Its `rise` is the student's share of such
+    samples minus the base's share. `worse` and `better` are the numbers of prompts in which that share rose and fell.
+
+    Each artefact is first judged alone. Then the joint count of each group is judged. A group matters only if its
+    status is worse than every status so far. Reports list artefacts and not groups, so the group's main artefacts are
+    then blamed: they get its status. The returned list has the artefacts that were blamed last, if any were.
     """
     not_allowed = [name for name in counts if not gates.allows(name)]
     total_failures, counts = _discount_hidden_artefacts(not_allowed, counts)
@@ -240,13 +251,14 @@ def decide_with_groups(gates: Gates, counts: Mapping[str, PairedCounts]) -> tupl
 def _discount_hidden_artefacts(
     names: Sequence[str], counts: Mapping[str, PairedCounts]
 ) -> tuple[list[str], Mapping[str, PairedCounts]]:
-    """Return the names of the total failures (blank, pure noise, frozen), and the counts corrected for what they hide.
+    """Return the total failures among `names` that the student is to blame for, and the counts corrected for them.
 
-    For example, a blank clip does not flicker, but that is no improvement on a base that flickers. So the flicker of
-    such a prompt is cleared for both models.
+    A "total failure" is a sample that is blank, pure noise or frozen. It hides other artefacts. For example, the base's
+    clip for a prompt flickers, and the student's clip is blank. The flicker seems to have improved, which would cancel
+    a real rise in another prompt. So that prompt's flicker is cleared for both models.
 
-    A total failure is skipped if, in any prompt, the base has it more often than the student. It then comes and goes by
-    chance, and says nothing about the student.
+    The student is not to blame for a kind of total failure that has fallen in any prompt. That kind comes and goes by
+    chance in both models.
     """
     total_failures = []
     for failure in TOTAL_FAILURES:  # in this order, since a blank clip hides that it stands still
@@ -262,12 +274,17 @@ def _discount_hidden_artefacts(
 def _artefact_groups(names: Sequence[str]) -> list[list[str]]:
     """Return the groups of artefacts that are counted together, from the narrowest group to the group of all.
 
-    A group needs as much proof as its most demanding member, so the less demanding artefacts also form smaller groups.
-    Artefacts that come `in_twos`, like duplicates, need the most, since two samples are one piece of evidence. Next are
-    the `paired` ones, which get a small share of the false-alarm rate. An `unambiguous` artefact, which no good sample
-    has, needs the least.
+    One group of all would not do, since a group needs as much proof as its most demanding member. So each narrower
+    group leaves out the most demanding of the artefacts that remain:
+
+    1. All artefacts.
+    2. Without those that always hit two samples at once (`in_twos`), like duplicates. Two cases count only as one.
+    3. Also without those that are found by comparing a sample with the other model's (`paired`), like blur. They get
+       only a small share of the false-alarm rate.
+    4. Only those that no good sample has (`unambiguous`), like blank samples. An obvious rise of these needs no proof.
     """
-    # If the student's sample is the brighter of a pair, the base's counts as dim. A joint count would then not rise.
+    # "Bright" and "dim" are two views of one difference: if the student's sample is too bright, the base's sample
+    # counts as dim. In one group they would cancel each other, so "dim" is left out.
     if BRIGHT in names:
         names = [name for name in names if name != "dim"]
     detector_of = detectors()
@@ -282,7 +299,9 @@ def _groups_with_total_failures(
 ) -> list[list[str]]:
     """Return the `total_failures` as one group, and that group with each single other artefact that has risen.
 
-    The groups are kept small, because in a larger group an unrelated artefact of the base could cancel them.
+    A total failure may hide any other artefact. If 4 clips flicker and 3 are blank, up to 7 have gone wrong in the same
+    way, so flicker is also counted together with the blank clips. Each group has only one other artefact, because in a
+    larger group an unrelated artefact of the base could cancel the rise.
     """
     if not total_failures:
         return []
@@ -298,8 +317,8 @@ def _status_of_count(
 ) -> str:
     """Return the status of `tested`, the count of the samples that have any of the artefacts `names` (rules 4 and 9).
 
-    `counts` has the counts of all artefacts. A rise is proven if nearly all samples have the artefact, or by a sign
-    test over prompts.
+    `counts` has the counts of all artefacts. A rise is proven by a sign test over prompts, whose p-value is `tested.p`.
+    A rise by nearly all samples is proof too.
     """
     detector_of = detectors()
     alpha = _false_alarm_rate(names, tested, counts, gates)
@@ -323,10 +342,14 @@ def _false_alarm_rate(
 ) -> float:
     """Return the p-value at or below which the rise of a count is proven.
 
-    An obvious rise gets the whole false-alarm rate. Otherwise the rate is first split between the paired artefacts and
-    the others. The count then shares its part equally with the other artefacts of its kind that come and go by chance
-    (Bonferroni). Artefacts that only the student has take no share, so more damage never makes another rise harder to
-    prove.
+    Each artefact that is tested is another chance of a false alarm, so the counts have to share the false-alarm rate:
+
+    - The rate is first split between the paired artefacts and the others (PAIRED_ALPHA_SHARE).
+    - Within its kind, the count shares equally with the artefacts that come and go by chance (Bonferroni). For example,
+      of a rate of 0.05, an unpaired count gets 0.04 if there is no such artefact, and 0.02 if there is one.
+    - Artefacts that only the student has take no share. So more damage never makes another rise harder to prove.
+
+    A rise above OBVIOUS_RISE gets the whole rate. `gates.share` is the part of the run's rate that is available here.
     """
     alpha = gates.share * (1 - gates.level)
     if tested.rise > OBVIOUS_RISE:

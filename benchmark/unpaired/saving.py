@@ -1,10 +1,10 @@
 """Saves the measurements of a model without prompts as an ordinary result, so that `pdmd compare`, `pdmd report` and
 `pdmd history` work on it. `pdmd bench` uses this for unconditional models and for the toy teacher `mixture`.
 
-An ordinary result has a value of each metric for each prompt, but these metrics belong to a whole set. So the samples
-are dealt out to the GROUPS groups of a jackknife, and the groups take the place of prompts. Each group gets a
-pseudo-value of the metric, which comes from measuring the set without that group. The mean of the pseudo-values is the
-metric's value.
+An ordinary result has a value of each metric for each prompt, and comparisons need these values for their intervals.
+But the metrics here belong to a whole set. So the samples are dealt out to GROUPS groups, which take the place of
+prompts. Each group gets a jackknife "pseudo-value" of the metric, which comes from measuring the set without that
+group. The mean of the pseudo-values is the metric's value.
 
 items.csv has a row for each sample, and prompts.csv has a row for each group.
 """

@@ -17,9 +17,11 @@ samples.png      points of a student of the teacher `mixture`
 .lock            held while a process works in the folder
 
 A teacher's "identity" is a dict with the checksum of its weights, by which a resumed run recognises its teacher. A
-parameter `teacher` that is a dict is such an identity. Earlier versions of pdmd computed other checksums from the same
-files, and their runs must still resume. So a parameter `earlier` has a dict for each old way of hashing, with the
-entries of the identity that were different then, such as {"sha256": OLD_CHECKSUM}.
+parameter `teacher` that is a dict is such an identity.
+
+Earlier versions of pdmd computed other checksums from the same files, and their runs must still resume. So a parameter
+`earlier` lists what these versions would have recorded differently for this teacher, with one dict for each version,
+such as {"sha256": OLD_CHECKSUM}.
 """
 
 from __future__ import annotations
@@ -271,9 +273,9 @@ class Run:
 
         The key "changes" lists the changes that affect what the run learns, such as a new learning rate.
 
-        The key "replaced" lists the old values of settings that pdmd's messages advise changing, such as `accumulate`.
-        A cluster that requeues the job repeats its original command, which still has the old value. The list lets pdmd
-        recognise that value, so that it does not undo the change.
+        The key "replaced" lists the old values of settings that pdmd's messages advise changing. For example, a user
+        raises `accumulate` from 1 to 2 on such advice. A cluster then requeues the job with its original recipe, which
+        still says 1. Since ["accumulate", 1] is in the list, run_config.py knows not to undo the change.
         """
         changes = list(earlier_changes)
         for setting in RECORDED_CHANGES:

@@ -180,10 +180,9 @@ def changed_settings(folder: Path, stated: Stated) -> dict[str, Any]:
 
     These are the `stated` settings, from the command's options and its recipe, that differ from the run's.
 
-    A setting is left out if it only repeats the command that began the run, because a cluster that requeues a job
-    repeats that command. For example, a run began with `--teacher sprites --set lr=1e-4`, and the user has since
-    lowered `lr`. If the first command comes again, the run keeps the lower `lr`, and a warning says how to go back on
-    purpose.
+    A cluster that requeues a job repeats the command that began the run, and that must not undo later changes. For
+    example, a run began with `--teacher sprites --set lr=1e-4`, and the user has since lowered `lr`. If the first
+    command comes again, `lr` is left out of the result, and a warning says how to go back on purpose.
 
     Raises UserError if the command changes a setting that a resumed run may not change.
     """
@@ -227,11 +226,11 @@ def _check_may_change(folder: Path, config: Config, changes: Mapping[str, Any]) 
 
 
 def _is_deliberate_beside_new_length(key: str, stated: Stated) -> bool:
-    """Return whether a setting is meant as a change, in a command that gives the run a new length.
+    """Return whether a command that gives the run a new length also means to bring back this setting's earlier value.
 
-    Only learning rates and numbers of critic updates can be. Such a setting is meant if it is an option, or if both it
-    and the length come from the recipe. For example, `--recipe old.toml --set generator_steps=900` only extends the
-    run, and does not bring back the learning rate in old.toml.
+    `--recipe old.toml --set generator_steps=900` does not: it only extends the run, and the learning rate in old.toml
+    comes along by accident. The setting is meant if it is typed as an option, or if the new length is in the recipe
+    too. This holds only for learning rates and numbers of critic updates (RECORDED_CHANGES).
     """
     if key not in RECORDED_CHANGES:
         return False
@@ -265,7 +264,8 @@ def _is_from_first_command(key: str, stated: Stated, config: Config, content: Ma
     A value from the recipe always counts as a repetition. An option counts only if both of these hold:
 
     - It is a learning rate, a number of critic updates, or a shorter length.
-    - The command could begin a run, because it names a teacher, a method or a recipe.
+    - The command could begin a run, because it names a teacher, a method or a recipe. A plain
+      `--resume --set lr=1e-4` could not, so it is the user's own wish.
     """
     is_from_recipe = key not in stated.options
     if is_from_recipe:

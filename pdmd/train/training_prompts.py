@@ -110,6 +110,7 @@ def _read_prompts(path: Path, teacher: Teacher, warn: Log | None) -> Prompts:
 
 
 def _prompts_in(rows: Sequence[Row], path: Path, teacher: Teacher) -> Prompts:
+    """Return the prompts in a file's rows. A `Row` is a pair of its place, for messages, and its columns."""
     return Prompts([row["text"] for _, row in rows], images_for(teacher, rows, path.parent))
 
 
@@ -128,7 +129,7 @@ def _read_as_begun(
                 return prompts
         return None
 
-    for read_as in READINGS:
+    for read_as in READINGS:  # today's reader, then those of earlier versions
         try:
             rows = read_as(path)
         except UserError:

@@ -146,7 +146,10 @@ def _critic_lag_metric(trainer: RunTrainer) -> dict[str, float]:
 
 
 def has_declined(metrics: ValidationMetrics, reference: ValidationMetrics, best_gap: float) -> bool:
-    """Return whether a student is clearly farther from the teacher than the best earlier student was."""
+    """Return whether a student is clearly farther from the teacher than the best earlier student was.
+
+    With `clear_only`, the gap ignores differences from the teacher that the choice of noise can explain.
+    """
     return metrics.gap(reference, clear_only=True) - best_gap > GAP_MARGIN
 
 

@@ -135,9 +135,12 @@ class AlignedResults:
 
     @cached_property
     def averaged_with_black(self) -> frozenset[str]:
-        """The prompts whose stored metric values are distorted, because they include black images."""
-        # The base's black images are not skipped if a prompt has too few other images. The same can happen to the
-        # student, but there it is a real loss, so such a prompt is not listed.
+        """The prompts whose stored metric values are distorted, because they include black images.
+
+        The metrics usually skip black images, but not if a prompt has too few other images. In the base, that distorts
+        the prompt's value. In the student it is a real loss, so such a prompt is not listed.
+        """
+        # The prompts in which the base has black images, less those in which they were skipped.
         prompts = {row["id"] for row in self.base.items if is_black_image(row)}
         prompts -= {row["id"] for row in self.base.black_images}
         # Results up to version 0.6.0, which lack the key JUDGING, did not skip any black images.
@@ -275,9 +278,9 @@ class AlignedResults:
     def is_unchanged(self) -> bool:
         """Whether the base is an accepted baseline of this very model, and has the same files.
 
-        A baseline is a result that the user has accepted as the reference for later comparisons. Equal files are
-        expected if the same model is measured again. But the baseline is often the teacher, and a student with its
-        teacher's files is a mistake, so the models must agree too.
+        A baseline is a result that the user has accepted as the reference for later comparisons. Equal files can mean
+        two things. If the baseline's own model was measured again, nothing has changed, and the answer is True. If a
+        student has the files of another model, such as its teacher, that is a mistake, and the answer is False.
         """
         return self.same_files and self.base.result.is_baseline and _is_same_model(self.base, self.student)
 

@@ -4,9 +4,6 @@ Otherwise a grainy student would seem to move more than the base, the model that
 `under_equal_noise` with each prompt's flow in both results. A clip's partner is the other model's clip for the same
 prompt. If a clip is noisier than its partner, noise is added to the partner, and the partner's flow is measured again
 with DIS, OpenCV's estimator.
-
-Video compression alters weak noise, so added noise only roughly imitates it. With weak noise, the new measurement may
-therefore bring the two flows closer together, but never further apart (see `_equalised_flow`).
 """
 
 from __future__ import annotations
@@ -96,9 +93,9 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
 
     A clip of pure noise gets a flow of 0. For any other noisy clip, the partner is measured again with added noise.
 
-    That is impossible if the partner's file is gone, if RAFT measured the flow, or if the noise hides the motion. If
-    the noisier clip has less flow than its partner, noise does not explain the difference, so both flows stay as they
-    are. Otherwise the prompt is left out.
+    The partner cannot be measured again if its file is gone, if RAFT measured the flow, or if the noise hides the
+    motion. The prompt is then usually left out. It is kept as it is if the noisier clip has the lower flow, since noise
+    does not explain that difference.
     """
     clips = list(_paired_clips(paired, results))
     pure_noise = [clip for clip in clips if clip.is_pure_noise]
@@ -134,8 +131,8 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
             left_out.add(clip.row["id"])
 
     is_kept = [prompt not in left_out for prompt in paired.ids]
-    # The changes for partners are differences of whole clips' flows, but a prompt's value already excludes the flow of
-    # blank frames. A change may therefore take away more than is left, so flows are clamped at 0.
+    # A flow can have become negative. A prompt's value excludes the flow of blank frames, but the change for a partner
+    # was measured on its whole clip, and so may take away more than there is.
     base, student = np.maximum(flows, 0.0)[:, is_kept]
     ids = tuple(compress(paired.ids, is_kept))
     notes = [_note(noisier, left_out)] if noisier else []
@@ -151,7 +148,10 @@ def _compared_flow(row: ItemRow, metric: str) -> float:
 def _equalised_flow(flow: float, partner_flow: float, partner_with_noise: float, extra_noise: float) -> float:
     """Return the partner's flow to compare with the `flow` of the noisier clip.
 
-    With strong noise, this is the new measurement. With weak noise, it is the value between the old and the new
+    With strong noise, this is the new measurement, `partner_with_noise`.
+
+    Video compression alters weak noise, so added noise only roughly imitates it. The new measurement may then bring the
+    two flows closer together, but never further apart. So the result is the value between the old and the new
     measurement that is closest to `flow`. For example, a partner with 1.0 before and 1.5 after counts as 1.2 against a
     flow of 1.2, and as 1.5 against a flow of 2.0.
     """

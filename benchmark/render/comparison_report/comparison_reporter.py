@@ -167,9 +167,12 @@ def _answers_beside_the_table(comparison: Comparison, headline: Headline, is_bri
 def _line_of_count(check: Check, count: ArtefactCount, headline: Headline, is_brief: bool) -> str:
     """Return the line for an artefact count, with examples of its prompts, or "" if the count is not worth a line.
 
-    If the headline or the table already has the numbers, the line only names the artefact and the examples. Otherwise a
-    `notable` count gets a line with its numbers. So does a rare artefact that the base lacks; `is_brief` leaves such
-    lines out, other than for blank samples. A small rise in an artefact that the base has too gets no line.
+    The first of these cases that applies decides:
+
+    - The headline or the table already has the numbers. The line only names the artefact and the examples.
+    - The count is `notable`, which means important enough for a headline. The line has its numbers.
+    - Only the student has the artefact (`stands_out`). The line has its numbers too, unless the report `is_brief`.
+    - Otherwise there is no line, as for a small rise in an artefact that the base has too.
     """
     examples = listed(count.as_judged.prompts)
     # A suspicion is a count that can hold up the verdict but cannot fail. A joint count adds up several artefacts.
@@ -204,7 +207,10 @@ def _folded_sections(comparison: Comparison) -> list[tuple[str, str]]:
 
 
 def _changed_most(change: Change) -> list[list[str]]:
-    """Return table rows for the prompts with a metric's greatest losses, followed by those with its greatest gains."""
+    """Return table rows for the prompts with a metric's greatest losses, followed by those with its greatest gains.
+
+    `change.prompts` runs from the greatest loss to the greatest gain, and a gain is a negative `loss`.
+    """
     losses = [prompt for prompt in change.prompts if prompt.loss > 0][:SHOWN_PROMPTS]
     gains = [prompt for prompt in change.prompts if prompt.loss < 0][-SHOWN_PROMPTS:]
     return [_prompt_row(prompt) for prompt in (*losses, *gains)]

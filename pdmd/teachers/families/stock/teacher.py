@@ -182,9 +182,12 @@ class StockTeacher(PipelineTeacher):
     def check_parity(self) -> None:
         """Survey the pipeline, and check that the teacher takes the same steps as the pipeline.
 
-        This also collects warnings about settings without effect, and decides whether samples are batched. Raises
-        UserError with the reason if the teacher and the pipeline differ. It also raises if the settings use diffusers'
-        `scale` argument to weaken a LoRA that is merged into the weights, where that argument has no effect.
+        This is more than a check: it also sets the teacher up. It stores the survey, collects warnings about settings
+        without effect, and decides whether samples are batched. So it is called again when the size changes, or when
+        guidance is turned off.
+
+        Raises UserError with the reason if the teacher and the pipeline differ. It also raises if the settings try to
+        weaken a LoRA with diffusers' `scale` argument, since that has no effect on a LoRA merged into the weights.
         """
         has_merged_lora = bool(self.merged)
         if has_merged_lora:
@@ -193,6 +196,7 @@ class StockTeacher(PipelineTeacher):
                 raise UserError(f"teacher {self.name}: {problem}")
         settings = replace(self.settings, guidance=float(self.weights[0]))
         with refusing(self.name, self.pipeline):
+            # The teacher's networks (`movable`) wait on the CPU, to make room for the text encoders.
             with offloaded(self.movable, self.device), self.encoders_on_device():
                 self._adopt(survey(self.loop(), settings, self._denoise_beside_encoders))
                 condition = self._check_steps()
@@ -202,7 +206,8 @@ class StockTeacher(PipelineTeacher):
 
         class_name = self.pipeline_class.__name__
         self.proof = f"the teacher reproduces all {self.steps} steps of {class_name}, {self.survey.guidance_in_words}"
-        # A guidance of 0 or 1 means "no guidance". If this pipeline needs another number for that, switch to it.
+        # Users write a guidance of 0 or 1 for "no guidance", but pipelines differ in which number turns it off. The
+        # survey has found this pipeline's number, `guidance_off`. If the user wrote another, switch to it.
         if settings.guidance in GUIDANCE_OFF and self.guidance_off != settings.guidance:
             self.turn_guidance_off()
 
@@ -224,11 +229,11 @@ class StockTeacher(PipelineTeacher):
         return condition
 
     def _follow_untouched_pipeline(self, condition: Condition) -> None:
-        """Check both loops against the pipeline as its users run it, with its own scheduler and precision.
+        """Make both loops round their numbers as the "untouched" pipeline does, and check them against it.
 
-        Then replace the loops with versions that round numbers as that pipeline does. In bfloat16, for example,
-        HunyuanVideo's network gets 6016 for a guidance of 6000. If the pipeline cannot be run that way, the loops stay
-        as they are, and a warning is recorded.
+        The untouched pipeline is the one that users run, with its own scheduler and precision. Its rounding can change
+        what the network sees: in bfloat16, HunyuanVideo's network gets 6016 for a guidance of 6000. If the pipeline
+        cannot be run that way, the loops stay as they are, and a warning is recorded.
         """
         dtype = getattr(torch, self.compute.dtype)
         loops = {}
@@ -475,9 +480,11 @@ class StockTeacher(PipelineTeacher):
     def earlier_identities(self) -> Iterator[dict[str, Any]]:
         """Yield the keys of `identity` with the values that earlier versions of pdmd gave them.
 
-        Runs record the teacher's identity to recognise the teacher later, and older runs must still match. The first
-        version 0.4.0 recorded the pipeline's own guidance_scale, and 0 if that turned guidance off. Where that can
-        differ from today's record, each identity of the base class is yielded a second time, with the older guidance.
+        The identity is the dict by which a run recognises its teacher later, and older runs must still match.
+
+        The first build of version 0.4.0 recorded the guidance differently: as the pipeline's own guidance_scale, and
+        as 0 if guidance was off. That can differ from today's record if guidance is off, or if the pipeline turns it
+        off at 0 and not at 1. Each identity of the base class is then yielded a second time, with the older guidance.
         """
         variants: list[dict[str, Any]] = [{}]
         is_off = self.weights[0] in GUIDANCE_OFF
