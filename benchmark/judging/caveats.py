@@ -73,13 +73,13 @@ def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> t
         *_missing_frames(results),
         *_unmeasured_decay(results),
         *_roughly_judged_noise(results),
-        *_open_question(results, gates, judged),
+        *_unjudged_topic(results, gates, judged),
         *_skipped_gates(results, [gate for gate in gates.gates if gate.metric not in judged]),
-        *_rough_gates(aligned, judged),
+        *_gates_on_less_evidence(aligned, judged),
         *_skipped_prompts(results),
         *_prompts_without_values(aligned, judged),
-        *_changed_metrics(aligned, judged),
-        *_edited_metrics(aligned),
+        *_changed_definitions(aligned, judged),
+        *_edited_without_new_version(aligned),
         *_one_sided_user_metrics(results, gates),
     )
 
@@ -146,7 +146,7 @@ def _roughly_judged_noise(results: AlignedResults) -> Iterator[Caveat]:
         yield Caveat(f"noise was only roughly told from texture in {is_uncertain.sum()} {results.what}", cause)
 
 
-def _open_question(results: AlignedResults, gates: Gates, judged: Sequence[str]) -> Iterator[Caveat]:
+def _unjudged_topic(results: AlignedResults, gates: Gates, judged: Sequence[str]) -> Iterator[Caveat]:
     """Yield a caveat if what the suite is meant to measure, such as diversity or motion, was not judged.
 
     Diversity needs several seeds for each prompt. Any other topic needs a gate on one of its main metrics. That is
@@ -216,7 +216,7 @@ def _why_skipped(gate: Gate, results: AlignedResults, failures: Mapping[str, str
     return "measured on neither side"
 
 
-def _rough_gates(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
+def _gates_on_less_evidence(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
     """Yield caveats for gates that were judged on less evidence than usual.
 
     - Diversity was judged only by PICTURES_ALIKE, which compares thumbnails, and not by a network such as LPIPS.
@@ -273,7 +273,7 @@ def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator
         yield Caveat(f"{len(skipped)} of {len(paired)} {units} were not judged on {listed(titles)}", cause)
 
 
-def _changed_metrics(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
+def _changed_definitions(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
     """Yield caveats for the metrics whose definition differs between the two results, or is not known."""
     results = aligned.results
     base, student = results.base.result, results.student.result
@@ -326,7 +326,7 @@ def _unknown_definition(metric: str, recorded: Judging | None, is_judged: bool) 
         yield Caveat(f"{name} was judged by its difference", "neither result records its scale; measure both again")
 
 
-def _edited_metrics(aligned: Aligned) -> Iterator[Caveat]:
+def _edited_without_new_version(aligned: Aligned) -> Iterator[Caveat]:
     """Yield a caveat for each user's metric that was edited, and is compared only because both results state the same
     version of it."""
     for values in aligned.values:

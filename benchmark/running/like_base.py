@@ -42,7 +42,7 @@ def with_chosen_flow(request: Request, folders: Sequence[SampleFolder], gates: G
     asked_flow = RAFT if request.dynamic_degree == "vbench" else request.flow  # VBench's dynamic degree needs RAFT
     base_flow = flow_of(base) if base else None
     if base and asked_flow and base_flow and asked_flow != base_flow:
-        _report_conflict(request, base, asked_flow, base_flow)
+        _refuse_or_warn_of_conflict(request, base, asked_flow, base_flow)
 
     flow = asked_flow or base_flow
     flow_gates = [gate for gate in gates.gates if spec(gate.metric).of_flow] if gates else []
@@ -57,16 +57,16 @@ def with_chosen_flow(request: Request, folders: Sequence[SampleFolder], gates: G
 
     # A run that generates samples logs the choice, unless it is quiet. Any run logs it if it would otherwise have used
     # another estimator: the usual DIS, or RAFT if its weights are at hand or would be fetched.
-    is_talkative = request.models and not request.quiet
+    logs_generation = request.models and not request.quiet
     is_unusual = flow != usual_dis
-    is_worth_saying = is_talkative or is_unusual or request.fetch or find("raft", request.weights)
+    is_worth_saying = logs_generation or is_unusual or request.fetch or find("raft", request.weights)
     if request.shard.rank == 0 and is_worth_saying:
         reason = f"as in {base.path}" if base and base_flow else "which the gates name"
         log(f"flow is measured by {flow}, {reason}")
     return replace(request, flow=flow, flow_chooser="base" if base_flow else "gates")
 
 
-def _report_conflict(request: Request, base: SavedResult, asked_flow: str, base_flow: str) -> None:
+def _refuse_or_warn_of_conflict(request: Request, base: SavedResult, asked_flow: str, base_flow: str) -> None:
     """Report that the options ask for another estimator of flow than the base has, usually by raising UserError.
 
     It is only a warning if both are versions of DIS and this run does not compare with the base yet. A later
@@ -146,10 +146,12 @@ def _check_against_base(
     """
     to_match = networks_to_match(base, gates)
     _check_alternatives(base, networks, to_match.intersection(lacking))
-    required = [name for name in lacking if name in to_match and SOURCES[name].required]
-    if required:
-        titles = " and ".join(map(with_size, required))
-        raise UserError(f"{base.path} was measured with {titles}, which this machine lacks; {_how_to_get(required)}")
+    paper_networks = [name for name in lacking if name in to_match and SOURCES[name].required]
+    if paper_networks:
+        titles = " and ".join(map(with_size, paper_networks))
+        raise UserError(
+            f"{base.path} was measured with {titles}, which this machine lacks; {_how_to_get(paper_networks)}"
+        )
     for name, record in networks_behind(base).items():
         source = SOURCES[name]
         if name in lacking and name in to_match:

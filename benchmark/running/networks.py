@@ -72,7 +72,7 @@ def load_networks(
     Raises UserError if the weights of a required network, or a file in `request.weights`, are bad. It is also raised if
     VBench is asked for, but is not installed or has no weights.
     """
-    needed = _needed_networks(request, matched)
+    needed = _networks_to_load(request, matched)
     device = device or request.device
     names = [name for name in SOURCES if name in needed]
     networks = dict(earlier or {})
@@ -110,7 +110,7 @@ def run_and_finish_downloads(requests: Sequence[Request], run: Callable[[Request
     needed: set[str | None] = set()
     for request in requests:
         if request.shard.rank == 0:
-            needed |= _needed_networks(request, request.match_media())
+            needed |= _networks_to_load(request, request.match_media())
     untried = [name for name in SOURCES if name in needed and name not in failure.tried]
     try:
         outcomes = list(fetch_missing(untried, requests[0].weights).values())
@@ -122,7 +122,7 @@ def run_and_finish_downloads(requests: Sequence[Request], run: Callable[[Request
     raise failure
 
 
-def _needed_networks(request: Request, matched: Sequence[SampleFolder]) -> set[str | None]:
+def _networks_to_load(request: Request, matched: Sequence[SampleFolder]) -> set[str | None]:
     """Return the names of the networks to load, which are usually all that the metrics use.
 
     The vision-language model, Qwen-VL, is slow on a CPU and fills most of a small GPU. On these devices it is loaded
@@ -320,9 +320,9 @@ def _check_user_metrics(request: Request, scorer: Scorer, media: SampleFolder) -
     A metric without a margin gets a warning. So does a metric that is meant for another suite, such as a metric of flow
     in a suite of images. Any other metric raises UserError, because its margin is a gate that could not be judged.
     """
-    measured = [metric.user for metric in scorer.metrics_for(media)]
+    measured_user_metrics = [metric.user for metric in scorer.metrics_for(media)]
     for metric in request.metrics:
-        if metric in measured:
+        if metric in measured_user_metrics:
             continue
         problem = f"{metric.source} is not measured for {media.name}: {_why_unfit(metric.spec, request)}"
         is_for_other_suite = metric.spec.of_seeds if scorer.scores_clips else metric.spec.of_flow

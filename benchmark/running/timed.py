@@ -127,9 +127,9 @@ def _time_first_round(
         rounds.stopwatch = stopwatch
         generate(generation, out, progress, shard, log)
         first_sample = generation.identity(*first_batch[0])  # a hash that covers the model and its settings
-        device = hardware(model.device)
+        this_hardware = hardware(model.device)
         if not stopwatch.samples:  # all samples were reused
-            still_holds = earlier and earlier.first_sample == first_sample and earlier.hardware == device
+            still_holds = earlier and earlier.first_sample == first_sample and earlier.hardware == this_hardware
             if earlier and still_holds and earlier.seconds * earlier.batch_size > LONGEST_RETIMING_SECONDS:
                 return earlier
             next(generate_batches(generation, [first_batch]))  # the stopwatch times it, and the pixels are dropped

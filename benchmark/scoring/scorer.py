@@ -135,13 +135,13 @@ class Scorer:
 
     def named_metrics(self, domain: str) -> list[str]:
         """Return the metrics that are asked for and that fit a domain, whether or not their networks are loaded."""
-        world = domain_of(domain)
+        this_domain = domain_of(domain)
         names = []
         for name in self.asked_for:
             spec = self.table[name]
             # `spec.world` is True for a metric of test worlds only, False for the open world only, and None for both.
-            fits_domain = spec.world in (None, world.is_world)
-            needs_other_encoder = spec.world and spec.network not in (None, world.encoder)
+            fits_domain = spec.world in (None, this_domain.is_world)
+            needs_other_encoder = spec.world and spec.network not in (None, this_domain.encoder)
             if fits_domain and not needs_other_encoder:
                 names.append(name)
         return names

@@ -110,7 +110,7 @@ def sample(
     for number in seeds:
         check_number("--seed", number, 0, 2**62)
     if outline := source.outline:  # what the model generates, if that is known without loading it
-        _output_path(outline, prompt, image, frames, len(seeds), out)  # only for its errors
+        _checked_output_path(outline, prompt, image, frames, len(seeds), out)  # only for its errors
     compute = compute_in(device, dtype or (module.dtype if module else None))
 
     # 3. Load the model.
@@ -124,7 +124,7 @@ def sample(
         assert isinstance(loaded, Sampler)
         _report(loaded, _write_array(loaded, prompt, seeds, frames, out or Path("sample.npy")))
         return
-    path = _output_path(loaded, prompt, image, frames, len(seeds), out)
+    path = _checked_output_path(loaded, prompt, image, frames, len(seeds), out)
     images = [_read_references(image)] * len(seeds) if image else None
     if source.takes_prompts:
         for warning in unread_text(loaded, [("--prompt", prompt)]):
@@ -146,7 +146,7 @@ def sample(
                 loaded.progress = add_bar(bars, f"sampling {loaded.name}, step")
             pixels = loaded.generate([prompt] * len(seeds), seeds, frames, images)
         # If the model is a Python function, the length of its samples is only known now.
-        path = _output_path(loaded, prompt, image, pixels.shape[1], len(seeds), out)
+        path = _checked_output_path(loaded, prompt, image, pixels.shape[1], len(seeds), out)
         _write_samples(loaded, pixels, len(seeds), path)
     _report(loaded, path)
 
@@ -262,7 +262,7 @@ def _lora_strength(strengths: list[float], files: int) -> Strength:
     return last
 
 
-def _output_path(
+def _checked_output_path(
     model: Outline | Model, prompt: str, image: list[Path] | None, frames: int | None, samples: int, out: Path | None
 ) -> Path:
     """Check that the model takes this prompt and image, and return the file for its samples. That is `out`, or by

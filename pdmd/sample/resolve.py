@@ -162,7 +162,7 @@ def _gather(source: ModelSource, downloads: bool) -> _Gathered:
     header_layers = []
     if headers:
         trained = _as_trained(headers[0].grid, "the LoRA's header")
-        options = _with_header(source, headers, trained)
+        options = _options_from_headers(source, headers, trained)
         header_layers = [trained, Layer("in the order of the LoRAs' headers", options).only("lora_strength")]
 
     # The same goes for a public student's official settings, unless a header has already fixed the noise levels.
@@ -326,7 +326,7 @@ def _user_states(source: ModelSource, key: str) -> bool:
     return key in settings or in_call or (key == "steps" and bool(source.options.get("timesteps")))
 
 
-def _with_header(source: ModelSource, headers: Sequence[Header], trained: Layer) -> Values:
+def _options_from_headers(source: ModelSource, headers: Sequence[Header], trained: Layer) -> Values:
     """Return the options for sampling LoRA files that pdmd wrote, whose `headers` say how they were `trained`.
 
     Usually the files are all the experts of one student, and the user has changed nothing. The options then have the

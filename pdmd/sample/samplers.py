@@ -463,15 +463,15 @@ class Student(Sampler):
 
         If a caller changes them, such as by quantising them, the student's identity changes too.
         """
-        self._note_loaded_state()
+        self._remember_loaded_checksum()
         return self._experts
 
     @experts.setter
     def experts(self, experts: Sequence[nn.Module]) -> None:
-        self._note_loaded_state()
+        self._remember_loaded_checksum()
         self._experts = experts
 
-    def _note_loaded_state(self) -> None:
+    def _remember_loaded_checksum(self) -> None:
         """Take the experts' checksum, the first time that a caller gets access to them."""
         self._loaded_sha256 = self._loaded_sha256 or self._experts_sha256()
 

@@ -112,9 +112,9 @@ def read_changes(file: Path, wanted: Callable[[str], bool]) -> Iterator[tuple[st
         by_role = {role: x.float() for role, x in stored.items()}
         if not all(x.isfinite().all() for x in by_role.values()):
             raise ValueError(f"its change of {layer} is not finite (NaN or infinite)")
-        for part, change in _layer_changes(layer, by_role, config).items():
+        for part, change in _pop_layer_changes(layer, by_role, config).items():
             yield layer, part, change
-        if "alpha" in by_role:  # `_layer_changes` has removed the tensors that it used
+        if "alpha" in by_role:  # `_pop_layer_changes` has removed the tensors that it used
             unused_alphas.append(f"{layer}.alpha")
     if unused_alphas:
         warn(f"{file}: no effect of {first_and_count(unused_alphas)}, because an alpha scales only low-rank factors")
@@ -180,7 +180,7 @@ def _split_key(stored_key: str) -> tuple[str, str]:
     return layer, ALIASES.get(role, role) + bias_suffix
 
 
-def _layer_changes(layer: str, by_role: dict[str, Tensor], config: Mapping[str, Any]) -> dict[str, ParameterChange]:
+def _pop_layer_changes(layer: str, by_role: dict[str, Tensor], config: Mapping[str, Any]) -> dict[str, ParameterChange]:
     """Return the changes of a layer's "weight" and "bias", from the layer's tensors.
 
     The tensors that are used are removed from `by_role`. Raises ValueError if any is left other than an alpha.
@@ -188,7 +188,7 @@ def _layer_changes(layer: str, by_role: dict[str, Tensor], config: Mapping[str, 
     changes = {}
     scale = _configured_scale(config, layer)
     try:
-        weight_change = _multiply_factors(by_role, scale)
+        weight_change = _pop_factor_product(by_role, scale)
     except KeyError as error:  # the key is the role of a missing factor
         raise ValueError(f"it has no {layer}.{error.args[0]}") from None
     if weight_change is not None:
@@ -206,7 +206,7 @@ def _layer_changes(layer: str, by_role: dict[str, Tensor], config: Mapping[str, 
     return changes
 
 
-def _multiply_factors(by_role: dict[str, Tensor], scale: float) -> ParameterChange | None:
+def _pop_factor_product(by_role: dict[str, Tensor], scale: float) -> ParameterChange | None:
     """Return the weight change that a layer's LoRA, LoHa or LoKr factors define; None if it has no such factors.
 
     The product is scaled by alpha / rank. `scale` is used instead if the layer has no alpha, or if its matrices are not

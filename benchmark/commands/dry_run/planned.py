@@ -172,7 +172,7 @@ def _plan_pipeline(model: PlannedModel) -> PlannedModel:
     sampled by its own call. It then gets the defaults of that call, and its architecture stays unknown.
     """
     record = model.record
-    source = _as_teacher(model.source, record)
+    source = _source_for_teacher(model.source, record)
     takes_euler_steps = record.sampler == EULER
     changes = {**record.overrides, **record.values("guidance", "shift", "negative_prompt", *SIZE_KEYS)}
     # A pdmd.json may list arguments for the pipeline under "call". The record's version replaces that list, because it
@@ -200,7 +200,7 @@ def _plan_pipeline(model: PlannedModel) -> PlannedModel:
     return _with_settings(replace(model, architecture=architecture), settings)
 
 
-def _as_teacher(source: ModelSource, record: SamplingRecord) -> ModelSource:
+def _source_for_teacher(source: ModelSource, record: SamplingRecord) -> ModelSource:
     """Return the source from which to build the teacher. It differs only for FastWan, whose folder names a pipeline
     that diffusers lacks. FastWan has Wan's networks, so it is planned as a WanPipeline."""
     if record.pipeline_class is not FastWanPipeline:

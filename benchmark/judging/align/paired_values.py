@@ -132,15 +132,15 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
     `recomputed` names the prompts whose values the caller will compute again from single samples.
     """
     # Read the values, with blank frames counted as still, and average the seeds that can be compared.
-    base, student = without_blank(results.base, metric), without_blank(results.student, metric)
-    base_values, student_values = results.in_both(base.samples, student.samples)
+    base_column, student_column = without_blank(results.base, metric), without_blank(results.student, metric)
+    base_values, student_values = results.in_both(base_column.samples, student_column.samples)
     base_means, student_means = prompt_means(base_values), prompt_means(student_values)
     shared = [prompt for prompt in base_means if prompt in student_means]
     ids = tuple(prompt for prompt in shared if prompt not in results.other_format)
 
     # Find out whether the metric can be judged. Other formats are only a problem if pdmd generated both sides.
     user_spec = user_metrics_of(results.student.result).get(metric)
-    problems, left_out = _explain_missing_values(results, metric, base, student, user_spec)
+    problems, left_out = _explain_missing_values(results, metric, base_column, student_column, user_spec)
     both_made_by_pdmd = not (results.base.may_lack_prompts or results.student.may_lack_prompts)
     if both_made_by_pdmd:
         problems += [results.other_format[prompt] for prompt in shared if prompt in results.other_format]
@@ -157,7 +157,8 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
     # that two prompts remain. They also skip each pair of samples in which the base's is ruined.
     is_built_in = not is_custom(results.base.result, metric)
     without_black = tuple(prompt for prompt in ids if prompt not in results.averaged_with_black)
-    if is_built_in and 1 < len(without_black) < len(ids):
+    has_black, leaves_two_prompts = len(without_black) < len(ids), len(without_black) >= 2
+    if is_built_in and has_black and leaves_two_prompts:
         ids = without_black
         left_out.append("prompts whose values include black images")
     if results.ruined_in_base and is_built_in:
@@ -387,8 +388,9 @@ def content_embeddings(results: AlignedResults) -> tuple[Embeddings, Embeddings]
     """
     if not (has_dinov2(results.base) and has_dinov2(results.student)):
         return {}, {}
-    base = _shared_embeddings(results.base, results.readable[0], results.skipped_pairs)
-    student = _shared_embeddings(results.student, results.readable[1], results.skipped_pairs)
+    base_rows, student_rows = results.readable
+    base = _shared_embeddings(results.base, base_rows, results.skipped_pairs)
+    student = _shared_embeddings(results.student, student_rows, results.skipped_pairs)
     base = {prompt: by_seed for prompt, by_seed in base.items() if prompt in student}
     student = {prompt: student[prompt] for prompt in base}  # in the base's order
     return base, student
