@@ -139,7 +139,9 @@ def _check_decay(decay: Decaying, results: AlignedResults, gates: Gates) -> Chec
     # too, or else such clips would keep the decaying ones from being a majority.
     cannot_decay = _is_ruined(student) & ~_is_ruined(base)
     is_damaged = (decay.excess > 0) | cannot_decay
-    if np.count_nonzero(decay.excess) < 2 or is_damaged.sum() < MIN_LEAD * base_count:
+    is_single_case = np.count_nonzero(decay.excess) < 2
+    base_decays_about_as_often = is_damaged.sum() < MIN_LEAD * base_count
+    if is_single_case or base_decays_about_as_often:
         return None
 
     status = decide_majority(is_damaged, gates)

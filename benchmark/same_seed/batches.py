@@ -110,7 +110,8 @@ def _golden(name: str, new: Any, reference: Any) -> Golden:
     sample = _read(new, NEW, name)
     is_stored_as_array = len(files) == 1 and holds_array(files[0])
     to_store = _array_to_store(new, sample) if is_stored_as_array else sample
-    if sample is not None and any(map(is_missing, files)):
+    reference_is_yet_to_be_written = sample is not None and any(map(is_missing, files))
+    if reference_is_yet_to_be_written:
         return Golden(files, to_store, pairs=[])
     if len(files) == 1:
         reference = files[0]
@@ -150,7 +151,8 @@ def _array_to_store(new: Any, pixels: Any) -> Any:
     An array or a tensor keeps its floats and its layout. Otherwise the pixels are stored, without an axis of frames if
     they are a single image.
     """
-    if getattr(samples_of(new), "ndim", 0) >= 3:
+    is_array_or_tensor = getattr(samples_of(new), "ndim", 0) >= 3
+    if is_array_or_tensor:
         return as_array(samples_of(new))
     is_one_image = isinstance(pixels, np.ndarray) and len(pixels) == 1 and pixels.ndim == 4
     return pixels[0] if is_one_image else pixels
@@ -246,7 +248,7 @@ def _is_batch(new: Any, reference: Any, allows_length: bool) -> bool:
             # not turn the frames into a batch.
             samples = frame_files(new)
     if len(samples) == 1:  # a single image is a batch of one if its reference is a folder of separate samples
-        is_folder_for_batch = isinstance(reference, Path) and is_folder(reference) and _holds_batch(reference)
+        is_folder_for_batch = isinstance(reference, Path) and is_folder(reference) and _is_batch_folder(reference)
         return is_folder_for_batch and not _is_clip(samples[0])
     is_image_pipeline_output = getattr(new, "images", None) is not None
     if is_image_pipeline_output or any(map(_is_clip, samples)):
@@ -270,7 +272,7 @@ def _are_separate_images(images: list[Any], reference: Any) -> bool:
     if is_missing(reference):
         return _are_unrelated(images)
     if reference.is_dir():
-        return _holds_batch(reference)
+        return _is_batch_folder(reference)
     return holds_array(reference) and _are_unrelated(_samples_in(reference))
 
 
@@ -283,7 +285,7 @@ def _may_hold_clips(reference: Any) -> bool:
     return len(references) > 1 and any(map(_is_clip, references))
 
 
-def _holds_batch(folder: Path) -> bool:
+def _is_batch_folder(folder: Path) -> bool:
     """Return whether a folder of references is for a batch. It is, unless its images look like the frames of a clip."""
     frames = frame_files(folder)
     return not frames or (not is_named_as_frame(frames[0]) and _are_unrelated(frames))

@@ -164,13 +164,13 @@ def joined() -> Iterator[None]:
         with contextlib.nullcontext() if rank() == 0 else contextlib.redirect_stdout(io.StringIO()):
             yield
     except UserError:
-        if _reports_error(store):
+        if _claim_error_report(store):
             raise
         raise SystemExit(2) from None
     except RuntimeError as error:
         if not lost_peer(error):
             raise
-        if _reports_error(store):
+        if _claim_error_report(store):
             lost = f"another process of this run has ended ({first_line(error)})"
             raise UserError(f"{lost}; resume from the last checkpoint with --resume") from error
         raise SystemExit(2) from None
@@ -182,7 +182,7 @@ def lost_peer(error: BaseException) -> bool:
     return isinstance(error, dist.DistError) or (isinstance(error, RuntimeError) and "gloo" in str(error))
 
 
-def _reports_error(store: dist.Store) -> bool:
+def _claim_error_report(store: dist.Store) -> bool:
     """Return whether this rank should report an error, which is true only for the first rank to ask.
 
     If the store has died, every rank reports its error.

@@ -95,7 +95,9 @@ class _Loop:
         step = saver.step if resume else 0  # a resumed run has step 0 too if it stopped before its first checkpoint
         #: If the run stopped while it validated the checkpoint's step: that step's row, which is still to be logged.
         self.pending_row = processes.broadcast(run.pending_row(step))
-        self.validation_set = _rewind(run, task, step - 1 if self.pending_row else step, report.bars)
+        last_logged_step = step - 1 if self.pending_row else step
+        teacher_metrics = _rewind_log(run, last_logged_step)
+        self.validation_set = _prepare_validation(run, task, last_logged_step, teacher_metrics, report.bars)
         self.trainer = _resumed(run, task, saver) if step else _new_trainer(task)
         self.watch = SubclassWatch(self.trainer)  # warns if a user's subclass of Trainer would not resume exactly
         self.saved_at = time.monotonic()
@@ -131,8 +133,8 @@ class _Loop:
 
         # Train.
         try:
-            saving = self.saver.watching(trainer, is_short=self.longest_update < GRACE)
-            with during("a training step"), saving, self.watch.update() as learning_rates:
+            keeping_savable = self.saver.watching(trainer, is_short=self.longest_update < GRACE)
+            with during("a training step"), keeping_savable, self.watch.update() as learning_rates:
                 row = train_step(trainer)
             self.longest_update = max(self.longest_update, row["seconds"])
             row = learning_rates | row
@@ -220,16 +222,25 @@ def _let_signals_stop(task: Task, signals: Signals, saver: Saver) -> None:
     task.batches.split = replace(task.batches.split, before_part=check_signals)
 
 
-def _rewind(run: Run, task: Task, step: int, bars: Bars) -> ValidationSet | None:
-    """Drop the log's rows and the best students that came after a step, and return the run's validation set.
+def _rewind_log(run: Run, step: int) -> ValidationMetrics | None:
+    """Remove the log's rows and the best students that came after `step`, since the run will repeat those steps.
 
-    Returns None if validation is off. The teacher's validation metrics are read from the log if it has them, and are
-    otherwise measured and logged.
+    Returns the teacher's validation metrics if the log has them, so that they need not be measured again.
     """
     teacher_metrics = processes.broadcast(ValidationMetrics.read(run.teacher_row(), "teacher"))
     clears_log = step == 0 and not teacher_metrics  # the row of step 0 is worth keeping only for these metrics
     run.rewind(-1 if clears_log else step)
     run.forget_best(later_than=step)
+    return teacher_metrics
+
+
+def _prepare_validation(
+    run: Run, task: Task, step: int, teacher_metrics: ValidationMetrics | None, bars: Bars
+) -> ValidationSet | None:
+    """Return the run's validation set, or None if validation is off.
+
+    Without `teacher_metrics`, the teacher is measured now, and its metrics are logged at `step`.
+    """
     if not task.config.probe_every:
         return None
     with during("validation"):

@@ -249,15 +249,15 @@ def _read(file: Path, device: torch.device) -> dict[str, Any]:
         raise UserError(f"checkpoint {file} is damaged: {first_line(error)}; delete its folder, and resume") from error
 
 
-def _rescale_rates(changed: Group, old_rate: Any, new_rate: Any) -> bool:
+def _rescale_rates(saved: Group, old_rate: Any, new_rate: Any) -> bool:
     """Scale a group's saved rates in place if the user resumes with a new learning rate. Returns whether it is new.
 
-    `changed` has the group's saved settings. `old_rate` and `new_rate` are its base rates in the checkpoint and now.
+    `saved` has the group's saved settings. `old_rate` and `new_rate` are its base rates in the checkpoint and now.
     """
     if not old_rate or new_rate == old_rate:
         return False
-    for key in changed.keys() & RATES:
-        changed[key] = changed[key] / old_rate * new_rate
+    for key in saved.keys() & RATES:
+        saved[key] = saved[key] / old_rate * new_rate
     return True
 
 
@@ -284,14 +284,14 @@ def _restore_at_first_step(trainer: RunTrainer, role: str, saved_groups: list[Gr
             return
         groups = zip(saved_groups, changed_settings(optimizer, initial_groups), initial_groups, strict=False)
         for index, (saved, set_again, initial) in enumerate(groups):
-            _drop_settings_set_again(saved, set_again, initial, last_factors.get(index, 1))
+            _reconcile_with_subclass(saved, set_again, initial, last_factors.get(index, 1))
         _restore_groups(optimizer, saved_groups)
         saved_groups.clear()
 
     optimizer.register_step_pre_hook(restore_once)
 
 
-def _drop_settings_set_again(saved: Group, set_again: Group, initial: Group, last_factor: float) -> None:
+def _reconcile_with_subclass(saved: Group, set_again: Group, initial: Group, last_factor: float) -> None:
     """Remove from a group's `saved` settings those that the subclass has `set_again` since the run resumed.
 
     The learning rate needs more care, because the subclass may have derived it from the `initial` rate instead of the

@@ -338,8 +338,8 @@ def _prompt_texts(base: SavedResult, student: SavedResult) -> Agreements:
     """
     base_texts, student_texts = base.first("prompt"), student.first("prompt")
     for key in sorted(base_texts.keys() & student_texts.keys()):
-        before, after = compact(words(base_texts[key])), compact(words(student_texts[key]))
-        if before and after and before != after:
+        base_words, student_words = compact(words(base_texts[key])), compact(words(student_texts[key]))
+        if base_words and student_words and base_words != student_words:
             yield Agreement(f"the text of prompt {key}", base_texts[key], student_texts[key])
 
 

@@ -96,12 +96,12 @@ class JointTable:
         """
         base = grouped(self.sides[0], lambda sample: sample.id)
         student = grouped(self.sides[1], lambda sample: sample.id)
-        with_other_seeds = set(without_common_seed(*self.sides))
+        ids_without_common_seed = set(without_common_seed(*self.sides))
         count = 0
         for id in base.keys() & student.keys():
             base_seeds = {sample.seed for sample in base[id]}
             student_seeds = {sample.seed for sample in student[id]}
-            if id in with_other_seeds:
+            if id in ids_without_common_seed:
                 count += min(len(base_seeds), len(student_seeds))
             else:
                 count += len(base_seeds & student_seeds)
@@ -118,9 +118,9 @@ def table_from_names(samples: Sequence[Sample], max_samples: int = 1, others: Se
     files = [sample.file for sample in samples]
     reading = read_names([files], others=others)
     if len(samples) <= max_samples:
-        as_samples = read_names([files], grouped=True, others=others)
-        if len({label.prompt for label in as_samples.labels[0]}) == 1:
-            reading = as_samples
+        grouped_reading = read_names([files], grouped=True, others=others)
+        if len({label.prompt for label in grouped_reading.labels[0]}) == 1:
+            reading = grouped_reading
     table = {}
     for unit in _units(samples, reading.labels[0], reading, keep_ids=False):
         for position, (sample, seed) in enumerate(zip(unit.samples, unit.seeds, strict=True)):
@@ -141,7 +141,8 @@ def joint_table(base: Sequence[Sample], student: Sequence[Sample]) -> JointTable
     """
     files = [sample.file for sample in base], [sample.file for sample in student]
     known = _known_texts(base), _known_texts(student)
-    reading = read_names(files, known, grouped=_has_groups(base) or _has_groups(student))
+    has_groups = _has_several_files_per_prompt(base) or _has_several_files_per_prompt(student)
+    reading = read_names(files, known, grouped=has_groups)
     base_units = _units(base, reading.labels[0], reading)
     student_units = _units(student, reading.labels[1], reading)
 
@@ -220,7 +221,7 @@ def _stated_texts(id: str, sample: Sample) -> list[str]:
     return [text for text in (id, sample.prompt) if text]
 
 
-def _has_groups(samples: Sequence[Sample]) -> bool:
+def _has_several_files_per_prompt(samples: Sequence[Sample]) -> bool:
     """Return whether a folder has several files for a prompt that is known only from the file names."""
     files = {(sample.id, sample.file) for sample in samples if sample.only_named}
     return len({id for id, _ in files}) < len(files)
@@ -245,8 +246,9 @@ def _units(
     files_with_id = Counter(sample.id for sample in samples)
     units = []
     for (only_named, prompt), group in grouped(samples, prompt_of).items():
-        is_exactly_one_id = len({sample.id for sample in group}) == 1 and files_with_id[group[0].id] == len(group)
-        keeps_id = is_exactly_one_id and (keep_ids or len(group) == 1)
+        share_one_id = len({sample.id for sample in group}) == 1
+        no_other_has_id = files_with_id[group[0].id] == len(group)
+        keeps_id = share_one_id and no_other_has_id and (keep_ids or len(group) == 1)
         id = group[0].id if keeps_id else prompt
         seeds = [label_of[sample].seed for sample in group] if only_named else _stated_seeds(group)
         units.append(Unit(id, group, seeds, _keys(id, group[0], label_of[group[0]], reading)))

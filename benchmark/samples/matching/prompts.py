@@ -176,8 +176,8 @@ def _match_folder(
         return replace(by_pattern, left_out={**media.left_out, **by_pattern.left_out})
 
     # Way 4: files that are named after prompts
-    other_files = _files_beside(folder, others)
-    by_names = _largest([match_names(media.files, prompts, other_files) for prompts in prompt_sets], limit)
+    other_files = _files_of_other_folders(folder, others)
+    by_names = _best_within_limit([match_names(media.files, prompts, other_files) for prompts in prompt_sets], limit)
     if by_names:
         samples = list(_with_seeds(by_names, suite))
         return replace(by_names, samples=samples, left_out={**media.left_out, **by_names.left_out})
@@ -209,7 +209,7 @@ def _unmatched_list_error(
     return UserError(f"--prompts {prompt_file}: {problem}; {advice}")
 
 
-def _files_beside(folder: Path, others: Sequence[Path]) -> list[str]:
+def _files_of_other_folders(folder: Path, others: Sequence[Path]) -> list[str]:
     """Return the names of the files in the other folders. Files that are inside this folder too are left out."""
     this_folder = folder.resolve()
     other_folders = {other.resolve() for other in others}
@@ -278,7 +278,7 @@ def _match_rows(rows: Sequence[Sample], prompt_sets: Sequence[PromptSet], limit:
 
     If no row belongs to any set, the rows keep the prompts that they state, and these count as prompts of `domain`.
     """
-    best = _largest([_rows_in_set(rows, prompts) for prompts in prompt_sets], limit)
+    best = _best_within_limit([_rows_in_set(rows, prompts) for prompts in prompt_sets], limit)
     if best:
         return best
     if any(row.prompt for row in rows):
@@ -331,7 +331,7 @@ def _match_pattern(
         unknown = {row.file: f"{prompts.file} has no prompt {row.id}" for row in samples if row.id not in known}
         if len(rows) > len(unknown):  # most files name a prompt of this set
             matches.append(Match(rows, prompts.domain, how, prompts, left_out | unknown))
-    best = _largest(matches, limit)
+    best = _best_within_limit(matches, limit)
     if best:
         return best
     if warning := ambiguity_warning(pattern, fitting):
@@ -355,7 +355,7 @@ def _look_up_texts(texts: Mapping[str, str], prompts: PromptSet, is_users_list: 
     return by_name, "by --names"
 
 
-def _largest(matches: Sequence[Match], limit: int | None) -> Match | None:
+def _best_within_limit(matches: Sequence[Match], limit: int | None) -> Match | None:
     """Cut each match to the first `limit` prompts, and return the match with the most samples left.
 
     The earlier match wins a tie. The result is None if no match has any samples left.

@@ -103,8 +103,8 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
     is_worth_tuning = bool(is_new and size and config.tune and advice.long_run_seconds(size, config))
     should_tune = processes.broadcast(is_worth_tuning)
     if should_tune and size:
-        any_rank_objects = processes.any_rank(not advice.should_keep_attention(size, config))
-        if not any_rank_objects:
+        some_rank_declines = processes.any_rank(not advice.should_keep_attention(size, config))
+        if not some_rank_declines:
             config = replace(config, keep_attention=True)
             job.log("there is room to keep attention's output: training with keep_attention=true")
     return Checked(config, size, should_tune)
