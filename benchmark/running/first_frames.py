@@ -289,7 +289,8 @@ def check_model(suite: Suite, model: Model, folder: Path | None, prompts: Path |
         )
     if inputs_are_known and model.first_frames and not suite.first_frames:
         raise UserError(f"model {model.name} starts from a first frame, but suite {suite.name} has none")
-    if not suite.first_frames or folder is not None or domain_of(model.domain).renderer:
+    needs_named_files = suite.first_frames and folder is None and not domain_of(model.domain).renderer
+    if not needs_named_files:
         return
     first_prompt = load_prompts(suite, model.domain, prompts, limit=1)
     if not named_files(first_prompt, prompts, edits=model.frames == 1):

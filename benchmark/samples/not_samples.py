@@ -131,9 +131,8 @@ class _Pictures:
         """
         scale = min(1, side / math.sqrt(self.area(sample)))
         image = self._cached_shrunk(file, size, scale)
-        tile = self._cached_shrunk(sample, self.sizes[sample], scale)[
-            TILE_BORDER:-TILE_BORDER, TILE_BORDER:-TILE_BORDER
-        ]
+        shrunk_sample = self._cached_shrunk(sample, self.sizes[sample], scale)
+        tile = shrunk_sample[TILE_BORDER:-TILE_BORDER, TILE_BORDER:-TILE_BORDER]
         if not tile.size or image.shape[0] < tile.shape[0] or image.shape[1] < tile.shape[1]:
             return np.empty((0, 2))
         contrast = math.sqrt(tile.var(axis=(0, 1)).mean())
@@ -208,15 +207,22 @@ def _shorter_names(file: File) -> Iterator[tuple[File, str]]:
     folders = [file.parent, file.parent.parent] if COPY_FOLDER.fullmatch(file.parent.name) else [file.parent]
     for stem in dict.fromkeys([file.stem, COUNTER.sub("", file.stem)]):
         words = WORD.findall(stem)
-        names = []
-        for start in reversed(range(len(words))):
-            for end in sorted({*range(start + 1, start + 1 + MAX_INSERTED_WORDS), len(words)}):
-                names.append(" ".join(words[:start] + words[end:]))
+        names = _with_words_cut_out(words)
         for folder in folders:
             if folder != file.parent:
                 yield folder, " ".join(words)
             for name in dict.fromkeys(names):
                 yield folder, name
+
+
+def _with_words_cut_out(words: list[str]) -> list[str]:
+    """Return each name that remains if up to MAX_INSERTED_WORDS consecutive words are cut out, or all from some word
+    on. For example, ["big", "cat", "x2"] gives "big cat", "big x2" and "cat x2", among others."""
+    names = []
+    for start in reversed(range(len(words))):
+        for end in sorted({*range(start + 1, start + 1 + MAX_INSERTED_WORDS), len(words)}):
+            names.append(" ".join(words[:start] + words[end:]))
+    return names
 
 
 def _grids_and_unnamed_copies(pictures: _Pictures, files: Sequence[File]) -> dict[File, str]:

@@ -204,6 +204,11 @@ def without_notes(rows: list[Row], name: str, log: Log | None) -> list[Row]:
     """
     rows = without_comments(rows, name, log)
     rows = _without_matching(rows, NOTE, "line", name, log)
+    return _split_names_at_bars(rows)
+
+
+def _split_names_at_bars(rows: list[Row]) -> list[Row]:
+    """Split lines such as `clip.mp4|a cat` into "file_name" and "text", but only if every line has that form."""
     captions: list[Row] = []
     for where, row in rows:
         name_and_caption = split_name(row["text"])
@@ -222,6 +227,14 @@ def with_file_names(rows: list[Row], name: str, log: Log | None) -> list[Row]:
     list may begin with a header, which is dropped.
     """
     rows = without_notes(rows, name, log)
+    return _split_names_at_other_separators(rows)
+
+
+def _split_names_at_other_separators(rows: list[Row]) -> list[Row]:
+    """Split lines such as `clip.mp4, a cat` into "file_name" and "text", but only if every line has that form.
+
+    Such a list may begin with a header, which is dropped. Rows that were split at a bar already stay as they are.
+    """
     has_header = len(rows) > 1 and HEADER.fullmatch(rows[0][1]["text"])
     body = rows[1:] if has_header else rows
     captions: list[Row] = []
@@ -335,8 +348,8 @@ def _captions_by_name(content: Any) -> list[Any]:
                 return []
             rows.append({"file_name": file, **row})
     # {"description": "a cat"} is one prompt under an unknown key, since a plain word is hardly a file's name.
-    is_misnamed_prompt = any(isinstance(value, str) and key.isalpha() for key, value in content.items())
-    return [] if is_misnamed_prompt else rows
+    has_text_under_plain_word = any(isinstance(value, str) and key.isalpha() for key, value in content.items())
+    return [] if has_text_under_plain_word else rows
 
 
 def _with_prompt_as_text(value: Any, where: str) -> dict[str, Any]:

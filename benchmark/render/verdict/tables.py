@@ -132,38 +132,46 @@ def _rows_to_show(change: Change, outcome: Outcome | None) -> list[ChangeRow]:
     Both rows of flow are always of interest. Sharpness shows both rows only if the contrast matters for its loss. In
     all other cases the table shows only the leading row, which is the row that the headline would quote.
     """
-    leading = with_leading_row(change).judged
-    has_flow_rows = any(row.name == TYPICAL for row in change.rows)
-    if has_flow_rows:
+    quoted_row = with_leading_row(change).judged
+    is_optical_flow = any(row.name == TYPICAL for row in change.rows)
+    if is_optical_flow:
         return sorted(change.rows, key=lambda row: row.name == TYPICAL)
-    if leading.name == AT_EQUAL_CONTRAST or (outcome and is_from_contrast(change, outcome)):
+    contrast_matters = quoted_row.name == AT_EQUAL_CONTRAST or (outcome and is_from_contrast(change, outcome))
+    if contrast_matters:
         return sorted(change.rows, key=lambda row: row.name)
-    return [leading]
+    return [quoted_row]
 
 
 def _table_row(change: Change, row: ChangeRow, outcome: Outcome | None) -> TableRow:
     """Return the table's row for one `row` of a metric's change. `outcome` is None if the metric has no gate."""
-    name = title(change.metric)
-    if row.name:
-        name += f", {row.name.removesuffix(' prompt')}"
-    ungated = TableRow(name, (change.base, change.student), change.scale, row.change, row.interval)
-    is_flow_row = row.name in (MEAN, TYPICAL)
-    if change.has_still_base:
-        ungated = replace(ungated, change=None, interval=None)
-    elif row.name == TYPICAL:
-        # Before a prompt's ratio is taken, a very small flow is raised to a minimum that depends on the prompt. So the
-        # change is not the ratio of two means, and showing any would mislead.
-        ungated = replace(ungated, means=None)
-    elif not is_flow_row:
-        ungated = replace(ungated, means=(row.base, row.student), is_geometric=change.scale == Ratio.name)
+    ungated = _ungated_row(change, row)
     if outcome is None:
         return ungated
     allowed = as_change(outcome.margin, change.direction)
     status = row.status
-    # A non-inferior gate can fail although its row is only undecided. The table then shows the gate's status.
+    # An undecided row has not shown its loss to be within the margin, which can be enough to fail a non-inferior gate.
+    # So the table shows the status of the whole gate, and not that of the row.
     if status == UNDECIDED and outcome.require == NON_INFERIOR:
         status = outcome.status
     return replace(ungated, allowed=allowed, status=status, counts=outcome.counts)
+
+
+def _ungated_row(change: Change, row: ChangeRow) -> TableRow:
+    """Return a table's row with its title, means and change, but with nothing about a gate."""
+    name = title(change.metric)
+    if row.name:
+        name += f", {row.name.removesuffix(' prompt')}"
+    with_metric_means = TableRow(name, (change.base, change.student), change.scale, row.change, row.interval)
+    if change.has_still_base:  # a base without motion has no relative change of motion
+        return replace(with_metric_means, change=None, interval=None)
+    if row.name == TYPICAL:
+        # Before a prompt's ratio is taken, a very small flow is raised to a minimum that depends on the prompt. So the
+        # change is not the ratio of two means, and showing any would mislead.
+        return replace(with_metric_means, means=None)
+    if row.name == MEAN:
+        return with_metric_means
+    # Every other row has the two averages that its change compares. For a ratio, these are geometric means.
+    return replace(with_metric_means, means=(row.base, row.student), is_geometric=change.scale == Ratio.name)
 
 
 def _tone_row(tone: ChangeRow) -> TableRow:
@@ -182,13 +190,14 @@ def check_rows(comparison: Comparison) -> list[CheckRow]:
     """
     in_table = {change.metric for change in comparison.changes if has_row(change)}
     rows = []
-    open_checks = [check for check in comparison.checks if check.blocks_pass and not check.is_repeat]
-    for check in each_count_once(open_checks):
+    blocking_checks = [check for check in comparison.checks if check.blocks_pass and not check.is_repeat]
+    for check in each_count_once(blocking_checks):
+        is_in_table_rows = check.name in in_table and not check.since_first
         if isinstance(check.evidence, ArtefactCount):
             count = check.evidence.as_judged
             name = check_title(check)
             values = [str(count.base), str(count.student), f"{count.student - count.base:+} of {count.of} {count.what}"]
-        elif check.name in in_table and not check.since_first:
+        elif is_in_table_rows:
             continue
         else:
             name = title(check.name)

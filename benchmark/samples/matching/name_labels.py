@@ -137,12 +137,12 @@ def log_line(
     examples: dict[tuple[str, ...], str] = {}  # by their roles, so that two folders named alike give one example
     for side, files in zip(sides, folders, strict=True):
         roles = _roles(side, has_sample_groups)
-        other_roles = {column: role for column, role in roles.items() if role != TELLS_PROMPT}
-        if not other_roles and not _could_be_seeds(side):  # every number clearly identifies the prompt
+        non_prompt_roles = {column: role for column, role in roles.items() if role != TELLS_PROMPT}
+        if not non_prompt_roles and not _could_be_seeds(side):  # every number clearly identifies the prompt
             continue
         row = _fullest_row(roles, len(files))
-        if has_sample_groups and other_roles:  # the rest of the name tells the prompt, which needs no saying
-            roles = other_roles
+        if has_sample_groups and non_prompt_roles:  # the rest of the name tells the prompt, which needs no saying
+            roles = non_prompt_roles
         examples.setdefault(tuple(roles.values()), f"in {files[row]}, {_describe_numbers(side, row, roles)}")
     if not examples:
         return doubt
@@ -209,7 +209,8 @@ def _could_be_seeds(side: FolderState) -> bool:
     last_columns = [column for column in side.prompt_columns if column.is_last and column.kind in ("plain", "counter")]
     shortened_keys = side.groups(without=set(last_columns))  # the distinct keys if the last number is left out too
     all_keep_words = "" not in shortened_keys
-    return side.folder.seeds is None and all_keep_words and len(shortened_keys) < len(side.groups())
+    some_differ_only_in_it = len(shortened_keys) < len(side.groups())
+    return side.folder.seeds is None and all_keep_words and some_differ_only_in_it
 
 
 def _pattern_with_seed_last(side: FolderState) -> str:

@@ -93,12 +93,12 @@ class NamePattern:
         depth = 1 + sum(part.count("/") for part in self.parts if isinstance(part, str))
         for base_name in path.stem, path.name:  # a folder of frames has no extension
             components = [*path.parent.parts, base_name]
-            texts = self._texts("/".join(components[-depth:]))
+            texts = self._texts_of_parts("/".join(components[-depth:]))
             if texts is not None:
                 return self._as_match("/".join(components[:-depth]), texts)
         return None
 
-    def _texts(self, name: str) -> list[str] | None:
+    def _texts_of_parts(self, name: str) -> list[str] | None:
         """Return the text that each part of the pattern matches in a name, or None if the name does not fit.
 
         ComfyUI's names need care. With "{prompt}_*", `_split` reads cat_00001_ as the prompt "cat_00001" and an empty
@@ -107,7 +107,8 @@ class NamePattern:
         texts = _split(self.parts, name)
         counter = CLOSED_COUNTER.search(name)
         ends_with_star = self.parts[-1] == Field("") and isinstance(self.parts[-2], str)
-        if texts and counter and ends_with_star and not texts[-1]:
+        star_is_empty = texts and ends_with_star and not texts[-1]
+        if star_is_empty and counter:
             before_counter = _split(self.parts[:-1], name[: counter.start()])
             if before_counter:
                 return [*before_counter, counter[0]]
