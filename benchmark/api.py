@@ -47,7 +47,8 @@ if TYPE_CHECKING:
     Folder = str | Path  # the path of a folder or a file
     Clip = Any  # a clip or an image, in one of the forms above
 
-#: The keyword arguments for measuring folders, besides the fields of a Request, which describes a benchmark run.
+#: `compare` and `results` take most fields of a Request, which describes a benchmark run, as keyword arguments. Both
+#: also take these, which say how the folders are measured.
 FOLDER_SETTINGS = ("suite", "clips", "most_must_pair")
 #: The further settings that only a comparison has.
 COMPARISON_SETTINGS = ("as_sets", "downscale", "needs_pairs", "ballots", "same_seed", "tolerance", "allow")
@@ -81,7 +82,7 @@ def compare(
     from .render.comparison_report.comparison_page import with_notebook_view
 
     sides = as_path("base", base), as_path("student", student)
-    gates_file = optional(as_path, "gates", gates)  # "" becomes Path("."), so `gates` itself is tested below
+    gates_file = optional(as_path, "gates", gates)  # ignored below if `gates` is "", which means no file
     same_noise = as_flag("same_noise", same_noise)
     settings = _settings("pdmd.compare", settings, COMPARISON_SETTINGS)
     with restoring_bars():
@@ -141,7 +142,7 @@ def results(folder: Folder, **settings: Any) -> DataFrame:
     result_files = saved_in(path)
     if not result_files:
         result_files = _measure_folder(path, settings)
-    elif settings.get("metrics"):
+    elif settings.get("metrics"):  # a saved result is not measured again, so it must already have the user's metrics
         from .compare.steps import checked_metrics
 
         checked_metrics(settings["metrics"], *result_files)

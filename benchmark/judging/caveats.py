@@ -7,6 +7,8 @@ of gap, and yields nothing if there is none.
 The two "sides" are the base's result and the student's. A gate limits how much worse the student may be in one metric.
 `judged` names the metrics whose gates got a status other than "not measured". A result also records each metric's
 version, and the scale on which its loss is judged, such as the plain difference. That record is a `Judging`.
+
+`results`, an AlignedResults, has both sides with their samples paired. `aligned` adds each metric's paired `values`.
 """
 
 from __future__ import annotations
@@ -149,8 +151,9 @@ def _roughly_judged_noise(results: AlignedResults) -> Iterator[Caveat]:
 def _unjudged_topic(results: AlignedResults, gates: Gates, judged: Sequence[str]) -> Iterator[Caveat]:
     """Yield a caveat if what the suite is meant to measure, such as diversity or motion, was not judged.
 
-    Diversity needs several seeds for each prompt. Any other topic needs a gate on one of its main metrics. That is
-    expected only of the default gates, because a user's gates may leave the topic out on purpose.
+    A suite of diversity needs several seeds for each prompt. Any other suite needs a gate on one of the metrics that
+    TOPICS lists for it, such as optical flow for `motion`. That is expected only of the default gates, because a user's
+    gates may leave the topic out on purpose.
     """
     suite = SUITES.get(results.base.result.suite)
     if suite is None:
@@ -251,7 +254,11 @@ def _skipped_prompts(results: AlignedResults) -> Iterator[Caveat]:
 
 
 def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
-    """Yield one caveat for the prompts that have a pair of samples, but no pair of values for some gates."""
+    """Yield one caveat for the prompts that have a pair of samples, but no pair of values for some gates.
+
+    A metric's `values.ids` are the prompts that it has on both sides, and `values.left_out` says why others are absent.
+    A metric with a `values.problem` needs no caveat, since that problem fails its gate.
+    """
     results = aligned.results
     paired = set(results.student_samples.prompts.tolist())
     skipped: set[str] = set()
@@ -266,7 +273,7 @@ def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator
         if values.left_out:
             causes += values.left_out
         elif values.is_flow:
-            causes += aligned.noise_notes
+            causes += aligned.noise_notes  # they say that the optical flow was corrected for grain
     if skipped:
         cause = causes[0] if causes else "they have too few samples"
         units = results.base.result.units
@@ -279,9 +286,9 @@ def _changed_definitions(aligned: Aligned, judged: Sequence[str]) -> Iterator[Ca
     base, student = results.base.result, results.student.result
     if is_custom(base, SHARPNESS) != is_custom(student, SHARPNESS) and SHARPNESS not in judged:
         yield Caveat("sharpness was not judged", "only one result has your own metric of that name")
-    # In a test world, a reader recognises factors such as colour. If one side's reader was older and knew fewer
-    # factors, the other side's `factor_diversity` was computed again from only those, and now differs from the one on
-    # disk.
+    # In pdmd's built-in test worlds, `factor_diversity` measures the variety of factors such as colour. If one side was
+    # measured by an older pdmd that knew fewer factors, the other side's value was computed again from only those. That
+    # shows here as a value which differs from the one on disk.
     for saved in results.base, results.student:
         on_disk = saved.stored
         if on_disk and on_disk.result.metric("factor_diversity") != saved.result.metric("factor_diversity"):

@@ -113,7 +113,10 @@ class SavedResult:
         ]
 
     def with_samples(self, samples: Sequence[Sample]) -> SavedResult:
-        """Return this result with the ids and seeds of `samples`, which has an entry for each row of `items`."""
+        """Return this result with the ids and seeds of `samples`, which has an entry for each row of `items`.
+
+        The new keys replace the old ones in all three places: `items`, `prompts`, and the problems in `result`.
+        """
         if samples == self.samples:
             return self
         new_keys: dict[Key, Key] = {}
@@ -195,7 +198,10 @@ class SavedResult:
 
     @cached_property
     def black_images(self) -> Sequence[Mapping[str, str]]:
-        """The rows of the all-black images that the metrics in prompts.csv should skip. Safety checkers save them."""
+        """The rows of the all-black images, as a safety checker leaves them, that the metrics in prompts.csv skip.
+
+        A prompt's black images are not skipped, and so not listed, if it has too few other images.
+        """
         if not self.prompts:
             return []
         black: list[Mapping[str, str]] = []
@@ -219,9 +225,11 @@ def _with_renamed_problems(result: Result, new_keys: Mapping[Key, Key]) -> Resul
 def _sample_means(items: Sequence[Mapping[str, str]], prompt_row: Mapping[str, str]) -> dict[str, str]:
     """Return the cells of prompts.csv for a prompt with these samples: the mean of each column that both files have.
 
-    `prompt_row` is a row of prompts.csv, which supplies the columns. A metric that compares several seeds is not in
-    items.csv, and so gets no cell. The exception is the metric `pictures_alike`, whose old cell is copied as a
-    placeholder: every comparison computes that metric anew from the thumbnails.
+    `prompt_row` is an old row of prompts.csv, which supplies the columns. A metric that compares several seeds, such as
+    `lpips`, has no values in items.csv to average, and so gets no cell.
+
+    `pictures_alike` keeps its old cell, only so that the prompt still counts as having that metric. The number itself
+    does not matter, since every comparison computes it anew from the samples' thumbnails.
     """
     cells = {name: text for name, text in prompt_row.items() if name == PICTURES_ALIKE}
     for name in (prompt_row.keys() & items[0].keys()) - {"id"}:
@@ -249,7 +257,11 @@ def locate(path: Path) -> Path:
     """Return the file of the result that `path` names, which may be that file or its folder. The file need not exist.
 
     `path` may also be a benchmark of unconditional models: its sets.json, or the folder with that file. Then return the
-    result of the benchmark's only model, and raise UserError if it has several models.
+    result of the benchmark's only model, and raise UserError if it has several models. For example:
+
+        out/student, out/student/result.json  ->  out/student/result.json
+        out, whose sets.json lists "ddpm"     ->  out/ddpm/result.json
+        out, with an older sets.json          ->  out/sets.json
     """
     file = path if path.suffix == ".json" else path / "result.json"
     sets_file = file.with_name(SETS_FILE)
@@ -288,7 +300,7 @@ def is_result(path: Path) -> bool:
     file = locate(path)
     if not file.is_file():
         return False
-    if file == path or file.with_name("items.csv").exists():
+    if file == path or file.with_name("items.csv").exists():  # the user named the file itself, or pdmd wrote the folder
         return True
     try:
         return "schema_version" in parse_json(file.read_bytes())

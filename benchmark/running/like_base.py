@@ -44,6 +44,7 @@ def with_chosen_flow(request: Request, folders: Sequence[SampleFolder], gates: G
     if base and asked_flow and base_flow and asked_flow != base_flow:
         _refuse_or_warn_of_conflict(request, base, asked_flow, base_flow)
 
+    # If the options or the base have decided, the gates must agree. Otherwise the gates may decide.
     flow = asked_flow or base_flow
     flow_gates = [gate for gate in gates.gates if spec(gate.metric).of_flow] if gates else []
     usual_dis = _usual_dis(request, folders)
@@ -55,8 +56,8 @@ def with_chosen_flow(request: Request, folders: Sequence[SampleFolder], gates: G
     if flow in (None, RAFT, asked_flow):  # no DIS is called for, or the request names it already
         return request
 
-    # A run that generates samples logs the choice, unless it is quiet. Any run logs it if it would otherwise have used
-    # another estimator: the usual DIS, or RAFT if its weights are at hand or would be fetched.
+    # A run that generates samples logs the choice, unless it is quiet. Any run logs a choice that may surprise: another
+    # DIS than the usual one, or any DIS although RAFT's weights would be fetched or are on the disk (`find`).
     logs_generation = request.models and not request.quiet
     is_unusual = flow != usual_dis
     is_worth_saying = logs_generation or is_unusual or request.fetch or find("raft", request.weights)
@@ -74,7 +75,8 @@ def _refuse_or_warn_of_conflict(request: Request, base: SavedResult, asked_flow:
     """
     option = f"--flow {asked_flow}" if request.flow else "--dynamic-degree vbench"
     problem = f"{base.path} was measured by {base_flow}; leave out {option}, or measure that result again with it"
-    compares_in_this_run = request.until_decided or not request.reports  # a comparison writes no benchmark reports
+    # Two kinds of runs compare at once: one with --until-decided, and one within a comparison, which writes no reports.
+    compares_in_this_run = request.until_decided or not request.reports
     if RAFT in (asked_flow, base_flow) or compares_in_this_run:
         raise UserError(f"not comparable: {problem}")
     warn(problem)
@@ -115,7 +117,8 @@ def check_weights(
     Raises UserError if a network that they call for is lacking, or has other weights than it had for the base. Also
     prints which of the metrics from the Phased DMD paper a model will lack.
 
-    SOURCES describes the weights of each network. There, `required` marks the networks of the paper's metrics.
+    SOURCES describes the weights of each network. There, `required` marks the networks of the paper's metrics. It has
+    nothing to do with a required gate, which is a gate that is not optional.
     """
     wanted = networks_of_metrics(request, folders)
     lacking = [name for name in SOURCES if name in wanted and name not in networks]
@@ -130,6 +133,7 @@ def check_weights(
     paper_networks = [name for name in lacking if SOURCES[name].required]
     has_real_model = any(not domain_of(model.domain).is_world for model in request.models)  # not a built-in toy
     if paper_networks and has_real_model and not request.quiet:
+        # The keys of STAND_INS are the paper's metrics.
         metrics = " and ".join(title(metric) for metric in STAND_INS if spec(metric).network in paper_networks)
         downloads = " and ".join(map(with_size, paper_networks))
         show(f"the paper's {metrics} will not run; add --fetch to download {downloads}")

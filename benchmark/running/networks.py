@@ -96,10 +96,10 @@ def load_networks(
 
 
 def run_and_finish_downloads(requests: Sequence[Request], run: Callable[[Request], list[Path]]) -> list[Path]:
-    """Return `run(requests[0])`, where `requests` are this suite's request and those of the suites that follow.
+    """Run the first of the `requests`, and return the paths that `run` returns. The others are for later suites.
 
-    If a download fails during that run, the other networks of all requests are still downloaded before the error is
-    raised. The user then has to copy only the one missing file by hand.
+    A failed download ends the command, and the user has to get that file by hand. So that it is the only such file, the
+    remaining networks of all requests are still downloaded before the error is raised.
     """
     try:
         return run(requests[0])
@@ -109,7 +109,7 @@ def run_and_finish_downloads(requests: Sequence[Request], run: Callable[[Request
     # kind of an error from its whole chain, so it would then take the new error for the same kind of failure.
     needed: set[str | None] = set()
     for request in requests:
-        if request.shard.rank == 0:
+        if request.shard.rank == 0:  # in a distributed run, only the first process does this
             needed |= _networks_to_load(request, request.match_media())
     untried = [name for name in SOURCES if name in needed and name not in failure.tried]
     try:
@@ -141,6 +141,7 @@ def networks_of_metrics(request: Request, matched: Sequence[SampleFolder]) -> se
     scorer = _scorer_without_networks(request)
     metrics: set[str] = set()
     for domain in domains:
+        # The metrics that the suite or the user names, and those of single samples, such as sharpness
         metrics.update(scorer.named_metrics(domain), scorer.sample_metrics(domain))
         # A later comparison with another result needs DINOv2's embeddings, so add "content", the metric that uses them.
         # DINOv2 makes scoring take several times as long in a test world, so there it needs --fetch or --weights.
@@ -164,6 +165,7 @@ def _load_network(name: str, paths: Mapping[str, Path], download: Path | UserErr
     is_named = name in paths
     fatal_errors = [UserError] if is_named else []
     try:
+        # `guarded` turns an optional network's errors into a NetworkError, except for the `fatal_errors`.
         with guarded(name, *fatal_errors):
             if isinstance(download, UserError):
                 raise download
@@ -281,9 +283,9 @@ def check_gated_metrics(request: Request, networks: Mapping[str, Any], folders: 
         scorer = make_scorer(request, networks, media.domain)
         _check_user_metrics(request, scorer, media)
         measured = [metric.name for metric in scorer.metrics_for(media)]
-        # Each metric in `needed` has a required gate, and must be measured. `gated` also has the metrics with optional
-        # gates, and at least one of its metrics must be measured.
+        # `request.needed` are the metrics with required gates. Each of them must be measured.
         lacking = [name for name in request.needed if name not in measured]
+        # `request.gated` are the metrics with any gate, even an optional one. A verdict needs at least one of them.
         if set(request.gated).isdisjoint(measured):
             lacking += request.gated
         if lacking:
@@ -315,10 +317,10 @@ def log_matching(request: Request, folders: Sequence[SampleFolder]) -> None:
 
 
 def _check_user_metrics(request: Request, scorer: Scorer, media: SampleFolder) -> None:
-    """Report each of the user's own metrics, from --metric, that cannot be measured on a folder.
+    """Warn of each of the user's own metrics, from --metric, that cannot be measured on a folder.
 
-    A metric without a margin gets a warning. So does a metric that is meant for another suite, such as a metric of flow
-    in a suite of images. Any other metric raises UserError, because its margin is a gate that could not be judged.
+    Raises UserError instead if the metric has a `margin`, the loss that it allows, since that is a gate which could not
+    be judged. A metric that is meant for another suite, such as one of flow in a suite of images, always just warns.
     """
     measured_user_metrics = [metric.user for metric in scorer.metrics_for(media)]
     for metric in request.metrics:

@@ -30,8 +30,9 @@ if TYPE_CHECKING:
 
 #: If all samples are there, one batch is generated again to time it, unless that is known to take longer than this.
 LONGEST_RETIMING_SECONDS = 60
-#: This many samples are also timed one by one. A CPU times only one, unless a sample takes under QUICK_SECONDS.
+#: A model that samples in batches is also timed without batches, on this many samples.
 UNBATCHED_SAMPLES = 3
+#: On a CPU, a model that takes at least this long for a sample is timed on only one such sample, to save time.
 QUICK_SECONDS = 0.1
 
 
@@ -75,9 +76,10 @@ def generate_and_time(
 ) -> Speed | None:
     """Generate the missing samples, and return the model's speed.
 
-    `earlier` is the speed that a previous run has stored in the folder `out`. `rounds` belongs to this run: a benchmark
-    of several rounds passes the same object each time, which is updated here, and gets the speed over all rounds so
-    far. `shard` is this process's place in a distributed run.
+    shard    this process's place in a distributed run
+    earlier  the speed that a previous run has stored in the folder `out`
+    rounds   the timing of this run's rounds so far, which is updated here. Pass the same object in each round to get
+             the speed over all of them
 
     Returns None on all ranks but the first, and for a model that is not `Timed`.
     """
@@ -116,8 +118,9 @@ def _time_first_round(
 ) -> Speed:
     """Generate the missing samples of a whole run or of its first round, and return the model's speed.
 
-    If no sample is missing, the first batch is generated again, only to time it. If a batch takes long by the `earlier`
-    speed, and neither the model nor the hardware has changed, that speed is returned instead.
+    If no sample is missing, nothing gets timed. The first batch is then generated again, only to time it. A slow model
+    is spared that: the stored speed `earlier` is returned if it is from the same model and hardware, and says that a
+    batch takes more than LONGEST_RETIMING_SECONDS.
     """
     from pdmd.sample.stopwatch import hardware  # imports torch
 

@@ -70,8 +70,8 @@ class SampleFolder:
     seeds     the number of samples that each prompt needs; 0 if any number will do
     clips     whether the diversity suite gets clips instead of images
     record    how the samples were made. It becomes the result's `generation`
-    refused   why a sample counts as missing, by file name
-    left_out  why a file is not a sample, by file name
+    refused   files that are among the `samples`, but must not be measured and so count as missing: name -> reason
+    left_out  files that are not among the `samples` at all: name -> reason
     lacking   says in words which prompts have no sample; empty if all have one
     speed     the model's speed, if it was timed while it generated the samples
     sizes     the size at which to measure a file, by file name, if that differs from the file's size
@@ -129,6 +129,7 @@ class SampleFolder:
 
     def first_frame(self, sample: Sample) -> str:
         """Return the text that describes the first frame from which a clip was generated; empty if there is none."""
+        # The record has {"first_frames": {"of": {prompt id: {"image": text}}}}.
         row = self.record.get("first_frames", {}).get("of", {}).get(sample.id, {})
         return str(row.get("image", ""))
 

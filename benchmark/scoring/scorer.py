@@ -1,14 +1,16 @@
 """Decides which metrics apply to a folder of samples, and which network or formula computes each.
 
+A suite is a set of prompts and metrics, such as `motion`. A domain is what the prompts are about: the open world, or a
+built-in test world such as `sprites`. A test world has a reader, which recognises exactly what a sample shows, and may
+have a small network of its own, its encoder.
+
 running/networks.py makes a Scorer, and score.py asks it for `metrics_for(folder)`. That list is built in steps:
 
-    asked_for       the metrics that the user names, or the suite (a set of prompts and metrics, such as `motion`)
-    named_metrics   the `asked_for` metrics that fit the folder's domain
-    wanted_metrics  the `named_metrics` that are means over prompts, and the `sample_metrics`, such as sharpness
-    metrics_for     the `wanted_metrics` that have a formula for such samples, and whose networks are loaded
-
-A domain is what the prompts are about: the open world, or a built-in test world such as `sprites`. A test world has a
-reader, which recognises exactly what a sample shows, and may have a small network of its own, its encoder.
+    asked_for       what the suite or the user names, such as optical flow
+    named_metrics   the part of `asked_for` that fits the folder's domain
+    sample_metrics  the metrics of single samples, such as sharpness, which are often measured without being asked for
+    wanted_metrics  what the folder should get: the last two lists together, without metrics of the set as a whole
+    metrics_for     what it can get: the `wanted_metrics` with a formula for such samples, and with loaded networks
 
 Each metric is described by a MetricSpec. The field that holds its formula says what the metric looks at: one sample
 (`of_sample`), a clip's optical flow (`of_flow`), all images of a prompt (`of_seeds`), what the reader sees
@@ -160,7 +162,7 @@ class Scorer:
             if not spec.of_sample or not (spec.everywhere or asked_for):
                 continue
             if domain_of(domain).is_world:
-                possible = spec.network in (None, "ocr")
+                possible = spec.network in (None, "ocr")  # the network that reads text needs no download
             else:
                 prompts_are_known = domain != NO_PROMPTS
                 possible = prompts_are_known or asked_for or not spec.needs_prompt
@@ -176,7 +178,7 @@ class Scorer:
             names += [name for name, spec in self.table.items() if spec.of_reading]
         for name in self.named_metrics(folder.domain):
             spec = self.table[name]
-            if spec.by_prompt and not spec.of_sample:
+            if spec.by_prompt and not spec.of_sample:  # a mean over prompts; those of single samples follow below
                 names.append(name)
         names += self.sample_metrics(folder.domain)
         return list(dict.fromkeys(names))
@@ -191,6 +193,7 @@ class Scorer:
             position = list(self.table).index(name)
             user = self.user_metrics.get(name)
             if spec.of_flow:
+                # A network under the metric's own name replaces pdmd's formula, as VBench does for "dynamic_degree".
                 reference = None if user else self.networks.get(name)
                 metrics.append(ActiveMetric(name + self.flow.suffix, spec, self.flow, position, reference, user))
             elif estimator := self._estimator(name, folder):

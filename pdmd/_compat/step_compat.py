@@ -3,11 +3,17 @@
 Users' programs reach them under their earlier names through the table MOVED_NAMES in compat.py. pdmd's own code uses
 none of them. Their signatures were released, and must not change.
 
-Earlier versions called the critic `fake`, and the student `expert` or `generator`; an argument `generator` is a random
-generator, though. A function named `first_NAME` is NAME as version 0.1.0 had it. The decorator `also_accepts` hands a
-call with those earlier arguments to that function.
+Some functions kept their name but changed their arguments, so one name has to serve two signatures. The decorator
+`also_accepts` does that. For example, `fit_fake(nets, ...)` runs `fit_fake` itself, whereas version 0.1.0's call
+`fit_fake(teacher, ...)` is handed to `first_fit_fake`. Each `first_NAME` is NAME as version 0.1.0 had it.
 
-`parts` and `count` are numbers of micro-batches. The critic's "gap" says how far it lags behind the student (loss.py).
+The earlier words mean:
+
+    fake          the critic. Its "error" is its loss, and its "gap" says how far it lags behind the student (loss.py)
+    expert        the student, which `update_generator` calls the generator
+    generator     as an argument, a random generator
+    parts, count  the number of micro-batches
+    start, stop   the samples at which the student's rollouts begin, and the number of steps that they take
 """
 
 from __future__ import annotations
@@ -72,7 +78,8 @@ def fake_error(nets: Nets, plan: Plan, phase: Phase, batch: Batch, sample: Rollo
     return step.critic_errors(nets, plan, phase, batch, sample or step.critic_sample(nets, plan, phase, batch))[0]
 
 
-# Both have today's signature. An earlier call is told from today's by the type of the named argument.
+# For these two, the number of arguments does not show which form a call means, but one argument's type does. A call
+# goes to today's function if its `sample` is a Rollout, or its `x0` a Tensor, and otherwise to the earlier form.
 fake_errors = also_accepts("pdmd._compat.step_compat:losses_of_parts", sample=Rollout)(step.critic_errors)
 importance = also_accepts("pdmd._compat.step_compat:first_importance", x0=Tensor)(importance_weight)
 

@@ -97,7 +97,8 @@ def sample(
             raise UserError(f"--image {file} does not exist")
 
     # 2. Find the model, and check the other options against it.
-    # For a student, --teacher names either the module that it was distilled from, or the new place of its teacher.
+    # --teacher helps to load a student. It names either the user's module that the student was distilled from, or the
+    # new place of a teacher that has moved since training. So at most one of the next two values is set.
     module_source, moved_teacher = read_teacher_option(teacher)
     module = module_source.module if module_source else None
     source = find_trained(model, device, module=module, moved=moved_teacher).with_options(**spacing)
@@ -127,7 +128,7 @@ def sample(
     path = _checked_output_path(loaded, prompt, image, frames, len(seeds), out)
     images = [_read_references(image)] * len(seeds) if image else None
     if source.takes_prompts:
-        for warning in unread_text(loaded, [("--prompt", prompt)]):
+        for warning in unread_text(loaded, [("--prompt", prompt)]):  # such as words beyond the token limit
             warn(warning)
     if images and isinstance(loaded, Sampler):
         _follow_aspect_ratio(loaded.teacher, source, images[0])
@@ -152,8 +153,11 @@ def sample(
 
 
 def _checked_prompt(prompt: str | None, name: str, source: ModelSource, has_own_module: bool) -> str:
-    """Return the prompt, or "" if there is none. Raises UserError if the model needs a prompt that is missing, or if an
-    unconditional model or module is given one."""
+    """Return the prompt, or "" if there is none.
+
+    Raises UserError if the model needs a prompt that is missing, or if an unconditional model is given one. A module
+    without a `condition` takes no prompt either, but refuses one only if --teacher has named it (`has_own_module`).
+    """
     unconditional = source.kind == UNCONDITIONAL
     takes_prompts = bool(source.module.condition) if source.module else source.takes_prompts
     if prompt and (unconditional or (has_own_module and not takes_prompts)):
@@ -215,9 +219,10 @@ def _read_references(files: list[Path]) -> References:
 def _follow_aspect_ratio(teacher: Teacher, source: ModelSource, images: References) -> None:
     """Make a model that edits images keep the aspect ratio of its input, unless the user has set a size.
 
-    The user sets a size with --height and --width, or in the model's pdmd.json. A fully fine-tuned student's file
-    always states the size of its training, so it does not count. A size in a LoRA student's file does count, because
-    only the user puts it there. `teacher` is the object that runs the model, even if the model is a student.
+    `teacher` is the object that runs the model, even if the model is a student.
+
+    The user sets a size with --height and --width, or in the model's pdmd.json. The exception is the pdmd.json of a
+    student that is not a LoRA: pdmd always writes the size of training into that file, so it is not the user's choice.
     """
     if source.student:
         size_in_files = bool(source.student.lora and source.settings.keys() & {"height", "width"})

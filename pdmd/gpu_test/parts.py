@@ -45,6 +45,7 @@ TOLERANCE = 1e-2
 BASELINE = Path(__file__).parents[2] / "reports" / "baselines" / "motion"
 #: The share of the remaining time that training gets; the rest is for the benchmark.
 TRAINING_SHARE = 0.6
+#: The settings that make training as short as possible, for `tiny`.
 TINY_SETTINGS = ("generator_steps=2", "batch=2", "fits=1", "pool=2", "prompt_count=4", "probe_every=0")
 
 

@@ -198,7 +198,7 @@ class _BarPart:
     def __call__(self, done: float, total: int) -> None:
         task = self.bars.tasks[self.task_id]
         size = self.size or total
-        position = done * size / total if total else size
+        position = done * size / total if total else size  # within this part: 3 of 10 in a part of size 40 gives 12
         if task.total is None:  # the first call for the whole bar, which starts its clock
             fields = task.fields | {"done_before": position}
             self.bars.reset(self.task_id, total=self.bar_total or total, **fields)

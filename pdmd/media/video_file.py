@@ -261,10 +261,11 @@ def _matroska_end(path: Path, size: int) -> int:
     short.
 
     The file consists of elements, and each element is an identifier, a length and the content. Identifier and length
-    each take one byte, plus one for each leading zero bit of their first byte.
+    begin with a marker that says how many bytes they take: 1 for one byte, 01 for two, 001 for three, and so on. The
+    bits after the marker are the value. For example, the length 5 is 0x85 in one byte, or 0x40 0x05 in two.
 
-    Usually the length of the SEGMENT gives the answer. But in a live stream, all bits of a parent element's length are
-    set, which means "unknown". The lengths of its children are then added up.
+    Usually the length of the SEGMENT gives the answer. But in a live stream, a parent element has a length whose bits
+    are all set, which means "unknown". The lengths of its children are then added up.
     """
     offset = 0
     with path.open("rb") as file:
@@ -275,7 +276,7 @@ def _matroska_end(path: Path, size: int) -> int:
             length_bytes = _field_bytes(head, id_bytes)
             if length_bytes > 8:
                 break  # the end of the file, or bytes that are not an element
-            all_ones = (1 << 7 * length_bytes) - 1  # of n bytes, the first n bits only state that there are n
+            all_ones = (1 << 7 * length_bytes) - 1  # masks out the marker, which takes one bit for each byte
             length = int.from_bytes(head[id_bytes : id_bytes + length_bytes]) & all_ones
             has_length = length != all_ones
 

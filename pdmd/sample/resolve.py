@@ -5,10 +5,17 @@ and it returns a `SamplingRecord` with the value of each setting. The record als
 pdmd can print "4 steps (your options)". For that purpose, what one origin states is kept as a `Layer`, which is a dict
 of settings with the origin's name.
 
+For example, a model's own pdmd.json states 50 steps and a guidance of 5, and the user adds a LoRA that pdmd has trained
+for 4 steps without guidance. The LoRA's settings then win. With --steps 2 as well, the record has 2 steps from the
+options, and no guidance from the LoRA.
+
 A few terms:
 
 - A pdmd.json is a file of settings. It lies in the model's folder, or it is the user's and names a model as its `base`.
   Its key `call` holds further arguments for the pipeline's call.
+- Three dicts of settings recur, from the weakest to the strongest. `settings` come from the model's own pdmd.json.
+  `overrides` come from the user's pdmd.json, and replace those. `options` are the command's options, together with
+  those keys of either file that only sampling follows, such as `scheduler` and `lora`.
 - A pdmd student has one or more experts, which are networks that each make some of its steps. Its `grid` lists its
   noise levels, and its `boundaries` are the levels at which one expert hands over to the next.
 - If an expert is exported as a LoRA file, the file's header records how the student is sampled.
@@ -24,15 +31,19 @@ If several origins state a setting, the first in this list wins:
 4. The LoRA: the header of a pdmd student's file, then "8steps" in a public LoRA's name, then its official settings.
 5. The model: the pdmd.json in its own folder, then its official settings, then its family's or pipeline's defaults.
 
-Some settings interact:
+That order has these exceptions:
 
-- The lists of LoRAs from all origins are merged. If --with-teacher adds the base of a model with LoRAs, that base takes
-  over only the model's size, noise and prompt suffix.
-- The user's `call` replaces the model's whole `call`. An argument such as `num_inference_steps` counts as its setting.
-- `timesteps` and `sigmas` fix the number of steps, and rule out --shift. They replace the steps of a weaker origin.
-- A LoRA's own noise levels are dropped if the user changes the number of steps. The levels of a pdmd student's LoRA are
-  also dropped if the user sets a shift or another scheduler.
-- `scheduler`, `timesteps` and `prompt_suffix` in the model's own pdmd.json override the LoRA's.
+- LoRAs add up: the lists from all origins are merged.
+- `scheduler`, `timesteps` and `prompt_suffix` in the model's own pdmd.json are `options`, so they override the LoRA's.
+- `call` is one setting, so the user's replaces the model's as a whole. But an argument in it that has a setting of its
+  own counts as that setting, as `num_inference_steps` counts as `steps`.
+- If --with-teacher adds the base of a model with LoRAs, that base takes only the model's size, noise and prompt suffix.
+
+Several settings determine the noise levels, so one can displace another:
+
+- `timesteps` and `sigmas` list the levels. They therefore replace a weaker origin's steps, and rule out --shift.
+- A LoRA's own levels fit only its own number of steps, so they are dropped if the user changes that number.
+- The levels of a pdmd student's LoRA are also dropped if the user sets a shift or another scheduler.
 """
 
 from __future__ import annotations
@@ -74,9 +85,6 @@ FEW_STEPS = 8
 @dataclass(frozen=True)
 class _Gathered:
     """What all the origins state about a pipeline.
-
-    A pdmd.json has two sorts of keys. Some, such as `height`, apply to both training and sampling, and go into
-    `overrides` or `settings`. The others, such as `scheduler`, apply only to sampling, and go into `options`.
 
     overrides  the keys of the user's pdmd.json, completed by a public student's official settings
     settings   the keys of the model's pdmd.json, with the `overrides` on top
@@ -126,7 +134,7 @@ def _resolve_pipeline(source: ModelSource, downloads: bool) -> SamplingRecord:
     # Choose between pdmd's Euler steps and the pipeline's own loop.
     pipeline_type = choice.class_of(source, public)
     values = gathered.settings | options
-    sampler = choice.sampler_of(source, values, public)
+    sampler = choice.sampler_of(source, values, public)  # a Layer, which is empty if `values` decide
     if pipeline_type and not source.teacher_of:
         choice.explain_guidance(source.name, pipeline_type, values)
 
@@ -142,6 +150,7 @@ def _resolve_pipeline(source: ModelSource, downloads: bool) -> SamplingRecord:
 
     if "shift" in options:
         _check_shift(source, record, public)
+    # pdmd knows nothing about these LoRAs, so they get the base's timesteps, which may not suit them.
     if source.loras and not (public or gathered.headers or source.teacher_of or source.is_distilled):
         _warn_of_base_schedule(source, record)
     return record
@@ -199,8 +208,8 @@ def _record(values: Values, layers: Sequence[Layer], options: Values, overrides:
     The setting `scheduler` may be a configuration or only a name, such as "LCMScheduler". A name becomes a
     configuration, and is also the default of the setting `sampler`. pdmd's own Euler steps need no configuration.
 
-    The record keeps `options` and `overrides` apart, because they are stored separately in a teacher's identity, which
-    is the description of its weights and settings.
+    `options` and `overrides` are already part of the `values`. The record also keeps them apart for the loader, which
+    builds a teacher with the overrides, and then applies the options to it.
     """
     scheduler = values.pop("scheduler", None)
     if isinstance(scheduler, str):
@@ -339,8 +348,8 @@ def _options_from_headers(source: ModelSource, headers: Sequence[Header], traine
     takes_euler_steps = values["scheduler"] == EULER
     keeps_grid = takes_euler_steps and not values.get("shift")
 
-    # The experts can take turns only if none is missing, and each is loaded into a transformer of its own. If several
-    # were trained on the same transformer, it may be possible to give each of them a copy.
+    # A LoRA is merged into a transformer's weights. So the experts can take turns only if none is missing, and each has
+    # a transformer of its own. Two experts of a model with one transformer need a copy of it, or they would be summed.
     has_all_experts = _cover_all_steps(headers, steps)
     share_transformer = len({header.base_transformer for header in headers}) < len(headers)
     experts_take_turns = has_all_experts and not share_transformer

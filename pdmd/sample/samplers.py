@@ -8,12 +8,16 @@ Guided              the teacher, with CFG and Euler steps
 PredictorCorrector  the teacher, with CFG and a second-order solver
 Student             a distilled student, without guidance
 
-A model's `identity` is a dictionary that describes its weights and how it is sampled. Results record it, and samples
-are reused only for the same identity. Its `record` has only the sampling settings, such as the steps and the guidance.
+A sampler describes itself in four ways:
+
+resolved  the sampling settings that were chosen before loading, such as the steps; None stands for the default
+record    those settings, with the loaded teacher's defaults filled in
+identity  a dictionary of the record's main settings and the weights' checksums. Samples are reused only if it matches
+sampling  the record in words, for the user
 
 A grid is a list of noise levels, with one level more than there are steps. A model's denoising networks are its
-experts, and each expert covers a range of noise levels. A teacher is a diffusers pipeline, a user's torch module, or a
-model that ignores prompts.
+experts, and each expert covers a range of noise levels. A teacher's `kind` says what it is: a diffusers pipeline
+(PIPELINE), a user's torch module (MODULE), or else a model that ignores prompts.
 """
 
 from __future__ import annotations
@@ -385,6 +389,7 @@ class Guided(Sampler):
 
     def _euler_steps(self, z: Tensor, cond: Cond, steps: int, progress: Update | None = None) -> Tensor:
         grid = self._grid(steps)
+        # With `settle`, an offloaded expert stays on the device for all of its steps, and is not moved for each call.
         return guided_flow(
             self.teacher, self.teacher.from_noise(z, grid[0]), cond, grid, settle=True, progress=progress
         )
@@ -435,6 +440,10 @@ class Student(Sampler):
 
     Its networks are called experts. Step k goes from the noise level `grid[k]` to `grid[k + 1]`, and is made by
     `experts[expert_of_step[k]]`.
+
+    A caller may change the experts in memory, for example to quantise them. The samples of the unchanged student must
+    then not be reused, so the identity has to change too. To notice that, the class takes a checksum of the experts
+    when a caller first reads or sets `experts`, and `identity` compares it with their present checksum.
     """
 
     #: What the student's file student.json records about its teacher.
@@ -459,10 +468,7 @@ class Student(Sampler):
 
     @property
     def experts(self) -> Sequence[nn.Module]:
-        """Return the student's networks.
-
-        If a caller changes them, such as by quantising them, the student's identity changes too.
-        """
+        """Return the student's networks, which the caller may change."""
         self._remember_loaded_checksum()
         return self._experts
 
@@ -502,10 +508,10 @@ class Student(Sampler):
         return identity
 
     def earlier_identities(self) -> Iterable[dict[str, Any]]:
-        """Return only the first of the teacher's earlier identities, which has the configuration's old checksum.
+        """Return the checksum that earlier versions of pdmd computed for the configuration, if there is one.
 
-        The others do not apply to a student. For example, old checksums of the weights also covered files that are not
-        loaded, and a student's folder has no such files.
+        That checksum is the first of the teacher's earlier identities. The others do not apply to a student. For
+        example, old checksums of the weights also covered unused files, which a student's folder does not have.
         """
         first = next(iter(self.teacher.earlier_identities()), {})
         return [first] if CONFIGURATION in first else []

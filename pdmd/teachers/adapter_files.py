@@ -209,9 +209,10 @@ def _pop_layer_changes(layer: str, by_role: dict[str, Tensor], config: Mapping[s
 def _pop_factor_product(by_role: dict[str, Tensor], scale: float) -> ParameterChange | None:
     """Return the weight change that a layer's LoRA, LoHa or LoKr factors define; None if it has no such factors.
 
-    The product is scaled by alpha / rank. `scale` is used instead if the layer has no alpha, or if its matrices are not
-    factored and so have no rank. The tensors that are used are removed from `by_role`. Raises KeyError if a factor is
-    missing.
+    The product is scaled by alpha / rank. If the layer has no alpha, the `scale` from PEFT's configuration is used.
+    The same goes for a LoKr that stores both matrices whole, since these have no rank.
+
+    The tensors that are used are removed from `by_role`. Raises KeyError if a factor is missing.
     """
 
     def scaled(x: Tensor, rank: int | None) -> Tensor:

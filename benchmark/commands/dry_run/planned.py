@@ -82,7 +82,7 @@ def plan_model(source: ModelSource, compute: Compute) -> PlannedModel:
             raise OptionError(f"{source.name} samples by its own code, so it takes no {' or '.join(source.options)}")
         return _plan_function(source)
     record = resolve(source, downloads=False)
-    is_student = source.student and not source.teacher_of  # a student may be the teacher of another student
+    is_student = source.student and not source.teacher_of  # `teacher_of` is set if it serves as a student's teacher
     identity: dict[str, Any] = {"kind": "student" if is_student else "teacher"}
     identity |= {"spec": source.spec, "lora": list(record.lora)}  # they stand for the checksums of its weights
     identity |= {key: compute.stated.get(key) for key in ("dtype", "device")}
@@ -174,9 +174,10 @@ def _plan_pipeline(model: PlannedModel) -> PlannedModel:
     record = model.record
     source = _source_for_teacher(model.source, record)
     takes_euler_steps = record.sampler == EULER
+    # `changes` are the settings that replace those of the pipeline's own file of settings, pdmd.json.
     changes = {**record.overrides, **record.values("guidance", "shift", "negative_prompt", *SIZE_KEYS)}
-    # A pdmd.json may list arguments for the pipeline under "call". The record's version replaces that list, because it
-    # lacks the arguments that have since been turned into settings.
+    # That file may list arguments for the pipeline under "call". `resolve` has turned some into settings, for example
+    # num_inference_steps into steps. Pass on only the remaining arguments, which are the record's "call".
     if "call" in {**source.pipeline.settings, **record.overrides}:
         changes |= record.values("call")
     try:
@@ -193,6 +194,7 @@ def _plan_pipeline(model: PlannedModel) -> PlannedModel:
         model = _with_settings(model, _defaults_of_call(source, record))
         return replace(model, unknown=str(error))
     settings = replace(teacher.settings, image=teacher.first_frames, frames=teacher.frames or architecture.frames)
+    # Predict the time shift that the loaded model will report. FastWan, a public few-step Wan, has its own scheduler.
     if record.sampler == FastWanScheduler.__name__:
         settings = replace(settings, shift=0.0)  # 0 stands for the scheduler's shift
     elif takes_euler_steps and not isinstance(teacher, StockTeacher):
@@ -267,7 +269,10 @@ def _sampling_identity(source: ModelSource, record: SamplingRecord, settings: Se
 
 def with_untrained_rows(teacher: PlannedModel, calls: Sequence[int], solvers: Sequence[str]) -> list[PlannedModel]:
     """Return the teacher, followed by stand-ins for its undistilled baselines, which are the teacher with fewer steps.
-    `calls` are their NFE. Raises UserError as `untrained_rows` in ../undistilled.py does."""
+
+    There is one baseline for each of the `solvers` at each NFE in `calls`, and each is a row of the benchmark's table.
+    Raises UserError unless the model is a teacher that takes pdmd's Euler steps, and has a known number of them.
+    """
     steps, teacher_nfe = teacher.identity.get("steps"), teacher.network_calls
     if teacher.identity["kind"] != "teacher" or teacher.one_at_a_time or not (steps and teacher_nfe):
         raise OptionError(

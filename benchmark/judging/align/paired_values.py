@@ -5,7 +5,9 @@ on how much worse the student may be in one metric. values.py calls `pair_all`, 
 each metric. The usual case is `pair_values`, which takes the values from the results' CSV files.
 
 A `Key` is the id of a prompt and a seed, and the seed is empty for a value of the whole prompt. A sample is "ruined" if
-it is pure noise or blank. A user's metric is one whose code was given with --metric.
+it is pure noise or blank; `newly_pure_noise` finds the samples that are noise while their partners on the other side
+are not. A user's metric is one whose code was given with --metric. A result's `may_lack_prompts` is true if another
+tool made its samples, so that pdmd cannot expect them to be complete.
 
 Some metrics are only computed here, because they compare the stored embeddings of both results' samples:
 
@@ -105,6 +107,7 @@ def pair_all(results: AlignedResults) -> list[PairedValues]:
     come from another run than their result.
     """
     base, student = results.base, results.student
+    # A metric is `by_prompt` if it is a mean over prompts. A metric of the whole set has no values to pair.
     shared = [m.name for m in base.result.metrics if student.result.metric(m.name) and spec(m.name).by_prompt]
     shared.sort(key=lambda name: name not in PROMPT_FIDELITY_METRICS)
     paired = []
@@ -127,11 +130,12 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
     """Return each prompt's mean of a stored metric in the base and in the student, in the order of the base's prompts.
 
     A prompt counts if it has a value on both sides, and if its samples have the same format (size and frame rate).
-    Harmless gaps are noted in the result's `left_out`. Serious gaps become its `problem`, which fails the gate.
+    The returned object notes harmless gaps in `left_out`. Serious gaps become its `problem`, which fails the gate.
 
     `recomputed` names the prompts whose values the caller will compute again from single samples.
     """
-    # Read the values, with blank frames counted as still, and average the seeds that can be compared.
+    # Read each side's column of values. In a metric of motion, blank frames count as standing still. Then keep the
+    # seeds that both sides have, and average them for each prompt.
     base_column, student_column = without_blank(results.base, metric), without_blank(results.student, metric)
     base_values, student_values = results.in_both(base_column.samples, student_column.samples)
     base_means, student_means = prompt_means(base_values), prompt_means(student_values)
@@ -153,14 +157,15 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
     if why_other_code(results, metric):  # values from different code are not paired at all
         ids = ()
 
-    # Built-in metrics skip the prompts whose stored values include black images (as from a safety checker), provided
-    # that two prompts remain. They also skip each pair of samples in which the base's is ruined.
+    # A black image, as a safety checker leaves it, distorts its prompt's value. Built-in metrics skip such prompts.
     is_built_in = not is_custom(results.base.result, metric)
     without_black = tuple(prompt for prompt in ids if prompt not in results.averaged_with_black)
     has_black, leaves_two_prompts = len(without_black) < len(ids), len(without_black) >= 2
     if is_built_in and has_black and leaves_two_prompts:
         ids = without_black
         left_out.append("prompts whose values include black images")
+
+    # A ruined sample of the base cannot serve as a reference. Built-in metrics skip it and the student's partner.
     if results.ruined_in_base and is_built_in:
         skipped = _keys_with_ruined_base(results, ids, recomputed)
         base_means, student_means = _means_without(skipped, base_values), _means_without(skipped, student_values)
@@ -194,8 +199,8 @@ def _explain_missing_values(
     problems: list[str] = []
     notes: list[str] = []
 
-    # A value that both sides lack is harmless if other tools made both sides' samples, if the metric is a user's, or if
-    # the metric needs the prompt.
+    # pdmd's own samples should have a value for each built-in metric. Gaps are expected only in other tools' samples,
+    # in a user's metric, and in a metric that needs the prompt. There, a value that both sides lack gets only a note.
     by_other_tools = results.base.may_lack_prompts and results.student.may_lack_prompts
     may_skip_samples = by_other_tools or user_spec or spec_in(results.student.result, metric).needs_prompt
     missing_in_both = base.missing.keys() & student.missing.keys() if may_skip_samples else set()
@@ -207,7 +212,7 @@ def _explain_missing_values(
         problems += [f"{side}: {text}" for text in values.problems.values()]
         rows = saved.rows(metric)
         is_per_sample = rows is saved.items
-        if not is_per_sample and len(rows) < len(saved.prompts):
+        if not is_per_sample and len(rows) < len(saved.prompts):  # pairing has regrouped some prompts' files
             notes.append(f"the {side} was stored with other groups of files; measure it again")
         missing = {key: why for key, why in values.missing.items() if key not in missing_in_both}
         if not missing:
@@ -242,9 +247,11 @@ def _lacks_too_many(results: AlignedResults, saved: SavedResult, missing: Set[Ke
 def _keys_with_ruined_base(results: AlignedResults, ids: Sequence[str], recomputed: Set[str]) -> set[Key]:
     """Return the keys of the values to skip because a sample of the base is noise or blank.
 
-    The ruined samples are always skipped. A value of their whole prompt, such as its diversity, was computed with them,
-    so it is skipped too. Such a value stays in two cases: the caller will replace it (`recomputed`), or skipping these
-    values would lose more than half of the prompts `ids`.
+    For example, if the base's sample ("m003", "1") is noise, that key is skipped. The prompt's diversity was computed
+    with that sample, so the key of the whole prompt, ("m003", ""), is skipped too.
+
+    The value of a whole prompt stays if the caller will replace it anyway (`recomputed`). All values of whole prompts
+    stay if skipping them would lose more than half of the prompts `ids`.
     """
     skipped = set(results.ruined_in_base)
     whole_prompts = {(prompt, "") for prompt, _ in skipped if prompt in ids and prompt not in recomputed}
@@ -281,12 +288,12 @@ def _means_without(skipped: Set[Key], values: Mapping[Key, float]) -> dict[str, 
 def _lost_samples(results: AlignedResults, saved: SavedResult, key: Key) -> int:
     """Return how many samples count as lost because `saved`, one of the two results, has no value for this key.
 
-    A value belongs to one sample, or to all samples of a prompt. The first case that applies decides:
+    Usually these are all samples behind the value: 1 for a sample's sharpness, or 8 for the diversity of a prompt with
+    8 seeds. But the value may be missing only because samples are absent or unreadable:
 
-    - The prompt has fewer seeds here than on the other side: none.
-    - All of the value's samples are readable: all of them.
-    - Some are unreadable, in the student: none, since missing_samples.py counts them.
-    - Some are unreadable, in the base: the unreadable samples.
+    - If the prompt has fewer seeds here than on the other side, no sample counts.
+    - If the student has unreadable samples, none counts, since missing_samples.py counts them already.
+    - If the base has unreadable samples, only these count.
     """
     prompt, seed = key
     other = results.student if saved is results.base else results.base
@@ -294,7 +301,7 @@ def _lost_samples(results: AlignedResults, saved: SavedResult, key: Key) -> int:
     if len(prompt_rows) < len(other.by_prompt.get(prompt, ())):
         return 0
     rows = [row for row in prompt_rows if seed in ("", row["seed"])]
-    unreadable = sum(row["frames"] == "0" for row in rows)
+    unreadable = sum(row["frames"] == "0" for row in rows)  # an unreadable file is recorded with 0 frames
     if not unreadable:
         return len(rows)
     return 0 if saved is results.student else unreadable
@@ -358,8 +365,8 @@ def _without_diversity_of_noise(paired: PairedValues, results: AlignedResults) -
         has_noise = np.isin(paired.ids, [row["id"] for row in noise_rows if key_of(row) not in skipped])
         return np.where(has_noise, NO_DIVERSITY[paired.metric], values)
 
-    # The metrics of CONTENT were computed without the base's ruined samples, so those samples need no correction there.
-    # The other metrics use stored values, which include the ruined samples.
+    # The base's noise needs correcting only if it went into the value. It did for a stored value such as `lpips`, but
+    # not for a metric of CONTENT, which `pair_content` has computed without the base's ruined samples.
     skipped_in_base = results.ruined_in_base if paired.metric in CONTENT else {}
     base = corrected(paired.base, results.base_samples, skipped_in_base)
     # Noise is recognised by comparing a sample with the other side's. Against a ruined sample of the base, the

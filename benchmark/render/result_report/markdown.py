@@ -236,7 +236,7 @@ def facts(result: Result) -> dict[str, str]:
     suite, prompts = generation.get("suite", {}), generation.get("prompts", {})
     if first_frames := generation.get("first_frames", {}).get("sha256"):
         prompts = prompts | {"first frames' sha256": first_frames}
-    # By the text of the suite's `own_noise`. A result that does not record it gets no note.
+    # The suite's flag `own_noise` says whether a seed gives each prompt other noise. Without the flag there is no note.
     noise_notes = {"True": "; each prompt has its own noise", "False": "; all prompts share their noise"}
     by_topic = {"model": _plain(identity_without_path(generation.get("model", {})))}
     if "schedule" in generation:

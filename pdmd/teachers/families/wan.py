@@ -38,14 +38,16 @@ def scheduler_shift(pipeline: Any) -> float:
 
 
 def settings_of(pipeline: Any, names: Sequence[str]) -> Settings:
-    """Return the default settings for a Wan pipeline: those of the published model among `names` that it matches.
+    """Return the default settings for a Wan pipeline, such as its size and guidance, by finding out which model it is.
 
-    Models are matched by their signature: the boundary between the experts, whether each token has its own timestep,
-    and the number of attention heads. A pipeline of another size matches no model. It gets the settings of the first
-    model with the same `_structure`, or else of the first model of all, but without Wan's negative prompt.
+    `names` are the published models that it may be. They are told apart by their signature: the boundary between the
+    experts, whether each token has its own timestep, and the number of attention heads.
 
-    The published time shift is kept only if a model matches and the pipeline's scheduler has FOLDER_SHIFT. Otherwise
-    the result has the shift 0, which means "use the shift of the pipeline's scheduler".
+    A pipeline that matches a model gets that model's settings. But if its scheduler has another time shift than the
+    usual FOLDER_SHIFT, the scheduler's shift is respected. In the settings, a shift of 0 stands for the scheduler's.
+
+    A pipeline that matches none, such as a tiny test model, borrows the settings of the first model that is built like
+    it (`_structure`), or else of the first in `names`. It keeps its scheduler's shift, and gets no negative prompt.
     """
     heads = {"num_attention_heads": pipeline.transformer.config.num_attention_heads}
     # A Blueprint describes an architecture. This one has only the entries that the signature is read from.
@@ -156,6 +158,7 @@ class Wan(PipelineTeacher):
 
     @property
     def in_lightx2v(self) -> bool:
+        """Whether the inference framework LightX2V supports the model."""
         return not self.is_5b
 
     @property
@@ -226,8 +229,8 @@ def stretched_scheduler(grid: Sequence[float]) -> Any:
 
     That is all that Wan's pipeline tells its scheduler. `grid` has the student's levels t_0 ... t_N, which are the
     points 1 - j / N with the time shift k. The scheduler starts from other points, so it cannot simply be given the
-    shift k. It gets another shift k', and a `shift_terminal` that pins its last level above 0 to the grid's. k' is
-    derived as follows:
+    shift k. It gets another shift k', and a `shift_terminal`, which makes its last step start at the grid's t_(N-1).
+    k' is derived as follows:
 
     1. The scheduler starts from u_j = 1 - j (1 - s) / (N - 1), where s = k' / (999 + k') is the shifted 1 / 1000.
     2. It shifts these levels by k', and stretches the result linearly, so that the last level is the terminal.

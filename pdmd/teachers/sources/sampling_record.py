@@ -45,6 +45,14 @@ class SamplingRecord:
     Most fields are named like the keys of a pdmd.json (see model_files.py) and of a model's identity, the
     description that is stored with its samples. None stands for the model's default. A loaded model has a `record` in
     which those defaults are filled in.
+
+    The fields up to `call` are the final values. The last three fields say how these came about. Suppose that the user
+    has written a pdmd.json with a guidance of 3 for some model, and also types --guidance 5. Then:
+
+        guidance      is 5, the final value
+        stated        has both values with their origins, so that pdmd can print that the 3 was overridden
+        overrides     is {"guidance": 3}, the settings with which the loader builds the teacher
+        option_names  is {"guidance"}, which tells the loader to apply the final guidance on top of those settings
     """
 
     sampler: str | None = None  # EULER, or the class of a scheduler
@@ -72,10 +80,10 @@ class SamplingRecord:
     call: Mapping[str, Any] | None = None  # the pipeline's arguments that have no field above
     #: What any source has stated, whether or not it is used, with the strongest source last.
     stated: Sequence[Setting] = ()
-    #: The settings that replace those in the model's own pdmd.json.
+    #: The settings that replace those in the model's own pdmd.json. They usually come from a pdmd.json of the user's.
     overrides: Mapping[str, Any] = field(default_factory=dict)
-    #: The fields that sampling options, such as --steps, have set on top of `overrides`. The two are kept apart because
-    #: a teacher's identity stores them separately.
+    #: The names of the fields that were set only for sampling, as by --steps. They are kept out of `overrides`, because
+    #: the teacher's identity records those as its "settings".
     option_names: Collection[str] = ()
 
     def values(self, *names: str) -> dict[str, Any]:
@@ -83,7 +91,7 @@ class SamplingRecord:
         return {name: getattr(self, name) for name in names if getattr(self, name) is not None}
 
     def options(self, *names: str) -> dict[str, Any]:
-        """Return the fields with these names that a sampling option has set, without those that are None."""
+        """Return the fields with these names that are in `option_names`, without those that are None."""
         return self.values(*(name for name in names if name in self.option_names))
 
     @property

@@ -104,9 +104,9 @@ class Loop:
     outputs    what the denoiser returns in one step, for each of its calls, on the meta device
     latent     the shape of the latent that the scheduler gets, without the batch
     dtype      the precision of the pipeline. A teacher's is float32, because bfloat16 rounds the timestep 999 to 1000
-    rounded    pairs (exact, rounded) of small tensors. In its own precision, a pipeline may round an argument of the
-               denoiser that stays exact in float32. To pass the same value, this loop replaces any argument that
-               equals `exact` with `rounded`. untouched.py finds the pairs
+    rounded    pairs (exact, rounded) of small tensors, which untouched.py finds. A pipeline that normally runs in
+               bfloat16 may round an argument of the denoiser, which in this loop's float32 stays exact. So that the
+               denoiser gets what it normally gets, any argument that equals `exact` is replaced with `rounded`
     """
 
     pipeline: Any
@@ -137,8 +137,8 @@ class Loop:
     def model_output(self, network: Network, sample: Tensor, t: Tensor, condition: Condition) -> Tensor:
         """Return what the pipeline hands to its scheduler for one latent (1, ...) at noise level t (1,).
 
-        The result carries the network's gradient. This method plays the two steps that the module's docstring
-        describes.
+        The result carries the network's gradient. The pipeline runs two steps. The first only swaps its latent for
+        `sample`. The second calls `network`, and is stopped as soon as the scheduler gets the model output.
         """
         idle_network = self._idle_network()
         scheduler = self._scripted_scheduler(t)
@@ -173,7 +173,8 @@ class Loop:
             return output
 
         model_output = self.model_output(collect, sample, t, condition)
-        # A tensor's _version counts how often it has been changed in place.
+        # The prediction is unchanged if the scheduler got that very tensor, and nothing has modified it. A tensor's
+        # _version counts how often it has been changed in place.
         unchanged = model_output is predictions[0] and model_output._version == 0
         return Calls(arguments, unchanged)
 
