@@ -68,7 +68,7 @@ def _warn_of_default_shift(teacher: Any, plan: Plan) -> None:
     The default shift is Wan's. With it, the student of a small model hardly beats the undistilled baseline.
     """
     shift = getattr(teacher, "shift", None)
-    # The shift is recovered from the grid, which needs a second noise level below 1.
+    # A plan does not store its shift, so `shift_of` computes it from the grid. That needs a second noise level below 1.
     has_default_shift = plan.grid[1] < 1 and math.isclose(shift_of(plan.grid), DEFAULT_SHIFT, rel_tol=1e-3)
     if not (has_default_shift and isinstance(shift, int | float)):
         return
@@ -166,7 +166,7 @@ def check_plan(plan: Plan) -> None:
     experts = sorted(set(plan.experts))
     require(experts == list(range(len(experts))), f"the plan's experts are {experts}; number them from 0")
 
-    _check_count("plan.points", plan.points, 0)
+    _check_count("plan.points", plan.points, 0)  # how often a method without a critic evaluates the teacher per step
     _check_count("plan.fits", plan.fits, 1 if plan.has_fake else 0)  # the critic's updates per student update
     _check_positive("plan.t_shift", plan.t_shift)
     require(0 <= plan.ema < 1, f"plan.ema is {plan.ema}; give a decay from 0 to below 1")

@@ -106,14 +106,17 @@ def _in_words(student: Samples, discolours: np.ndarray, fades: np.ndarray) -> st
 def check_artefacts(results: AlignedResults, gates: Gates) -> tuple[Check, ...]:
     """Return the checks of all counts of artefacts, including the check of decay.
 
-    Two checks share the name DRIFTING, and only one of them is returned. One is the check of decay, which is usually
-    preferred. The other counts colour casts, and is preferred if it fails while the check of decay does not. Its
-    detector finds less, but what it finds is so rare in good clips that a minority of the clips is proof enough.
+    Drift is detected in two ways: by the check of decay, and by the count of colour casts among the other artefacts.
+    Both checks are named DRIFTING, so only one of them is returned. That is usually the check of decay.
+
+    The exception is if the colour casts fail and the decay does not. Decay fails only if most clips have it, whereas a
+    cast is so rare in good clips that a minority of the clips is proof enough.
     """
     if not has_decay_curves(results):
         return tuple(count.as_check() for count in count_artefacts(results, gates))
     decay = decaying(results.student_samples)
     is_decaying = decay.excess > 0 if decay else np.zeros(1, bool)  # a single False broadcasts to all clips
+    # `is_decaying` keeps a drift in colour from being counted if only the student's clip has it and does not decay.
     checks = tuple(count.as_check() for count in count_artefacts(results, gates, is_decaying))
     decay_check = _check_decay(decay, results, gates) if decay else None
     if decay_check is None:
@@ -144,8 +147,9 @@ def _check_decay(decay: Decaying, results: AlignedResults, gates: Gates) -> Chec
     if is_single_case or base_decays_about_as_often:
         return None
 
-    status = decide_majority(is_damaged, gates)
+    status = decide_majority(is_damaged, gates)  # it can fail only if more than half of the clips are damaged
     is_gross = decay.excess > GROSS
+    # "Many" is at least a number of clips (HEADLINE_PROMPTS), and at least a share of all clips (HEADLINE_RISE).
     many_are_gross = is_gross.sum() >= HEADLINE_PROMPTS and is_gross.mean() >= HEADLINE_RISE
     deserves_headline = many_are_gross and not (base_excess > GROSS).any()
     if status == PASSED and not deserves_headline:

@@ -127,9 +127,12 @@ def quirk(kept_frames: int) -> str | None:
 class DynamicDegree:
     """Measures whether one clip is dynamic, from its flow pair by pair.
 
-    `add` gets pairs of two kinds, told apart by their `stride`, the distance between their frames. Pairs of kept frames
-    give the `scores`. `scores_without_blank` is the same list with 0 for each blank pair. Pairs of adjacent frames set
-    `moves_without_blank`, which says whether any such pair that is not blank has some flow.
+    `add` gets pairs of two kinds, told apart by their `stride`, the distance between their frames: pairs of adjacent
+    frames, and pairs of kept frames. With an `interval` of 1, these are the same.
+
+    scores                the score of each pair of kept frames
+    scores_without_blank  the same, but with 0 for each blank pair
+    moves_without_blank   whether any pair of adjacent frames has some flow and is not blank
     """
 
     def __init__(self, clip: ClipView) -> None:
@@ -158,7 +161,8 @@ class DynamicDegree:
         verdict without those pairs too.
         """
         clip = self.clip
-        by_vbench = clip.reference and clip.frames > 1  # with --dynamic-degree vbench, VBench's own class decides
+        # With --dynamic-degree vbench, `clip.reference` runs VBench's own code, which then gives the verdict.
+        by_vbench = clip.reference and clip.frames > 1
         verdict = clip.reference.dynamic(clip.path) if by_vbench else self.verdict()
         clip.facts["pair_scores"] = verdict.scores
         if not clip.fps and clip.frames > 1:

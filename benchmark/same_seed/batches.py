@@ -2,7 +2,8 @@
 
 That assertion compares a test's new sample with a stored reference. Either argument may be a file, a folder, an array,
 a tensor, a list, or the output of a diffusers pipeline. assertion.py calls `goldens_of` to turn them into Goldens. A
-Golden, as in "golden file", is one reference with its new sample.
+Golden, as in "golden file", is one reference with its new sample. A reference that does not exist yet is to be written
+from the new sample.
 
 The difficulty is that several images may be either the frames of one clip, or a batch of separate samples. Their form
 decides where it can: for example, a reference that is an .mp4 means a clip. Otherwise their content decides, because
@@ -47,9 +48,11 @@ class Golden:
     files  where the reference is stored: one file or folder, or a file for each frame. Empty if it is in memory
     new    the new sample: a path, uint8 (frames, H, W, 3), or any array if the reference is an .npy. None if a batch
            has more references than samples
-    pairs  the comparisons to make, each of a name, a reference and a new sample. Usually there is one. A batch in one
-           .npy has several, and a reference that does not exist yet has none. Within a batch, the name is like
-           "sample 3", and a side is None if it has too few samples
+    pairs  the comparisons to make. Usually there is one. A batch in one .npy has several, and a reference that does not
+           exist yet has none
+
+    A `Pair` is a name, a reference and a new sample. Within a batch, its name is like "sample 3". If the numbers of
+    references and new samples differ, the last pairs have None for the one that is lacking.
     """
 
     files: Sequence[Path]
@@ -89,7 +92,7 @@ def is_missing(path: Path) -> bool:
 
 
 def is_folder(path: Path) -> bool:
-    """Return whether a path is a folder, or does not exist yet and has no extension."""
+    """Return whether a path is or will be a folder. A path that does not exist yet will be if it has no extension."""
     return os.path.isdir(path) or not (path.suffix or os.path.lexists(path))
 
 
@@ -175,8 +178,8 @@ def _samples_in(batch: Any) -> list[Any]:
     if isinstance(batch, Path) and holds_array(batch):
         check_file(batch)
         batch = read_array(batch)
-    batch = samples_of(batch)
-    if getattr(batch, "ndim", 0) == 5:
+    batch = samples_of(batch)  # unwraps the output of a pipeline
+    if getattr(batch, "ndim", 0) == 5:  # a batch of clips; four axes are a batch of images
         # Each clip keeps a batch axis of length 1, so that an error about its axes counts them as the caller does.
         return [batch[index : index + 1] for index in range(len(batch))] or [batch]
     if getattr(batch, "ndim", 0) == 4 or isinstance(batch, list | tuple):
@@ -238,14 +241,19 @@ def _reference_files(samples: list[Any], folder: Path) -> list[Path]:
 
 
 def _is_batch(new: Any, reference: Any, allows_length: bool) -> bool:
-    """Guess whether `new` is a batch of samples, rather than one image or clip."""
+    """Guess whether `new` is a batch of samples, rather than one image or clip.
+
+    Several clips are a batch, and so are the `images` in a pipeline's output. Other images are a clip if the user lets
+    the number of frames change (`allows_length`), and are otherwise left to `_are_separate_images`. Folders and single
+    samples are dealt with first.
+    """
     samples = _samples_in(new)
     if isinstance(new, Path) and new.is_dir():
         if not frame_files(new):  # the folder has no numbered images
             return False  # its files would have to be paired by name, which is `pdmd.compare`'s job
         if not _may_hold_clips(reference):
-            # Count only the numbered images, so that a clip such as seed42.mp4 beside frame_0.png and frame_1.png does
-            # not turn the frames into a batch.
+            # The reference has no clips, so a clip in the new folder is no sample. Count only the numbered images, or
+            # a seed42.mp4 beside frame_0.png and frame_1.png would turn the frames into a batch.
             samples = frame_files(new)
     if len(samples) == 1:  # a single image is a batch of one if its reference is a folder of separate samples
         is_folder_for_batch = isinstance(reference, Path) and is_folder(reference) and _is_batch_folder(reference)

@@ -64,16 +64,18 @@ class UserMetric:
     code       the checksums by which two results can tell whether they have the same metric
     directory  the working directory that its file chose while it was loaded; None if that is the job's directory
 
-    The formula is first called without gradients, in the working directory of pdmd's command (the "job"). If it fails,
-    the call is repeated with one of two fallbacks:
+    pdmd calls a formula without gradients, in the directory where its command was started (the "job's" directory). A
+    user's code may need otherwise: it may call `backward`, or open a file by a path relative to its own directory. So a
+    call that fails is repeated with a fallback:
 
     1. With gradients. This is tried after a RuntimeError, unless the memory ran out.
     2. In `directory`, if there is one. This is tried after any other error, or if gradients have not helped.
 
-    A metric of the flow keeps a state from frame to frame, so only the call that creates its meter is repeated.
+    A fallback stays on for all later calls. Since the class is frozen, two lists serve as the switches:
+    `errors_without_gradients` for the first fallback, and `errors_in_job_folder` for the second. A fallback is turned
+    on by appending the error that called for it.
 
-    The error that turns a fallback on is appended to `errors_without_gradients` or `errors_in_job_folder`. So a list
-    that is not empty means that its fallback is on, and it stays on for all later calls.
+    A metric of the flow keeps a state from frame to frame, so only the call that creates its meter is repeated.
     """
 
     name: str
@@ -142,10 +144,11 @@ class UserMetric:
     def watching_prompt(self, view: View, facts_of_samples: Sequence[Any]) -> View:
         """Return the view to pass to the formula. If the sample's prompt is known, that is `view` itself.
 
-        Otherwise pdmd has to find out whether the formula needs the prompt, so that it can warn the user. The returned
-        view is then "watched": it is of a subclass whose `prompt` is a property. Reading that property gives the prompt
-        in the file's name, or "" if the name has none. It also leaves a note in each sample's facts, for
-        `warn_of_inputs`: 0 if the prompt came from the name, and 1 if it was empty.
+        A folder of media may come without prompts. That deserves a warning only if the formula reads `view.prompt`. To
+        find out, the formula gets a "watched" view, of a subclass in which `prompt` is a property.
+
+        Reading the property gives the prompt in the file's name, or "" if the name has none. It also leaves a note in
+        each sample's facts, for `warn_of_inputs`: 0 if the prompt came from the name, and 1 if it was empty.
         """
         if view.prompt:
             return view
@@ -196,12 +199,13 @@ class UserMetric:
 
         Two cases get only a warning:
 
-        - The metric needs prompts and got none, but it cannot fail a comparison anyway. That is so if it has no
-          `margin`, the loss that a student is allowed.
-        - The first sample without a value is blank, which a comparison will report anyway.
+        - The metric needs prompts and got none, and it has no `margin`, the loss that a student is allowed. Without a
+          margin it cannot fail a comparison, so its missing values cannot hide a failure.
+        - The first sample without a value is blank. The fault is then the model's, and a comparison will report it.
         """
         # A value belongs to a single sample (an Item) or to all samples of a prompt (a group), so collect both kinds.
-        # `item.frames` is 0 if the sample could not be read.
+        # Each has its `values`, and in `problems` the reason for each metric that has no value. `item.frames` is 0 if
+        # the sample could not be read.
         readable: list[Item | PromptScore] = []
         for group in groups:
             readable += [item for item in group.items if item.frames]

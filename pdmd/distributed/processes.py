@@ -183,9 +183,9 @@ def lost_peer(error: BaseException) -> bool:
 
 
 def _claim_error_report(store: dist.Store) -> bool:
-    """Return whether this rank should report an error, which is true only for the first rank to ask.
+    """Try to become the one rank that reports an error. Only the first rank to call this gets True.
 
-    If the store has died, every rank reports its error.
+    If the store has died, the ranks cannot agree, so all get True.
     """
     try:
         return store.add("pdmd/ended", 1) == 1
@@ -270,9 +270,9 @@ def check_shared_disk(folder: Path) -> None:
 def own_share(missing: Sequence[T], folder: Path, advice: str = "") -> Sequence[T]:
     """Return this rank's share of the files that are `missing` in a cache folder. All ranks must call this.
 
-    Machines may have caches of their own, so only the ranks that see the same folder share the work. To find each
-    other, the ranks write marker files into the folder. Raises UserError, ending in `advice`, if the folder cannot be
-    written.
+    The ranks split the work of making these files. But each machine may have its own cache at that path, and then needs
+    all the files. So the work is split only among the ranks that see the same folder. To find each other, the ranks
+    write marker files into it. Raises UserError, ending in `advice`, if the folder cannot be written.
     """
     if world_size() == 1 or not any_rank(bool(missing)):
         return missing

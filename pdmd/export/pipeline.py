@@ -57,6 +57,7 @@ def as_pipeline(source: ModelSource, compute: Compute) -> Export:
     teacher = base_of(source) if student.lora else without_weights(source)
     teacher.restore_from_student(student, source.folder)
     pipeline_folder = teacher.pipeline_files.path
+    # `save_pipeline` gets these networks without weights as placeholders. `save_expert` writes the real weights.
     empty_experts = [teacher.experts[0]] * student.expert_count
     experts = [_find_expert(source, k, teacher) for k in range(student.expert_count)]
     for file in experts[0].loras:  # a LoRA may change the text encoders too
@@ -165,8 +166,9 @@ class Expert:
 def _find_expert(source: ModelSource, number: int, teacher: PipelineTeacher) -> Expert:
     """Return where the expert with this index, counted from 0, is stored.
 
-    The expert of a LoRA student is an expert of its base, plus a LoRA file. That base may be a LoRA student itself. The
-    chain ends at a model with full weights, and `teacher` has the folder of that model.
+    The expert of a LoRA student is an expert of its base, plus a LoRA file. `lora.on[number]` says which of the base's
+    experts that is. The base may be a LoRA student itself, so this function follows the chain of bases and collects the
+    LoRA files. The chain ends at a model with full weights, and `teacher` has the folder of that model.
     """
     student = source.student
     if student and student.lora:

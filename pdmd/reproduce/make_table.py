@@ -4,6 +4,9 @@ A table consists of parts. Each part compares some rows, which are variants of d
 with their teacher, the base model. A row has one student for each training seed. A part's `samples` names what its
 models generate, such as "images", and its claims say which row should beat which.
 
+Results are saved. `find_result` only looks for a model's saved result, whereas `results_of` also measures the models
+that have none.
+
 command.py makes tables in two steps:
 
 1. `prepare` chooses each method's learning rate in a small sweep. It then trains and measures the students that have
@@ -47,9 +50,11 @@ PICTURE_FRAMES = 5  # how many frames of a clip it shows
 def learning_rates(options: ReproduceOptions, methods: Collection[str]) -> dict[str, float]:
     """Return the learning rate of each method: the value of `--set lr`, or else the best of LEARNING_RATES.
 
-    The best rate is the one whose student has the smallest Fréchet distance from the teacher. The sweep is written to
-    sweep.md. Only the `methods` are trained. Any other method whose sweep has been saved in full is included too, both
-    on the page and in the returned rates.
+    A sweep trains a student of each of the `methods` at each rate. The best rate is the one whose student has the
+    smallest Fréchet distance from the teacher. The sweep is written to sweep.md.
+
+    An earlier command may have swept other methods, and rewriting the page should not drop them. So every method that
+    has saved results for all rates is included too, both on the page and in the returned rates.
 
     Raises UserError if a method diverges at every learning rate.
     """
@@ -155,6 +160,7 @@ def prepare(parts: Sequence[Part], options: ReproduceOptions) -> dict[str, float
     unmeasured: dict[StudentRun, list[Part]] = {}  # for each student, the parts that still lack its result
     for part in parts:
         for student in chain.from_iterable(students_of(part, options, rates).values()):
+            # A part `with_readings` needs a result that also stores what was recognised in each clip.
             if not find_result(options, part.samples, student, part.with_readings):
                 unmeasured.setdefault(student, []).append(part)
 
@@ -185,7 +191,7 @@ def part_result(part: Part, options: ReproduceOptions, rates: Mapping[str, float
     results = {BASE: [by_name[BASE]]}
     for label, row_students in students.items():
         results[label] = [by_name[student.name] for student in row_students]
-    metrics = ["fidelity"]
+    metrics = ["fidelity"]  # prompt accuracy; always needed, since models that differ in it may get no verdict
     for name in part.metrics:
         all_have_column = all(name in saved.rows(name)[0] for saved in by_name.values())
         if all_have_column:

@@ -5,7 +5,8 @@ An ordering (verdict.py) is a tested claim about one metric, such as "phased > s
 the lead, a p-value and a verdict. LEGEND below explains how the pages show these.
 
 The models that a table compares are called its rows, and have labels such as "phased". The row BASE is the teacher.
-Every other row is trained several times, with different training seeds.
+Every other row is trained several times, with different training seeds. A table consists of one or more such
+comparisons, its "parts". "Fidelity" is prompt accuracy: how well the samples show what their prompts ask for.
 """
 
 from __future__ import annotations
@@ -179,7 +180,8 @@ def publish(path: Path, title: str, note: str, sections: Sequence[Section], made
 
 
 def count_verdicts(orderings: Sequence[Ordering]) -> tuple[int, int, int, int]:
-    """Return how many orderings hold, are reversed, are undecided, and are undecided because of unequal fidelity."""
+    """Return how many orderings hold, are reversed, and are undecided. The fourth number counts those of the undecided
+    that are marked †, because the two models differ in fidelity."""
     verdicts = [ordering.verdict for ordering in orderings]
     unequal = len([ordering for ordering in orderings if ordering.is_unequal])
     return verdicts.count(HOLDS), verdicts.count(FAILS), verdicts.count(UNDECIDED), unequal
@@ -199,8 +201,11 @@ def verdict_text(orderings: Sequence[Ordering]) -> str:
 def update_readme(page: Path, title: str, orderings: Sequence[Ordering]) -> None:
     """Add or replace a page's row in the table of counts, in the README.md of the page's folder.
 
-    The table of counts says how many verdicts of each kind every page has. A README.md with pdmd's title and legend but
-    without that table, like the one in reports/paper, stays as it is.
+    The table of counts says how many verdicts of each kind every page has. What happens depends on the README.md:
+
+    - It has that table: the table and the legend are written again, and the text above them is preserved.
+    - It has pdmd's title and legend but no such table, like the one in reports/paper: it stays as it is.
+    - There is none, or it is the user's own: a new one is written.
     """
     readme = page.with_name("README.md")
     text = readme.read_text(encoding="utf-8") if readme.is_file() else ""

@@ -134,7 +134,9 @@ class StudentRun:
             f"fake_lr={CRITIC_LR_FACTOR * self.lr:g}",
             *(text for text in options.overrides if text.partition("=")[0] != "lr"),
         ]
-        if self.variant.last_phase > 1:  # a factor for the second phase's updates; the first phase keeps its length
+        # `last_phase` is a factor that lengthens the second of two phases. With 4, the usual 240 + 240 student updates
+        # become 240 + 960. `early_steps` are the first phase's updates, and `generator_steps` those of both.
+        if self.variant.last_phase > 1:
             usual_steps = make_config(self.variant.method, self.teacher, self.recipe, settings).generator_steps
             first_phase = usual_steps // 2
             second_phase = self.variant.last_phase * (usual_steps - first_phase)
@@ -260,7 +262,7 @@ def train_unless_locked(options: ReproduceOptions, student: StudentRun) -> bool:
     resume = (folder / "config.json").is_file()
     try:
         run = Run.reopen(folder) if resume else Run.create(folder, config)
-    except UserError:
+    except UserError:  # opening a run locks its folder, which fails if another process has it
         if folder.is_dir() and _is_locked(folder):
             return False
         raise

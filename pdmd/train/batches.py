@@ -63,7 +63,7 @@ class Batches:
         for frames, prompts in prompts_by_frames.items():
             for size_index, sized_teacher in enumerate(self.sized_teachers):
                 self.encoded_prompts[Bucket(frames, size_index)] = self._encode(prompts, sized_teacher, show_progress)
-        #: The bucket of each step so far.
+        #: The bucket of each step so far; a cache for `_count_earlier_steps`.
         self._step_buckets: list[Bucket] = []
         #: Makes a progress bar while a large pool is sampled.
         self.bars: Bars = no_bars
@@ -103,9 +103,11 @@ class Batches:
     def level(self, phase: Phase, *step: int) -> float | None:
         """Return a random noise level, which chooses the one expert of the teacher that a training step uses.
 
-        All t of the step are then drawn from that expert's range (`expert_range`), so no other expert has to be loaded.
-        The numbers in `step` identify the step, and seed the choice. Returns None unless the teacher has several
-        experts and the critic (the fake score network) has a network for each of them.
+        A teacher such as Wan2.2 has several experts, and the critic may have a network for each (`fake_experts`). A
+        step then draws all its t from one expert's range (`expert_range`), so that no other expert has to be loaded.
+        In any other run, this returns None.
+
+        The numbers in `step` identify the step, and seed the choice.
         """
         has_critic_per_expert = self.config.fake_experts and self.teacher.bounds
         if not has_critic_per_expert:
@@ -143,8 +145,9 @@ class Batches:
         """Run the noise z (n, ...) through the phases `before`, and return the resulting samples (n, ...).
 
         All samples pass through one expert before the next, so an offloaded expert moves to the device only once.
-        Each block of `block_size` samples is run by itself. Rounding can depend on the other samples in a batch, and
-        this way a block gives the same result whichever other blocks are sampled with it.
+
+        Each block of `block_size` samples is run by itself, because rounding can depend on the other samples in a
+        batch. So a block of the pool is the same whether it is sampled alone or with the whole pool, as after resuming.
         """
         prompts = self.encoded_prompts[bucket]
         block_count = math.ceil(len(z) / block_size)
@@ -168,8 +171,9 @@ class Batches:
     def refill_pool(self, cached: Pool | None, trainer: Trainer, before: tuple[Phase, ...], bucket: Bucket) -> Pool:
         """Return the pool that the trainer's next update draws from.
 
-        A pool consists of blocks of samples, and each block's noise comes from its own random stream. `pool.streams`
-        says which stream each block should have at a step. A block that was sampled from another stream is outdated.
+        The pool is renewed as training goes on, and has to be the same in a resumed run. So it consists of blocks of
+        samples, and each block's noise is seeded by a key, called its "stream". `pool.streams` says which key each
+        block should have at a step. A block that was sampled with another key is outdated.
 
         `cached` is the bucket's pool so far, whose outdated blocks are sampled again and replaced in place. If `cached`
         is None, all blocks are sampled. `before` are the phases that make the samples.

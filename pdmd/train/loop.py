@@ -44,8 +44,9 @@ CHECKPOINT_SECONDS = 30 * 60
 #: After a signal, a run has this many seconds to finish its step. Then it stops before the next micro-batch, and saves
 #: the finished updates. A step of a large model takes an hour, and clusters kill a process soon after the signal.
 GRACE = 15.0
-#: A method without a critic changes the student several times in a step, so it cannot be saved in the middle of a step.
-#: So each of its steps that is longer than GRACE gets a spare checkpoint, if saving takes at most this share of a step.
+#: A method without a critic changes the student several times in a step, so it cannot be saved in the middle of one. If
+#: its steps take longer than GRACE, a signal could therefore lose all steps since the last checkpoint. So each such
+#: step is followed by a spare checkpoint, provided that saving takes at most this share of the step's time.
 SAVING_SHARE = 0.05
 
 
@@ -59,8 +60,8 @@ def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
     Raises Interrupted once the state is saved, Diverged at a NaN or an infinity, and UserError for bad input.
     """
     with closing(run), advice.memory_advice(run, task.teacher.kind):
-        # Record the teacher and the prompts of a new run. A resumed run is compared with that record instead, and is
-        # warned of what has changed since it began.
+        # Record the teacher and the prompts of a new run. A resumed run is compared with that record instead. It is
+        # refused if they have changed, and warned of other changes, such as new versions of libraries.
         if processes.rank() == 0:
             corrections = compat.correction_warnings(run, task.source)
             teacher, prompts = task.teacher, task.batches.sha256
@@ -131,7 +132,7 @@ class _Loop:
         trainer = self.trainer
         stage, step = trainer.stage, trainer.done + 1
 
-        # Train.
+        # Train. Meanwhile the saver follows the optimisers' steps, so that it can save the run if a signal stops it.
         try:
             keeping_savable = self.saver.watching(trainer, is_short=self.longest_update < GRACE)
             with during("a training step"), keeping_savable, self.watch.update() as learning_rates:
@@ -192,7 +193,7 @@ class _Loop:
 
     def _log(self, stage: int, row: dict[str, float]) -> None:
         self.run.log(self.trainer.done, stage=stage, **row)
-        was_validated = "probe/distance" in row
+        was_validated = "probe/distance" in row  # the log's keys call validation "probe"
         if self.validation_set and was_validated:  # a live plot compares the student's metrics with the teacher's
             row = row | self.validation_set.reference.flat("teacher")
         self.report.on_step(self.trainer.done, self.config.generator_steps, stage, row)
@@ -228,7 +229,8 @@ def _rewind_log(run: Run, step: int) -> ValidationMetrics | None:
     Returns the teacher's validation metrics if the log has them, so that they need not be measured again.
     """
     teacher_metrics = processes.broadcast(ValidationMetrics.read(run.teacher_row(), "teacher"))
-    clears_log = step == 0 and not teacher_metrics  # the row of step 0 is worth keeping only for these metrics
+    # The log's row for step 0 holds the teacher's metrics. Without them, a run that starts over clears the whole log.
+    clears_log = step == 0 and not teacher_metrics
     run.rewind(-1 if clears_log else step)
     run.forget_best(later_than=step)
     return teacher_metrics
@@ -247,7 +249,7 @@ def _prepare_validation(
         prompts = task.batches.main_prompts.prompts
         validation_set = ValidationSet(task.teacher, prompts, task.batches.split, teacher_metrics, bars)
     if not teacher_metrics:  # log the teacher's metrics now: for a large teacher they took hours
-        run.add_to_log(step, **validation_set.reference.flat("teacher"), **MOTION_IN)
+        run.add_to_log(step, **validation_set.reference.flat("teacher"), **MOTION_IN)  # MOTION_IN states motion's unit
     return validation_set
 
 
@@ -260,9 +262,9 @@ def _new_trainer(task: Task) -> RunTrainer:
 def _resumed(run: Run, task: Task, saver: Saver) -> RunTrainer:
     """Return the trainer in the newest checkpoint.
 
-    A run is "extended" if it had finished at that checkpoint, and has since been given more steps. Its checkpoint holds
-    the stage of its last step, so the trainer is made for that stage. The next step then either begins a new stage, or
-    continues the same stage.
+    A run is "extended" if it had finished at that checkpoint, and the user has since given it more steps. Such a
+    checkpoint has not moved on to a next stage, since there was none. So the trainer is made for the stage of the last
+    finished step, and loaded. It then either begins a new stage, or continues the same one.
     """
     checkpoint = checkpoints.newest(run.checkpoints)
     step = checkpoints.step_of(checkpoint)

@@ -12,7 +12,7 @@ rank's rows of the batches. The files are read with `weights_only`, and hold:
 
 A "role" names an optimiser: "expert" is the student's, and "fake" is the critic's. A group's "settings" are its entries
 such as lr and betas, and a "rate" is a learning rate. `trainer._pdmd_initial_groups` holds the settings as they were
-when the optimisers were made.
+when the optimisers were made. A group's "base rate" is its rate at that time, before any scheduler's first factor.
 
 A "late schedule" is a scheduler that the subclass makes in its first update, and does not save. It makes that scheduler
 again after resuming, so the saved settings have to be restored later than usual (`_restore_at_first_step`).
@@ -43,7 +43,8 @@ from pdmd.trainer import Trainer
 
 #: The keys of a parameter group that are scaled if the user resumes with another learning rate.
 RATES = ("lr", "initial_lr")
-#: The GPUs that a file may name. They are listed because torch takes no function as `map_location` for sharded tensors.
+#: Every GPU that a saved tensor may have been on; `_read` maps them all to this rank's device. A function would be
+#: simpler than this list, but torch takes no function as `map_location` for sharded tensors.
 GPUS = ("mps", "mps:0", *(f"cuda:{index}" for index in range(128)))
 #: What torch raises for a value that it cannot write, or does not read with `weights_only`.
 NOT_STORABLE = (pickle.PickleError, AttributeError, TypeError, RuntimeError)
@@ -60,7 +61,10 @@ def has_state_dict(trainer: RunTrainer) -> bool:
 
 @contextmanager
 def _without_base_state(trainer: RunTrainer) -> Iterator[None]:
-    """In this block, Trainer's own `state_dict` and `load_state_dict` leave the networks to the checkpoint."""
+    """Make Trainer's own `state_dict` and `load_state_dict` skip the networks in this block.
+
+    A subclass calls these methods through `super()`, but checkpoints.py stores the networks already.
+    """
     trainer._pdmd_saves_subclass_only = True
     try:
         yield
@@ -252,7 +256,8 @@ def _read(file: Path, device: torch.device) -> dict[str, Any]:
 def _rescale_rates(saved: Group, old_rate: Any, new_rate: Any) -> bool:
     """Scale a group's saved rates in place if the user resumes with a new learning rate. Returns whether it is new.
 
-    `saved` has the group's saved settings. `old_rate` and `new_rate` are its base rates in the checkpoint and now.
+    `saved` has the group's saved settings. `old_rate` and `new_rate` are its base rates in the checkpoint and now. For
+    example, a rate has decayed from 4e-4 to 2e-4. If the user resumes with lr=1e-4, it continues at 5e-5.
     """
     if not old_rate or new_rate == old_rate:
         return False
@@ -292,11 +297,14 @@ def _restore_at_first_step(trainer: RunTrainer, role: str, saved_groups: list[Gr
 
 
 def _reconcile_with_subclass(saved: Group, set_again: Group, initial: Group, last_factor: float) -> None:
-    """Remove from a group's `saved` settings those that the subclass has `set_again` since the run resumed.
+    """Change a group's `saved` settings in place, so that restoring them does not undo the subclass's work.
+
+    `set_again` has the settings that the subclass has set since the run resumed. They are removed from `saved`.
 
     The learning rate needs more care, because the subclass may have derived it from the `initial` rate instead of the
-    saved one. So if it differs from the saved rate, `_continued_rate` chooses the rate, which is put back into `saved`.
-    That choice needs a trend. It is skipped if `last_factor` is 1, which means that the last update kept the rate.
+    saved one. So if the two rates differ, `_continued_rate` chooses the right one, which goes back into `saved`. It
+    chooses by `last_factor`, the factor by which the last update changed the rate. A factor of 1 gives it nothing to go
+    by, and the subclass's rate then stays.
     """
     saved_rate, new_rate = saved.get("lr"), set_again.get("lr")
     for key in set_again:
@@ -310,10 +318,14 @@ def _reconcile_with_subclass(saved: Group, set_again: Group, initial: Group, las
 def _continued_rate(new_rate: Any, initial_rate: Any, saved_rate: Any, last_factor: float) -> Any:
     """Return the learning rate for a resumed run's first step, for which the subclass has set `new_rate`.
 
-    There are two cases. If the subclass computes the rate from the number of the update, `new_rate` is right. If it
-    does something like `lr *= 0.99` in each update, it has now multiplied the initial rate, and the same factor has to
-    be applied to the saved rate instead. This function takes the candidate that better continues the trend of the last
-    update, which changed the rate by `last_factor`.
+    For example, the rate began at 1.0 and was saved at 0.5. There are two cases:
+
+    - The subclass computes the rate from the number of the update. It sets 0.495, and that is right.
+    - It does `lr *= 0.99` in each update. It has now multiplied the initial rate, and sets 0.99. The same factor has to
+      be applied to the saved rate instead.
+
+    pdmd cannot see which case it is. So it takes the candidate that is closer to what the trend predicts: the saved
+    rate times `last_factor`, the factor of the last update.
     """
     expected = saved_rate * last_factor
     applied_to_saved = saved_rate * (new_rate / initial_rate)

@@ -60,7 +60,8 @@ SETTINGS = {
     "video codec": ("media", "video"),
     "image format": ("media", "image"),
 }
-#: What may differ in an estimator's provenance: the device, and where its weights are stored. The weights may not.
+#: The keys of an estimator's provenance that may differ: the device, the paths of its weights, and a wrong checksum
+#: that earlier versions recorded. The weights themselves are compared by the key "sha256".
 INCIDENTAL = ("device", "weights", "trunk_weights", "earlier_sha256")
 
 
@@ -111,7 +112,7 @@ def check_comparable(
     base = replace(base, result=with_corrected_digests(base.result, student.result))
     student = replace(student, result=with_corrected_digests(student.result, base.result))
     base, student = _with_shared_factors(base, student), _with_shared_factors(student, base)
-    formats = formats_of(base), formats_of(student)
+    formats = formats_of(base), formats_of(student)  # the samples' sizes and frame rates
     results = with_same_ids(_without_clashing_sharpness(base, student), _without_clashing_sharpness(student, base))
     base, student = results.base, results.student
 
@@ -170,7 +171,10 @@ def _stopped_early_message(base: SavedResult) -> str:
 
 
 def _without_clashing_sharpness(saved: SavedResult, other: SavedResult) -> SavedResult:
-    """Return `saved` without the built-in `sharpness` if the `other` result has a user's metric of that name."""
+    """Return `saved` without the built-in `sharpness` if the `other` result has a user's metric of that name.
+
+    The two metrics share only their name, and would otherwise make the results count as not comparable.
+    """
     if is_custom(saved.result, SHARPNESS) or not is_custom(other.result, SHARPNESS):
         return saved
     metrics = tuple(metric for metric in saved.result.metrics if metric.name != SHARPNESS)
@@ -180,9 +184,12 @@ def _without_clashing_sharpness(saved: SavedResult, other: SavedResult) -> Saved
 def _with_shared_factors(saved: SavedResult, other: SavedResult) -> SavedResult:
     """Return `saved` with its `factor_diversity` computed from only the factors that the `other` result has.
 
-    In pdmd's toy worlds, a "reader" recognises the factors of each sample, such as its colour. The metric is the mean
-    entropy of the factors that a prompt does not state. An earlier reader knew fewer factors, so the metric is computed
-    again if `other` was measured by such a reader. Otherwise `saved` is returned as it is.
+    In pdmd's toy worlds, a "reader" recognises the factors of each sample, such as its colour. `factor_diversity` is
+    the mean entropy of the factors that a prompt leaves open.
+
+    An earlier version of the reader did not know direction and speed. If `other` was measured by that reader, the two
+    values would be means over different factors. So each prompt's value in `saved` is computed again without the new
+    factors, from the readings in items.csv. In all other cases, `saved` is returned as it is.
     """
     other_metric, metric = other.result.metric("factor_diversity"), saved.result.metric("factor_diversity")
     if not (other_metric and metric):
@@ -229,7 +236,7 @@ def _error_message(agreement: Agreement, base: SavedResult, student: SavedResult
         message += "; use the same --limit for both, or let pdmd bench --until-decided save samples instead"
     if topic == "judge":
         message += "; if pdmd 0.10.0 or older fetched the base's weights, measure once with those, and --accept that"
-    flow = flow_of(base)
+    flow = flow_of(base)  # its estimator of optical flow. If both used RAFT, what differs is RAFT's weights
     if topic == "weights" or (topic == "flow" and flow == flow_of(student) == RAFT):
         message += "; benchmark the student again, and name the base's file with --weights"
     elif topic == "flow" and flow:
@@ -309,10 +316,15 @@ def _metrics(base: SavedResult, student: SavedResult) -> Agreements:
 
 
 def _topic_of(name: str) -> Literal["", "flow", "judge", "weights"]:
-    """Return the topic of the advice if an estimator differs. `name` is a metric, or an entry of the provenance."""
+    """Return the topic of the advice if an estimator differs. `name` is a metric, or an entry of the provenance.
+
+    "flow"     the estimator of optical flow, or the metric of mean flow. Other metrics of the flow get no advice
+    "judge"    the vision-language model that judges `prompt_match`
+    "weights"  a metric whose network has a file of weights that pdmd knows (SOURCES)
+    """
     if name == "flow" or spec(name).of_flow:
         return "flow" if name.removesuffix(DIS) in ("flow", FLOW) else ""
-    if name == "prompt_match":  # a vision-language model judges this metric
+    if name == "prompt_match":
         return "judge"
     return "weights" if spec(name).network in SOURCES else ""
 
@@ -347,8 +359,11 @@ def _sample_formats(base: SavedResult, student: SavedResult, by_prompt: bool) ->
     """Yield the sizes and frame rates of the samples behind the two results' means, if they differ.
 
     A result's means leave out any sample whose size or frame rate differs from the rest, and `averaged` is false for
-    such a sample. With `by_prompt`, nothing is yielded if a result has such samples, or if other tools made the samples
-    of both results. Their formats are checked pair by pair instead.
+    such a sample.
+
+    With `by_prompt`, `check_formats` checks each pair of samples anyway. This check then yields nothing in the two
+    cases in which a result may well have several formats: its means have left out a sample, or other tools made the
+    samples of both results.
     """
     is_mixed = not all(map(base.averaged, base.items)) or not all(map(student.averaged, student.items))
     by_other_tools = base.may_lack_prompts and student.may_lack_prompts

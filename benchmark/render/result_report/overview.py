@@ -65,8 +65,8 @@ class ModelRow:
     label             the name under which the report shows the model
     verdict           the text in the column "verdict"
     speedup           how much faster it is than the base
-    kept              its value as a share of the base's, by topic
-    details           what else there is to say about it, for a line below the table
+    kept              its value as a share of the base's, by topic; a `share` of 1 means the same as the base
+    details           further findings about it, which `Overview.remarks` joins into a line below the table
     changes           a line on the change of each metric that has no share in the table
     distance          the distance between its samples and the base's, in DINOv2's embeddings
     fails_on_quality  whether it fails on quality, which makes its gains doubtful (see `has_false_gain`)
@@ -151,7 +151,7 @@ class Overview:
     notes         lines below the table, such as how the students compare with a teacher that takes as few steps
     advice        what to do next, below the notes
     gates         the user's file of gates; empty if the verdicts come from the default gates
-    script_lines  lines with the words that users' scripts search for, which are not printed to a terminal
+    script_lines  lines with fixed words that users' scripts search the output for; a terminal does not show them
     intervals     sentences for the legend, on the confidence level and the tails of the intervals
     """
 
@@ -183,9 +183,13 @@ class Overview:
     def metrics(self) -> dict[str, str]:
         """The heads of the columns with the metrics' means, by metric name.
 
-        The paper's metrics come first. If the base lacks one of them, a similar metric from STAND_INS may take its
-        column. Then come the metrics of FURTHER_TOPICS, and the user's own metrics. Without any of these, the base's
-        first metric is shown.
+        The columns are, in this order:
+
+        1. The metrics of the Phased DMD paper. If the base lacks one, a similar metric from STAND_INS takes its column.
+        2. One metric for each of FURTHER_TOPICS, if the base has any.
+        3. The user's own metrics.
+
+        If that gives no column at all, the base's first metric is shown.
         """
         result = self.base.saved.result
         heads: dict[str, str] = {}
@@ -193,7 +197,8 @@ class Overview:
             metric = result.first_metric([paper_metric, *stand_ins])
             if metric is None:
                 continue
-            if metric.name in (paper_metric, paper_metric + DIS):  # with DIS, only the estimator of flow differs
+            # The suffix DIS marks the same metric, measured with OpenCV's optical flow. That is no stand-in.
+            if metric.name in (paper_metric, paper_metric + DIS):
                 heads[metric.name] = title(metric.name)
             else:  # the head says what the metric stands in for, such as "(for LPIPS)"
                 network = title(paper_metric).split()[0]
@@ -255,7 +260,8 @@ class Overview:
         if kept is None:
             return "100 %" if row is self.base else ABSENT
         footnote = "*" if row.has_false_gain(topic) else ""
-        return kept.percent + footnote + interval.format(kept.interval("all alike"))  # said if its ends are equal
+        # If the interval's two ends are equal, the words "all alike" replace them.
+        return kept.percent + footnote + interval.format(kept.interval("all alike"))
 
     @property
     def remarks(self) -> list[str]:
@@ -272,8 +278,10 @@ class Overview:
 
     @property
     def featured(self) -> ModelRow | None:
-        """The student whose `evidence` opens the HTML page. Among the students with evidence, it is the one with the
-        worst verdict, and the earlier row wins a tie."""
+        """The student whose samples the HTML page shows first, for the prompt in its `evidence`.
+
+        Among the students with evidence, it is the one with the worst verdict. The earlier row wins a tie.
+        """
         students = [row for row in self.rows if row.has_answer and row.status and row.evidence]
         return min(students, key=lambda row: STATUS_ORDER.index(row.status), default=None)
 

@@ -5,10 +5,14 @@ understood, where N is the seed:
 
     ID    ID_seedN    seedN_ID    ID_N    ID-N    ID/seedN    ID/N
 
-The text of the prompt may stand in place of the ID, and a long text may be cut. A running number before the name, a
-timestamp and a UUID do not matter; the code knows the last two as words of the kinds "time" and "id". Neither do
-"added words" matter, which all names have but the prompts do not, such as "student". Each file is looked up separately,
-so a folder may mix these forms. The list of prompts may also state each file's name, as a list of captions does.
+The text of the prompt may stand in place of the ID, and a long text may be cut. Each file is looked up separately, so a
+folder may mix these forms. Three things in a name are ignored:
+
+- a running number at its beginning
+- a timestamp or a UUID, which are words of the `kind` "time" or "id"
+- "added words", which all names have but the prompts do not, such as "student"
+
+The list of prompts may also state the file that each prompt belongs to (`Prompt.file`), as a list of captions does.
 
 Names and prompts are compared by their keys, which ignore letter case and punctuation (see `compact` in file_names.py).
 If the user gives a pattern with --names, prompts.py calls `prompts_named` and `prompts_by_line` instead.
@@ -62,8 +66,8 @@ def named_after(files: Sequence[str], prompts: Sequence[Prompt], others: Sequenc
     matches = _by_words(files, prompts, others)
     prompt_by_id = {prompt.id: prompt for prompt in prompts}
     for file, prompt in _by_stated_file(files, prompts).items():
-        # A file that is named after a prompt's id is not matched by the list. The list's files may be the images that
-        # the clips start from, and not the clips.
+        # The file that a list states for a prompt overrides the match by words, but not a name that is exactly a
+        # prompt's id. The stated files may be the images that the clips start from, and not the clips themselves.
         if PurePosixPath(file).stem not in prompt_by_id:
             matches[file] = NameMatch([prompt], None)
 
@@ -156,9 +160,11 @@ def prompts_by_line(texts: Mapping[str, str], prompts: Sequence[Prompt]) -> tupl
     Returns the number of the first line, and the prompts by sample id. Lines count from 0 if some text is 0, and
     otherwise from 1.
 
-    No prompts are returned if a text is not a number. In a list of class labels the prompts are numbers themselves, so
-    "12" may mean the prompt "12" and not line 12. No prompts are returned either if that reading fits at least as many
-    samples.
+    No prompts are returned in two cases:
+
+    - A text is not a number.
+    - The prompts are class labels, and so are numbers themselves. "12" then means the prompt "12", and not line 12.
+      That is assumed if at least as many texts fit such a prompt as fit a line.
     """
     if not all(map(is_number, texts.values())):
         return 1, {}
@@ -246,7 +252,7 @@ def _split_off_seed(name: Name, added: Set[str] = frozenset()) -> _PromptAndSeed
         return _PromptAndSeed(tuple(name_words or folder_words), ending, seeds[max(seeds)])
     while name_words and name_words[-1] in added and not is_number(name_words[-1]):
         name_words.pop()
-    # `has_prompt` marks the names of a tool such as Wan, where the words are known to be the prompt, with any number.
+    # A tool such as Wan is known to write the prompt into the name (`has_prompt`). A last number is then the prompt's.
     if name_words and is_number(name_words[-1]) and not name.has_prompt:
         number = name_words.pop()
         return _PromptAndSeed(tuple(name_words or folder_words), (number,), int(number))
@@ -254,7 +260,11 @@ def _split_off_seed(name: Name, added: Set[str] = frozenset()) -> _PromptAndSeed
 
 
 def _by_punctuation(name: Name, match: NameMatch) -> NameMatch:
-    """Narrow a match of several prompts to the prompt whose case and punctuation fit too, if exactly one does."""
+    """Choose among prompts that have the same key, such as "a cat" and "A cat!", by the name's exact spelling.
+
+    The name is tried as it is written, then without its times, ids and marked seeds, and then also without its last
+    word. The match stays as it is unless exactly one prompt fits.
+    """
     if len(match.prompts) == 1:
         return match
     incidental = {i for i, word in enumerate(name.words) if word.kind in ("time", "id")} | set(name.marked_seeds())

@@ -5,9 +5,11 @@ pairs the samples of the two sides of a comparison, the base and the student, an
 example, it pairs the base's a_red_fox-0.png with the student's "A red fox_seed0.png".
 
 A sample's prompt is "known" if a manifest lists it, if the user's pattern for the names (--names) gives it, or if the
-file is named after one of the benchmark's prompts (prompts.py). Any other sample is `only_named`. For these,
-`read_names` guesses from the file names, and returns a "reading" with a label for each file: the part of its name that
-stands for the prompt, and its seed. A sample's `why` records which source applied.
+file is named after one of the benchmark's prompts (prompts.py). A sample's `why` records which of these applied.
+
+Any other sample is `only_named`, and its prompt and seed are guessed from its file name. `read_names` does that for
+whole folders. Its result is called the `reading`, and has a `Label` for each file: the part of the name that stands for
+the prompt, and the seed.
 
 Pairing takes three steps:
 
@@ -31,9 +33,15 @@ from .name_rule import NameLabels, read_names
 from .name_sides import DEPTHS
 from .text_index import TextIndex
 
-#: WAYS lists what two units may have in common, the most reliable first. The three NAMES are a file's name with all its
-#: folders, with the nearest folder, and with none; they ignore case and punctuation. A "spelling" keeps both, but reads
-#: "_" and "-" as spaces. A short name lacks the words that one side adds to all its names, such as "student".
+#: WAYS lists what two units may have in common, the most reliable first. For the file pets/cats/student_Red-Fox.png:
+#:
+#:   "id", "prompt"  a known prompt's id and text. If the prompt is unknown, the "id" is the name without its seed
+#:   "spelling"      the name with its case and punctuation, but with spaces for "_" and "-"
+#:   NAMES           the name with all its folders (pets/cats), with the nearest (cats), and with none. They ignore case
+#:                   and punctuation
+#:   SHORT_NAMES     the same three without the words that one side adds to all its names, here "student"
+#:
+#: WHOLE_WAYS are those that leave out no words.
 NAMES = ("path", "name in its folder", "name")
 SHORT_NAMES = tuple(f"short {way}" for way in NAMES)
 WHOLE_WAYS = ("id and prompt", "prompt", "id", "spelling", *NAMES)
@@ -74,7 +82,7 @@ class JointTable:
     sides           the base's samples and the student's samples
     pairs           the units that belong together, each as (base, student), in the base's order
     alone           the base's and the student's units that have no partner
-    readings        lines that tell the user what was assumed about the names
+    readings        lines of text that tell the user what was assumed about the names
     doubts          the lines among them that question the pairs
     is_uncountable  whether there are no pairs because the names are mere running numbers, and one side has fewer files.
                     Nothing then says which files it lacks
@@ -111,9 +119,11 @@ class JointTable:
 def table_from_names(samples: Sequence[Sample], max_samples: int = 1, others: Sequence[str] = ()) -> list[Sample]:
     """Return the samples of one folder, in the same order, with the ids and seeds that their file names give them.
 
-    Samples whose prompt is known stay as they are. A folder of up to `max_samples` files whose names differ only in
-    their last number, such as cat_0 and cat_1, counts as one prompt. `others` are the files of the folder to compare
-    with, which help to tell Unix times from seeds.
+    Samples whose prompt is known stay as they are. `others` are the files of the folder to compare with, which help to
+    tell Unix times from seeds.
+
+    A folder with only cat_0 and cat_1 probably has two seeds of one prompt. So a folder of up to `max_samples` files is
+    read a second time, with the last number as the seed. That reading counts if it leaves a single prompt.
     """
     files = [sample.file for sample in samples]
     reading = read_names([files], others=others)
@@ -170,8 +180,11 @@ def paired_before(base: Sequence[Sample], student: Sequence[Sample]) -> JointTab
     """Return the joint table of two saved results by their ids alone, or None if their names have to be read again.
 
     This is for results whose prompts are known only from the file names. An earlier comparison, with each other or with
-    a third result, may have given them matching ids already. The ids are trusted if enough prompts of the smaller
-    result find a partner by them: more than half if both results were paired before, and all if only one was.
+    a third result, may have given them matching ids already. Whether it has is judged by how many prompts of the
+    smaller result find a partner by their id:
+
+    - If both results were paired before, more than half must find one.
+    - If only one result was, all must.
     """
     was_paired = [_was_paired(base), _was_paired(student)]
     if not any(was_paired) or not all(sample.only_named for sample in (*base, *student)):
@@ -232,8 +245,9 @@ def _units(
 ) -> list[Unit]:
     """Group the samples into units: by their id if their prompt is known, and otherwise by the label of their name.
 
-    A unit keeps its samples' id if they all have that id, and no other sample has it. Otherwise its id is the text by
-    which they were grouped. With `keep_ids` false, every unit of several samples gets that text as its id.
+    A unit's id is usually the text by which its samples were grouped, such as "cat" for cat_0.png and cat_1.png. But if
+    the samples already share an id that no other sample has, the unit keeps that id. With `keep_ids` false, only a unit
+    of a single sample may keep its id.
     """
     label_of = dict(zip(samples, labels, strict=True))
 
@@ -285,7 +299,8 @@ def _keys(id: str, sample: Sample, label: Label, reading: NameLabels) -> dict[st
     prompt = compact(words(sample.prompt))
     keys = {"id and prompt": {f"{id}\n{prompt}" if prompt else ""}, "prompt": {prompt}}
     if sample.only_named:
-        # The newline, or the file's extension, marks the end, so that this key is not taken for a name that was cut.
+        # `_pair_by_keys` also pairs a key with a longer key that begins with it, in case a tool has cut the name. A
+        # final newline, or the file's extension, keeps this key from being the beginning of another.
         spelling = f"{label.prompt}\n" if label.prompt else sample.file
         keys["id"] = {spelling}
         keys["spelling"] = {spelling.replace("_", " ").replace("-", " ")}
@@ -294,8 +309,9 @@ def _keys(id: str, sample: Sample, label: Label, reading: NameLabels) -> dict[st
         keys["spelling"] = set()
     stated = _stated_texts(id, sample)
     for level in range(len(DEPTHS)):
-        # Each of the NAMES also gets the keys of those before it, which have more folders. If the user has given a
-        # pattern, pdmd's own guesses about the name do not count, so the label contributes no keys.
+        # A label has three keys: with all folders, with the nearest, and with none. The first of the NAMES gets the
+        # first key, the second gets two, and the third all three. So at the last level, cats/fox.png has "fox", but can
+        # still fit cats_fox.png. If the user has given a pattern, the label is a mere guess, and contributes no keys.
         key_count = 0 if sample.by_pattern else level + 1
         keys[NAMES[level]] = {*label.keys[:key_count], *(compact(words(text)) for text in stated)}
         keys[SHORT_NAMES[level]] = {*label.short_keys[:key_count], *(reading.short_texts[text] for text in stated)}
@@ -360,8 +376,8 @@ def _pair_twins(base: Sequence[Unit], student: Sequence[Unit], pairs: dict[Pair,
 def _twins(units: Sequence[Unit], paired: Set[Unit], way: str) -> dict[frozenset[str], list[Unit]]:
     """Return the unpaired units, grouped by their keys for this `way`.
 
-    A group only counts if its units are different spellings of one name. Each group is sorted so that its order does
-    not change if the same words are added to all names.
+    A group only counts if its units are different spellings of one name. Each group is sorted by the length of the
+    spelling, and then alphabetically. That order is the same on both sides, even if one adds words to all its names.
     """
     twins = {}
     named = [unit for unit in units if unit.keys["spelling"] and not unit.samples[0].by_pattern]
@@ -484,8 +500,12 @@ def _relabelled(unit: Unit, id: str, partner_seeds: Sequence[int | None] = ()) -
 def _comparable_seeds(seeds: Sequence[int | None], partner_seeds: Sequence[int | None]) -> list[int | None]:
     """Return a seed for each sample of a unit. The list may be longer than needed, and never contains None.
 
-    A unit that states all its seeds keeps them. Otherwise it takes its partner's seeds, and then the smallest unused
-    numbers. If the partner lacks a seed too, both units number their samples from 0.
+    `seeds` are the unit's own, with None where none is stated. The aim is that partners get the same seeds:
+
+        seeds               partner_seeds  the samples get
+        [7, 8]              any            7, 8     stated seeds stay
+        [None, None, None]  [7, 8]         7, 8, 0  the partner's seeds, and then the smallest unused numbers
+        [7, None]           [None, 8]      0, 1     neither states all its seeds, so both count from 0
     """
     if None not in seeds:
         return list(seeds)

@@ -77,9 +77,13 @@ def match(
     file     the user's prompt file, which replaces the suite's prompts
     limit    only this many prompts count, from the first on
     domain   whose prompts to use. The default is the domain that most files belong to, and "open" in a tie
-    alone    whether the folder is measured without being compared with another folder
+    alone    whether the folder is measured without being compared with another folder. Only then may a small folder
+             without prompts, such as cat_0 and cat_1, count as the seeds of one prompt
     others   the folders that are measured too. If one lies inside this folder, its files are skipped
     pattern  how the files are named, from --names
+
+    The result names two kinds of files that are not measured. A file is `left_out` if it is no sample of these prompts.
+    It is `refused` if another file has the same prompt and seed, and that sample then counts as missing.
 
     Raises UserError for a folder without media, a damaged manifest, an unknown domain, and a folder whose record names
     other prompts.
@@ -154,7 +158,7 @@ def _match_folder(
 
     # Ways 1 and 2: a manifest
     manifest = folder / "manifest.jsonl"
-    if manifest.is_file() and not is_foreign(manifest):
+    if manifest.is_file() and not is_foreign(manifest):  # another tool's log may have the same name
         rows = read_manifest(manifest)
         record = read_record(folder)
         if record is not None:
@@ -191,7 +195,10 @@ def _match_folder(
 
 
 def _match_record(rows: Sequence[Sample], record: dict[str, Any], limit: int | None) -> Match:
-    """Return the match of a folder that pdmd wrote. The record's number of prompts is lowered to `limit`, in place."""
+    """Return the match of a folder that pdmd wrote.
+
+    This also lowers the number of prompts in `record` to `limit`, so that the later prompts do not count as missing.
+    """
     stated_prompts = record.get("prompts")
     if limit and stated_prompts:
         record["prompts"] = stated_prompts | {"n": min(stated_prompts.get("n", 0), limit)}
@@ -203,6 +210,7 @@ def _unmatched_list_error(
 ) -> UserError:
     """Return the error for a user's prompt file that no file is named after. It suggests a pattern for --names."""
     problem = f"no file in {folder} is named after one of them, such as {prompts.prompts[0].id}.mp4"
+    # Suggest the first file's name, with {prompt} for its last number: clip_007 gives clip_{prompt}.
     numbered = LAST_NUMBER.sub("{prompt}", PurePosixPath(files[0]).stem) if files else ""
     quoted = shlex.quote(numbered if "{prompt}" in numbered else "{prompt}")
     advice = f"if the files are numbered by line, add --names {quoted}, with {{prompt+1}} if they count from 0"
@@ -356,8 +364,9 @@ def _look_up_texts(texts: Mapping[str, str], prompts: PromptSet, is_users_list: 
 
 
 def _best_within_limit(matches: Sequence[Match], limit: int | None) -> Match | None:
-    """Cut each match to the first `limit` prompts, and return the match with the most samples left.
+    """Choose among the matches of one folder to several prompt sets, and apply --limit.
 
+    Each match is cut to the first `limit` prompts of its set, and the match with the most samples left is returned.
     The earlier match wins a tie. The result is None if no match has any samples left.
     """
     limited = []
@@ -390,7 +399,8 @@ def match_names(files: Sequence[PurePosixPath], prompts: PromptSet, others: Sequ
             left_out[file] = f"fits several prompts ({several}); name the files after their ids"
         else:
             prompt, seed = named[file].prompts[0], named[file].seed
-            # In a list of captions, the name of the clip that a caption describes counts as an id too.
+            # Whether the name has the prompt's id or its text only decides the words in `why` and `how`. In a list of
+            # captions, `prompt.file` is the clip that a caption describes, and its name counts as an id too.
             has_id = prompt.id in file or PurePosixPath(file).stem in prompt.file
             all_have_ids = all_have_ids and has_id
             why = "prompt id" if has_id else "prompt text"
@@ -403,7 +413,8 @@ def match_names(files: Sequence[PurePosixPath], prompts: PromptSet, others: Sequ
 def _with_seeds(matched: Match, suite: Suite) -> Iterator[Sample]:
     """Yield the samples of a match. A sample whose name states no seed gets the suite's first seed for its prompt.
 
-    Names with a time or a random id may be several samples of one prompt, so they get consecutive seeds.
+    Tools add a time or a random id to a name to keep several samples of one prompt apart. So such files get consecutive
+    seeds, and are not refused as duplicates.
     """
     assert matched.prompts
     next_seed = {prompt.id: suite.seeds_of(prompt)[0] for prompt in matched.prompts.prompts}

@@ -65,7 +65,8 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
     """Check the settings, and whether the run fits this machine, without reading any weights. Return the settings to
     train with.
 
-    `is_new` is False for a resumed run. A resumed run `has_begun` if it got far enough to record its prompts.
+    `is_new` is False for a resumed run. `has_begun` is True for a resumed run that got far enough to record its
+    prompts, and False for any other run.
     """
     import torch
 
@@ -90,6 +91,7 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
     # Does it fit, and what will it cost?
     size = _teacher_size(config, source)
     if size:
+        # A teacher may change its expert at the noise levels `bounds`. The student's experts may have to follow suit.
         config = on_teachers_experts(config, size.bounds)
         if memory_warning := advice.check(size, config, resumed=not is_new):
             warn_on_rank_0(memory_warning)
@@ -98,8 +100,9 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
     if is_new and size:
         _show_costs(job, config, source, size)
 
-    # Can it be faster? A long run times the attention backends, which is called tuning. If every rank has the memory,
-    # its gradient checkpointing also keeps the output of attention. All ranks must come to the same decisions.
+    # Can it be faster? A run of an hour or more gets two speed-ups, on which all ranks must agree:
+    # 1. Tuning: the attention backends are timed, to use the fastest.
+    # 2. `keep_attention`: gradient checkpointing keeps the output of attention, if every rank has the memory for it.
     is_worth_tuning = bool(is_new and size and config.tune and advice.long_run_seconds(size, config))
     should_tune = processes.broadcast(is_worth_tuning)
     if should_tune and size:

@@ -4,9 +4,12 @@
 model's files have stated. The function loads the pipeline, applies these settings, and fills the gaps in the record
 with the pipeline's defaults. `PipelineModel` then turns the record into the arguments of each call.
 
-"Levels" are stated timesteps or sigmas, and a "flow" is a flow-matching model. The setting `call` holds further
-arguments for the pipeline's call. A model's `identity` is a dict that describes its weights and settings. Samples are
-reused only for the same identity.
+Three things here hold settings. `stated` is the record as it arrives, with None for what nobody has stated. `record` is
+the completed record. `settings` is a `Settings`, the part of the record that a pipeline has defaults for, such as the
+size and the steps. The setting `call` holds further arguments for the pipeline's call.
+
+"Levels" are stated timesteps or sigmas, and a "flow" is a flow-matching model. A model's `identity` is a dict that
+describes its weights and settings. Samples are reused only for the same identity.
 
 If the pipeline also makes audio, that is neither saved nor measured.
 """
@@ -214,7 +217,8 @@ class PipelineModel:
         output = self._call(prompt, seed, frames, images, "np")
         with explained(f"{self.name}, with seed {seed}"):
             pixels = as_pixels(output)
-        if images is not None:  # `_call` warns too, but most pipelines' size is only known now
+        # `_call` has checked the input image's shape only if the size was known in advance, which it usually is not.
+        if images is not None:
             warn_of_shape(self, images, pixels.shape[1:3])
         return pixels
 
@@ -279,15 +283,17 @@ class PipelineModel:
             raise UserError(f"frames {frames}: {self.name} makes single images")
         call = arguments.stock_arguments(pipeline_type, replace(self.settings, frames=frames or self.settings.frames))
 
-        # `stock_arguments` also serves training, which cannot use the KV cache and so turns it off. Here the pipeline
-        # keeps its default, unless the user has set one.
+        # `stock_arguments` translates the settings into the names of this pipeline's arguments. It also serves
+        # training, which cannot use the KV cache, so it turns that cache off. Sampling undoes that, unless the user has
+        # set `use_kv_cache`.
         if "use_kv_cache" not in (self.settings.call or {}):
             call.pop("use_kv_cache", None)
         if "intermediate_timesteps" in parameters and (self.settings.steps != SPRINT_STEPS or self.levels):
-            call.setdefault("intermediate_timesteps", None)  # turns off SANA-Sprint's default
+            call.setdefault("intermediate_timesteps", None)  # SANA-Sprint's default is only for its own two steps
+        # Wan is given no more tokens than its tokenizer's limit, the length that it was trained with.
         is_wan = pipeline_type.__name__.startswith(("Wan", "FastWan"))
         if is_wan and self.pipeline.tokenizer.model_max_length < LONGEST_PROMPT:
-            call.setdefault("max_sequence_length", self.pipeline.tokenizer.model_max_length)  # as it was trained
+            call.setdefault("max_sequence_length", self.pipeline.tokenizer.model_max_length)
         return call | {name: levels for name, levels in self.levels.items() if name in parameters}
 
     def _as_pil(self, images: References) -> Image.Image | list[Image.Image]:
@@ -358,7 +364,7 @@ def load_pipeline_model(source: ModelSource, stated: SamplingRecord, compute: Co
         identity["fine_tune"] = identity_of(lora_files, stated.lora_strength)
 
     # Set the scheduler and the guidance.
-    if stated.sampler == FastWanScheduler.__name__:
+    if stated.sampler == FastWanScheduler.__name__:  # it has its own time shift; a shift of 0 means that none is set
         settings = replace(settings, shift=0.0)
         pipeline.scheduler = FastWanScheduler()
     stated, scheduler_identity = _set_scheduler(pipeline, name, stated, settings)
@@ -415,7 +421,8 @@ def _set_scheduler(
 ) -> tuple[SamplingRecord, dict[str, str]]:
     """Give a pipeline the stated scheduler, time shift and levels. Raises UserError if it cannot follow them.
 
-    Returns the record, whose sigmas may have gained a final 0, and any entry that the model's identity needs.
+    Returns the record, whose sigmas may have gained a final 0, and the entries to add to the model's identity. These
+    are UNSHIFTED if the scheduler would have shifted the stated levels, had they not been fixed, and otherwise none.
     """
     levels = stated.values(*LEVELS)
     if not _has_scheduler(pipeline):
@@ -446,6 +453,7 @@ def _with_final_zero(stated: SamplingRecord, scheduler: Any, name: str, steps: i
     each step, it would leave out the last step, and noise would remain.
     """
     sigmas = stated.sigmas or ()
+    # A last sigma up to MAX_FINAL_SIGMA is so small that sampling may end there.
     if not sigmas or len(sigmas) != steps or sigmas[-1] <= MAX_FINAL_SIGMA or is_flow(scheduler):
         return stated
     if not stops_at_last_sigma(scheduler, sigmas):
@@ -480,9 +488,10 @@ def _set_guidance(pipeline: Any, name: str, stated: SamplingRecord, settings: Se
 def _warn_of_ignored_scale(pipeline: Any, name: str, settings: Settings) -> None:
     """Warn if `call` has a `guidance_scale` that the network ignores.
 
-    In a pipeline that also has `true_cfg_scale`, the `guidance_scale` only reaches a guidance-distilled network, and
-    Qwen-Image's is not one. There is no warning if both that scale and the setting `guidance` turn guidance off, since
-    the user then gets what they asked for.
+    Some pipelines, such as Qwen-Image's, do CFG with the argument `true_cfg_scale`. Their `guidance_scale` is only an
+    input for a guidance-distilled network, and a network with `guidance_embeds=False` ignores it.
+
+    There is no warning if the user wants no guidance anyway: both that scale and the setting `guidance` turn it off.
     """
     scale = (settings.call or {}).get("guidance_scale")
     if scale is None:

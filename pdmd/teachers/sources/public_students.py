@@ -59,8 +59,8 @@ class PublicStudent:
     def as_options(self) -> str:
         """How to name the student in a command: usually by its hub id.
 
-        Several LoRAs for different base models may share a repository, as Wan2.2-Lightning's do. Its hub id then stands
-        for the first of them in the table, so the others are named with --model and --lora.
+        Wan2.2-Lightning has LoRAs for two base models, text-to-video and image-to-video, in one repository. A hub id
+        can stand for only one student, the first in the table. So the other is named with --model and --lora.
         """
         first = lora_by_hub_id(self.hub_id)
         hub_id_suffices = first is None or first.base == self.base
