@@ -122,7 +122,8 @@ def score_clip(
     """
     (sample,) = samples
     sample_metrics = [metric for metric in metrics if metric.spec.of_sample]
-    passes = 1 + len([metric for metric in sample_metrics if not metric.spec.key_frames])
+    metrics_of_all_frames = [metric for metric in sample_metrics if not metric.spec.key_frames]
+    passes = 1 + len(metrics_of_all_frames)
 
     def score_frames(video: Clip) -> Item:
         item = Item.of(sample)
@@ -133,7 +134,8 @@ def score_clip(
         # The first pass is a chain of iterators that ends in the flow. On the way, `statistics` measures each frame,
         # and `kept` collects the few frames that DINOv2 and the report need.
         statistics, kept = ClipStatistics(all_frames, video.fps), KeptFrames(video, scorer)
-        item.height, item.width, frames = with_size(kept.watch(FramesWithProgress(statistics, task, passes)))
+        watched_frames = kept.watch(FramesWithProgress(statistics, task, passes))
+        item.height, item.width, frames = with_size(watched_frames)
         item.frames = len(video)
         item.fps = "" if video.still else str(video.fps or "")  # a clip that stands still fits every frame rate
         score_flow(item, video, frames, scorer.flow, metrics)

@@ -209,13 +209,14 @@ def find(name: str, paths: Mapping[str, Path], fetch: bool = False) -> Path | No
     A user who has asked for the network, by `paths` or `fetch`, gets an error in place of None. That is a LibraryError
     for the libraries, and a UserError if `paths` names an alternative's repository that is not in the cache.
     """
-    if name in paths or fetch:
+    user_asked_for_it = name in paths or fetch
+    if user_asked_for_it:
         require(name)  # raises if a library is missing or too old
     source = source_of(name, paths)
     path = local_weights(name, paths)
     if path is not None:
-        if problem := problem_of(name):  # with its libraries
-            warn_once(f"continuing without {metrics_of(name)}, since {source.what} {problem}")
+        if library_problem := problem_of(name):
+            warn_once(f"continuing without {metrics_of(name)}, since {source.what} {library_problem}")
             return None
         return path
     if fetch:
@@ -263,7 +264,7 @@ def fetch_missing(names: Collection[str], paths: Mapping[str, Path]) -> dict[str
             fetched[name] = download(name, source_of(name, paths))
         except UserError as error:
             fetched[name] = error
-    _check_required(fetched, paths)
+    _raise_if_required_failed(fetched, paths)
     return fetched
 
 
@@ -286,7 +287,7 @@ def _library_errors(names: Iterable[str]) -> dict[str, LibraryError]:
     return errors
 
 
-def _check_required(fetched: Mapping[str, Path | UserError], paths: Mapping[str, Path]) -> None:
+def _raise_if_required_failed(fetched: Mapping[str, Path | UserError], paths: Mapping[str, Path]) -> None:
     """Raise one FetchError for the required networks that have failed, after a warning for each optional failure."""
     failures = {name: error for name, error in fetched.items() if isinstance(error, UserError)}
     required = [name for name in failures if SOURCES[name].required]
@@ -300,7 +301,7 @@ def _check_required(fetched: Mapping[str, Path | UserError], paths: Mapping[str,
     user_named_one = any(name in paths for name in required)
     if not user_named_one:
         message += "; or leave out --fetch to measure without these weights"
-    raise FetchError(f"--fetch: {message}", list(fetched)) from failures[required[0]]
+    raise FetchError(f"--fetch: {message}", tried=list(fetched)) from failures[required[0]]
 
 
 def with_size(name: str) -> str:
@@ -345,7 +346,7 @@ def download(name: str, source: WeightsSource | None = None) -> Path:
             other = source.alternative
             options = f"{alternative_option(name, other)} --fetch"
             message += f", or measure with {other.what} from Hugging Face, which {other.drawback}: {options}"
-        raise FetchError(message, [name]) from error
+        raise FetchError(message, tried=[name]) from error
 
 
 def _download_by_address(url: str) -> Path:

@@ -343,7 +343,7 @@ class PairedCounts:
         base_prompts, student_prompts = counts[0].base_prompts, counts[0].student_prompts
         in_base, in_student = [], []
         for paired in counts:
-            prompt_differs = paired._rises != 0
+            prompt_differs = paired._rise_by_prompt != 0
             in_base.append(paired.base & prompt_differs[base_prompts])
             in_student.append(paired.student & prompt_differs[student_prompts])
         in_twos = any(paired.in_twos for paired in counts)
@@ -355,7 +355,7 @@ class PairedCounts:
         For example, a student's blank samples cannot flicker, but that is no improvement. So in each prompt where this
         artefact has fallen while `ruined` has risen, the artefact is cleared from the samples of both models.
         """
-        is_hidden = (self._rises < 0) & (ruined._rises > 0)
+        is_hidden = (self._rise_by_prompt < 0) & (ruined._rise_by_prompt > 0)
         base, student = self.base & ~is_hidden[self.base_prompts], self.student & ~is_hidden[self.student_prompts]
         return replace(self, base=base, student=student)
 
@@ -367,12 +367,12 @@ class PairedCounts:
     @property
     def worse(self) -> int:
         """How many prompts have the artefact in a larger share of the student's samples than of the base's."""
-        return self._evidence(self._rises > 0)
+        return self._count_as_evidence(self._rise_by_prompt > 0)
 
     @property
     def better(self) -> int:
         """How many prompts have the artefact in a smaller share of the student's samples than of the base's."""
-        return self._evidence(self._rises < 0)
+        return self._count_as_evidence(self._rise_by_prompt < 0)
 
     @property
     def p(self) -> float:
@@ -380,12 +380,12 @@ class PairedCounts:
         return stats.sign_test(self.worse, self.better)
 
     @cached_property
-    def _rises(self) -> np.ndarray:
+    def _rise_by_prompt(self) -> np.ndarray:
         """The `rise` within each prompt (prompts,)."""
         base_shares = np.bincount(self.base_prompts, self.base) / np.bincount(self.base_prompts)
         student_shares = np.bincount(self.student_prompts, self.student) / np.bincount(self.student_prompts)
         return student_shares - base_shares
 
-    def _evidence(self, prompts: np.ndarray) -> int:
+    def _count_as_evidence(self, prompts: np.ndarray) -> int:
         """Return how many independent pieces of evidence the marked `prompts` are."""
         return math.ceil(prompts.sum() / 2) if self.in_twos else int(prompts.sum())

@@ -160,8 +160,8 @@ class CheckedPair:
         to_name = [
             damage for damage in self.damage if rank_of(damage) == rank_of(first) or damage.cause in PAIR_METRICS
         ]
-        findings = "; ".join(map(self.describe, to_name[:NAMED_CAUSES]))
-        return f"damaged: {findings}" if first.fault.is_damage else findings
+        text = "; ".join(map(self.describe, to_name[:NAMED_CAUSES]))
+        return f"damaged: {text}" if first.fault.is_damage else text
 
     def describe(self, damage: Damage) -> str:
         """Say what is wrong, where, and in which frames, such as "a region differs at the top left in frame 3"."""
@@ -184,20 +184,20 @@ def check_pair(pair: Pair, rule: Rule, task: TaskProgress | None = None) -> Chec
             return CheckedPair(pair, damage=[], allowed=missing, excess=0.0)
         return CheckedPair(pair, damage=missing)
 
-    differences, outcomes, metrics = pair.read(lambda reference, new: _compare_frames(reference, new, rule, task))
-    failed_by_cause: dict[str, Damage] = {}  # the outcomes are sorted, so this keeps the main failure of each cause
-    for outcome in outcomes:
-        if outcome.fails:
-            failed_by_cause.setdefault(outcome.cause, outcome)
-    damage = [outcome for cause, outcome in failed_by_cause.items() if cause not in rule.allow]
+    differences, findings, metrics = pair.read(lambda reference, new: _compare_frames(reference, new, rule, task))
+    failed_by_cause: dict[str, Damage] = {}  # the findings are sorted, so this keeps the main failure of each cause
+    for finding in findings:
+        if finding.fails:
+            failed_by_cause.setdefault(finding.cause, finding)
+    damage = [finding for cause, finding in failed_by_cause.items() if cause not in rule.allow]
     is_another_scene = bool(damage) and damage[0].cause == SCENE
     if is_another_scene:  # everything else then differs too. Only blur is kept, since it can look like another scene
-        damage = [outcome for outcome in damage if outcome.cause in (SCENE, "blur")]
+        damage = [finding for finding in damage if finding.cause in (SCENE, "blur")]
     return CheckedPair(
         pair,
         damage=[*damage, *_failed_gates(metrics, rule.limits)],
-        allowed=[outcome for cause, outcome in failed_by_cause.items() if cause in rule.allow],
-        excess=max((outcome.excess for outcome in outcomes if outcome.cause not in rule.allow), default=0.0),
+        allowed=[finding for cause, finding in failed_by_cause.items() if cause in rule.allow],
+        excess=max((finding.excess for finding in findings if finding.cause not in rule.allow), default=0.0),
         distances=(differences.by_frame["distance"] / 3).tolist(),  # it was summed over the three channels
         metrics=metrics,
         is_redrawn=is_clean_redraw(differences, damage, rule.tolerance),
@@ -214,13 +214,13 @@ def _compare_frames(
             check_picture(Path("a sample"), sample.shape[2], sample.shape[1])  # raises for an unusable size
     passes = 2 if rule.has_metrics else 1  # the metrics go through the frames a second time
     new_frames = FramesWithProgress(new, task, passes) if task else new
-    differences = replace(differences_of(reference, new_frames), rates=_other_rates(reference, new))
-    outcomes = damage_beyond_compression(reference, new, differences, rule.tolerance, rule.allow)
+    differences = replace(differences_of(reference, new_frames), rates=_differing_rates(reference, new))
+    findings = damage_beyond_compression(reference, new, differences, rule.tolerance, rule.allow)
     metrics = _metrics(reference, new_frames, rule.lpips) if rule.has_metrics else {}
-    return differences, outcomes, metrics
+    return differences, findings, metrics
 
 
-def _other_rates(reference: Frames, new: Frames) -> tuple[float, float] | None:
+def _differing_rates(reference: Frames, new: Frames) -> tuple[float, float] | None:
     """Return the frame rates of both samples if both state a rate and the rates differ; otherwise None."""
     before, after = _rate(reference), _rate(new)
     return (before.fps, after.fps) if before.fps and after.fps and not before.matches(after) else None

@@ -77,7 +77,7 @@ def compare_folders(
                     remarks.notes.append(note)
                 shuffled = rng.permutation(side.count)[:MAX_IMAGES].tolist()  # folders are often sorted by subject
                 read = read_set(side.read, shuffled, name, encoder, add_bar(bars, name))
-            _check_set(folder, read, side.left_out, len(shuffled), remarks)
+            _add_remarks_on_set(folder, read, side.left_out, len(shuffled), remarks)
             sets.append(read)
     base_read, student_read = sets
     base, student = base_read.images, student_read.images
@@ -109,7 +109,7 @@ def compare_folders(
     )
 
 
-def _check_set(folder: Path, read: ReadSet, skipped: list[str], drawn: int, remarks: _Remarks) -> None:
+def _add_remarks_on_set(folder: Path, read: ReadSet, skipped: list[str], drawn: int, remarks: _Remarks) -> None:
     """Add what is wrong with one side to `remarks`: files that were left out, and unreadable or repeated images.
 
     `skipped` describes the files that were not taken for images, and `drawn` is the number of images that pdmd tried to

@@ -113,8 +113,10 @@ def _clashes_of(file: UserFile, names: Sequence[str], imported_by_others: Set[st
             continue
         # The file would get an installed library. That is only a clash if the file has its own version of the library,
         # and an earlier file imports the library too. Any other case is skipped.
-        if is_installed(in_use) and (is_installed(needed) or name not in imported_by_others):
-            continue
+        if is_installed(in_use):
+            has_own_version = not is_installed(needed)
+            if not (has_own_version and name in imported_by_others):
+                continue
         if not _are_equal(needed, in_use):
             clashes[name] = in_use
     return clashes

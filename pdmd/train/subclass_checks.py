@@ -67,7 +67,8 @@ def _check_nothing_is_ignored(
     advice_by_name = NOT_CALLED | dict.fromkeys(trainer_arguments, "use the run's settings (docs/settings.md)")
     advice_by_name |= dict.fromkeys(replaced, "docs/extend.md lists the methods to override")
     for name, advice in advice_by_name.items():
-        if getattr(subclass, name, None) is not getattr(Trainer, name, None):
+        subclass_defines_it = getattr(subclass, name, None) is not getattr(Trainer, name, None)
+        if subclass_defines_it:
             raise UserError(f"a run would not use {subclass.__name__}.{name}; {advice}")
 
 

@@ -138,8 +138,8 @@ def pair(
         media=list(inputs.unmeasured.values()),
         name_patterns=_patterns_of_unmeasured(name_patterns, paths, inputs),
         reports=False,
-        needed=_each_required(gates, saved),
-        gated=_any_required(gates, saved),
+        needed=_metrics_that_must_all_be_measured(gates, saved),
+        gated=_metrics_of_which_one_must_be_measured(gates, saved),
         stored_base=next((side.path for side in saved.values()), None),
         flow=flow,
         **settings,
@@ -148,7 +148,8 @@ def pair(
         raise UserError("VBench's own class reads the files at their full size; leave out dynamic_degree or downscale")
 
     # Match the files to their prompts and to each other.
-    if len(paths) == 2 and (inputs.folders or downscale):
+    needs_pairing = len(paths) == 2 and bool(inputs.folders or downscale)
+    if needs_pairing:
         to_measure = pair_and_check(paths, saved, request, same_noise, most_must_pair, downscale)
     else:
         to_measure = dict(zip(inputs.unmeasured, request.match_media(), strict=True))
@@ -210,7 +211,8 @@ def check_not_above_results(folder: Path) -> None:
     A folder with only one result, whose samples pdmd generated, always passes. It counts as a folder of these samples.
     """
     result_folders = [file.parent for file in saved_in(folder)] if folder.is_dir() else []
-    if not result_folders or (len(result_folders) == 1 and read_record(result_folders[0])):
+    is_one_generated_result = len(result_folders) == 1 and bool(read_record(result_folders[0]))
+    if not result_folders or is_one_generated_result:
         return
     top_folders = {result_folder.relative_to(folder).parts[:1] for result_folder in result_folders}
     has_nothing_else = all((entry.name,) in top_folders for entry in folder.glob("[!.]*"))
@@ -334,7 +336,7 @@ def _patterns_of_unmeasured(name_patterns: Sequence[str], paths: Sequence[Path],
     return [pattern_of[folder] for folder in inputs.unmeasured]
 
 
-def _each_required(gates: Gates | None, saved: Mapping[Path, SavedResult]) -> list[str]:
+def _metrics_that_must_all_be_measured(gates: Gates | None, saved: Mapping[Path, SavedResult]) -> list[str]:
     """Return the metrics that the gates need and that no saved result has.
 
     The run stops early if any of these metrics cannot be measured.
@@ -344,7 +346,7 @@ def _each_required(gates: Gates | None, saved: Mapping[Path, SavedResult]) -> li
     return [name for name in required_metrics(gates) if not _is_in_any(name, saved)]
 
 
-def _any_required(gates: Gates | None, saved: Mapping[Path, SavedResult]) -> list[str]:
+def _metrics_of_which_one_must_be_measured(gates: Gates | None, saved: Mapping[Path, SavedResult]) -> list[str]:
     """Return the metrics of the user's gates, optional or not, apart from the metrics of prompt fidelity.
 
     The run stops early if none of these metrics can be measured. An empty list turns that check off, in two cases:
@@ -356,7 +358,8 @@ def _any_required(gates: Gates | None, saved: Mapping[Path, SavedResult]) -> lis
         return []
     names = [gate.metric for gate in gates.gates if gate.metric not in PROMPT_FIDELITY_METRICS]
     for name in names:
-        if name in MISSING_REASON_FROM or _is_in_any(name, saved):  # that table lists the metrics on embeddings
+        compares_embeddings = name in MISSING_REASON_FROM
+        if compares_embeddings or _is_in_any(name, saved):
             return []
     return names
 

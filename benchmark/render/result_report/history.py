@@ -175,12 +175,12 @@ def in_order(points: Sequence[Point]) -> list[Point]:
     If they include checkpoints, the other models come first, then each run's checkpoints by their steps, and finished
     students come last.
     """
-    by_date = sorted(points, key=lambda point: point.created)
-    checkpoints = checkpoints_among([point.model for point in by_date])
+    oldest_first = sorted(points, key=lambda point: point.created)
+    checkpoints = checkpoints_among([point.model for point in oldest_first])
     if not checkpoints:
-        return by_date
+        return oldest_first
     others, of_runs, finished = [], [], []
-    for point in by_date:
+    for point in oldest_first:
         point = replace(point, by_date=False, checkpoint=checkpoints.get(point.model))
         if point.checkpoint:
             of_runs.append(point)

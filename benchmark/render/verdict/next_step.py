@@ -49,7 +49,7 @@ def next_step(comparison: Comparison, command: str = "", pace: float = 0.0, max_
 
 def advised_seeds(comparison: Comparison) -> int:
     """Return the number of seeds that `next_step` advises, or 0 if it advises something else."""
-    if comparison.verdict != UNDECIDED or comparison.is_unfinished or _before_more_samples(comparison):
+    if comparison.verdict != UNDECIDED or comparison.is_unfinished or _advice_to_try_first(comparison):
         return 0
     return next_seeds(comparison)
 
@@ -74,7 +74,7 @@ def _after_failure(comparison: Comparison, max_remedies: int | None) -> str:
         if check.fault and check.fault.is_root_cause and not check.since_first:
             return check.fault.advice
     cause = next(check for check in failures if check.name != SPEED)
-    if isinstance(cause.evidence, Outcome) and cause.evidence.bound is None:  # the gate failed without an interval
+    if isinstance(cause.evidence, Outcome) and cause.evidence.bound is None:  # a gate without a confidence interval
         has_too_few_values = bool(cause.evidence.rows)  # a gate without any comparable values has no rows
         if has_too_few_values:
             return more_prompts(comparison)
@@ -86,7 +86,8 @@ def _diagnosis(cause: Check, comparison: Comparison, max_remedies: int | None) -
     """Say what a loss or an artefact means for the student, and what to try. Returns "" if nothing is known."""
     if cause.fault and cause.fault.advice:
         return cause.fault.advice
-    if _is_accelerated_base(comparison) and not (cause.fault and cause.fault.is_from_training):
+    is_from_training = bool(cause.fault and cause.fault.is_from_training)
+    if _is_accelerated_base(comparison) and not is_from_training:
         return SAME_SCENES_ADVICE
     return remedy(cause.name, comparison.results.student.result, max_remedies)
 
@@ -129,7 +130,7 @@ def _look_and_decide(comparison: Comparison, command: str, pace: float) -> str:
 
     If more seeds will decide the verdict and no artefact was seen, there is no need to look at samples.
     """
-    how_to_decide = _before_more_samples(comparison) or _more_samples(comparison, command, pace)
+    how_to_decide = _advice_to_try_first(comparison) or _advice_on_more_samples(comparison, command, pace)
     prompts, reason = doubtful_prompts(comparison)
     artefact = leading_count(comparison)
     if not prompts or (advised_seeds(comparison) and not artefact):
@@ -142,7 +143,7 @@ def _look_and_decide(comparison: Comparison, command: str, pace: float) -> str:
     return f"{look}. {how_to_decide[0].upper()}{how_to_decide[1:]}"
 
 
-def _before_more_samples(comparison: Comparison) -> str:
+def _advice_to_try_first(comparison: Comparison) -> str:
     """Return what to try before anybody generates more samples, or "" if there is nothing."""
     results = comparison.results
     if advice := _advice_on_counts(comparison):
@@ -160,7 +161,7 @@ def _before_more_samples(comparison: Comparison) -> str:
     return ""
 
 
-def _more_samples(comparison: Comparison, command: str, pace: float) -> str:
+def _advice_on_more_samples(comparison: Comparison, command: str, pace: float) -> str:
     """Advise more seeds if they will probably decide the verdict, and otherwise more prompts or samples."""
     if seeds := next_seeds(comparison):
         command = command_for_both(comparison, command)

@@ -124,14 +124,15 @@ def answer(change: Change | None, outcome: Outcome | None) -> Check:
 def _against_margin(change: Change, margin: float) -> str:
     """Return a clause such as ", more than the 20 % allowed", or "" if the interval includes no loss at all."""
     least_loss, most_loss = change.losses
-    if most_loss <= 0:
+    is_no_loss = most_loss <= 0
+    if is_no_loss:
         return ""
     row = change.judged
     if row.status == PASSED:
         relation = "within"
     elif row.status == FAILED:
         relation = "more than"
-    elif least_loss > 0 and abs(row.change) > margin:
+    elif least_loss > 0 and abs(row.change) > margin:  # a clear loss, whose estimate is beyond the margin
         relation = "probably more than"
     else:
         relation = "perhaps more than"
@@ -191,7 +192,8 @@ def _no_clear_change(change: Change, margin: float | None) -> str:
     loss = amount(abs(most_loss), change.scale, digits_beside(most_loss, margin))
     gain = amount(abs(least_loss), change.scale, digits_beside(least_loss, margin))
     is_relative = change.scale == Ratio.name and change.direction == "higher"
-    if is_relative and is_open_ended(change.judged.change, -most_loss, -least_loss):
+    lowest_change, highest_change = -most_loss, -least_loss  # if higher values are better
+    if is_relative and is_open_ended(change.judged.change, lowest_change, highest_change):
         return f"no clear change (at most {loss} {worse})"
     worse_in_brief = "less" if better.startswith("more") else worse  # avoids "less motion to ... more motion"
     return f"no clear change ({loss} {worse_in_brief} to {gain} {better})"
@@ -230,43 +232,51 @@ def unchanged_words(outcome: Outcome) -> str:
 def background(comparison: Comparison) -> list[str]:
     """Return the notes that do not change the answer: numbers without a gate, and metrics that were not judged."""
     # The suffix DIS only says that OpenCV's DIS has estimated the optical flow in place of RAFT.
-    judged = {outcome.metric.removesuffix(DIS) for outcome in comparison.outcomes if outcome.status != NOT_MEASURED}
+    measured = {outcome.metric.removesuffix(DIS) for outcome in comparison.outcomes if outcome.status != NOT_MEASURED}
     lines = []
     if comparison.distance:
         lines.append(f"{DISTANCE}: {distance_text(comparison.distance)}; {DISTANCE_LEGEND}")
     if comparison.coverage:
         lines.append(str(comparison.coverage))
     lines += comparison.background
-    if comparison.has_prompts and judged.isdisjoint({*PROMPT_FIDELITY_METRICS, "content"}):
+    checks_prompt_match = not measured.isdisjoint({*PROMPT_FIDELITY_METRICS, "content"})
+    if comparison.has_prompts and not checks_prompt_match:
         lines.append(UNGUARDED)
-    return [*lines, *_not_judged(comparison, judged)]
+    return [*lines, *_notes_on_absent_metrics(comparison, measured)]
 
 
-def _not_judged(comparison: Comparison, judged: Set[str]) -> Iterator[str]:
+def _notes_on_absent_metrics(comparison: Comparison, measured: Set[str]) -> Iterator[str]:
     """Yield up to two notes on the gated metrics that neither result has. The second says what `--fetch` would add.
 
-    `judged` has the metrics that were judged. A metric that only one result has is reported by caveats.py instead.
+    `measured` has the metrics that were judged. A metric that only one result has is reported by caveats.py instead.
     """
-    absent = [outcome.metric for outcome in comparison.outcomes if outcome.metric.removesuffix(DIS) not in judged]
-    absent = [metric for metric in absent if not why_one_sided(comparison.results, metric)]
-    fetchable = _fetchable(absent, judged, comparison)
-    not_to_list = *PROMPT_FIDELITY_METRICS, "factor_diversity", "seeds_alike", *fetchable
-    if others := [metric for metric in absent if metric not in not_to_list]:
+    skipped = [outcome.metric for outcome in comparison.outcomes if outcome.metric.removesuffix(DIS) not in measured]
+    absent = [metric for metric in skipped if not why_one_sided(comparison.results, metric)]
+    fetchable = _fetchable(absent, measured, comparison)
+    often_absent = *PROMPT_FIDELITY_METRICS, "factor_diversity", "seeds_alike"
+    if others := [metric for metric in absent if metric not in often_absent and metric not in fetchable]:
         yield f"not in both results, so not judged: {', '.join(map(title, others))}"
     if fetchable:
-        note = f"--fetch would add {', '.join(map(title, fetchable))}"
-        if not can_run():
-            note = f"with torch installed, {note}"
-        elif "content" in fetchable:
-            note += f"; without a GPU, this is enough for content (88 MB): {fetch_command('dinov2')}"
-        yield note
+        yield _fetch_note(fetchable)
 
 
-def _fetchable(absent: Sequence[str], judged: Set[str], comparison: Comparison) -> list[str]:
+def _fetch_note(fetchable: Sequence[str]) -> str:
+    """Say which metrics `--fetch` would add. If "content" is among them, also name the one download that it needs."""
+    note = f"--fetch would add {', '.join(map(title, fetchable))}"
+    has_torch = can_run()
+    if not has_torch:
+        return f"with torch installed, {note}"
+    if "content" in fetchable:
+        note += f"; without a GPU, this is enough for content (88 MB): {fetch_command('dinov2')}"
+    return note
+
+
+def _fetchable(absent: Sequence[str], measured: Set[str], comparison: Comparison) -> list[str]:
     """Return the `absent` metrics that could be measured after `--fetch` has downloaded their networks."""
     # qwen_vl is left out, because by default it runs only on a large GPU, even if it is downloaded.
-    missing_networks = SOURCES.keys() - {"qwen_vl"} - {spec(metric).network for metric in judged}
-    if "fidelity" in judged:  # only pdmd's toy worlds have this metric, and they do not need these networks
+    missing_networks = SOURCES.keys() - {"qwen_vl"} - {spec(metric).network for metric in measured}
+    is_test_world = "fidelity" in measured  # only pdmd's small synthetic domains have this metric
+    if is_test_world:  # they do not need these two networks
         missing_networks -= {"dinov2", "musiq"}
     fetchable = [metric for metric in absent if spec(metric).network in missing_networks]
     has_one_seed = all(len(samples) == 1 for samples in comparison.results.student.by_prompt.values())
