@@ -171,10 +171,13 @@ def is_clean_redraw(differences: Differences, failed: Sequence[Damage], toleranc
     if not failed or similarity > CLOSE:  # with nearly the same structure, nothing was redrawn
         return False
     faults = {damage.fault.name for damage in failed}
-    # Without a warp or a differing region, a shift means that the whole frame has moved, and shading that it has tiles.
-    if faults & {SHIFTED, "shading"} and not faults & {"warp", "region"}:
+    # Redrawn objects show as a warp or as a differing region, and may bring a shift or uneven shading with them.
+    # Without such objects, a shift means that the whole frame has moved, and shading means that it has tiles.
+    has_redrawn_objects = bool(faults & {"warp", "region"})
+    if faults & {SHIFTED, "shading"} and not has_redrawn_objects:
         return False
-    if faults == {"region"} and 1 - similarity < SLIGHTLY_REDRAWN:  # a stain on a picture that is otherwise kept
+    is_stain = faults == {"region"} and 1 - similarity < SLIGHTLY_REDRAWN  # on a picture that is otherwise kept
+    if is_stain:
         return False
     # Each excess was divided by the tolerance. Undo that, since REDRAWING_REACHES is for a tolerance of 1.
     return all(damage.excess * tolerance <= REDRAWING_REACHES.get(damage.fault.name, 0) for damage in failed)
@@ -223,9 +226,12 @@ def _scene_checks(differences: Differences) -> Iterator[_Check]:
             excess = _scene_excess(redrawn([alignment]))
             yield _Check(NOISY, "nothing but noise", np.array([excess]), [frame])
 
-    if not any(alignment.flip for alignment in differences.alignments):
-        # Taking the minimum means that this fails only if both limits are exceeded.
-        yield _Check(fault, words, min(redrawn_share / SLIGHTLY_REDRAWN, differences.rearranged / MAX_REARRANGED))
+    # The second test for another scene (see SLIGHTLY_REDRAWN). A flipped picture is left to `_geometry_checks`.
+    is_flipped = any(alignment.flip for alignment in differences.alignments)
+    if not is_flipped:
+        redrawn_excess = redrawn_share / SLIGHTLY_REDRAWN
+        rearranged_excess = differences.rearranged / MAX_REARRANGED
+        yield _Check(fault, words, min(redrawn_excess, rearranged_excess))  # fails only if both are above 1
 
 
 def _name_of_other_scene(differences: Differences) -> tuple[str, str]:

@@ -159,25 +159,29 @@ class Session:
     def generate(self, work: Work, bars: Progress) -> None:
         """Load one model after the other, and time it while generate.py makes its missing samples."""
         request = self.request
-        if self.has_networks and shares_gpu(request):  # the networks leave the GPU to the models
-            self.networks = lasting_failures(self.networks)  # keeps only the errors that more memory would not cure
-            self.has_networks = False
-            give_back_memory()
+        if self.has_networks and shares_gpu(request):
+            self._unload_networks()
         for name in self._models_to_sample(work):
             generation = self.generations[name]
             round = work.models[name]
             if round:
                 ids = ids_in(round, generation.prompts, request.suite, request.batch_size)
                 generation = replace(generation, round_ids=ids)
-            rounds = self.earlier_rounds.setdefault(name, EarlierRounds())
+            earlier_timing = self.earlier_rounds.setdefault(name, EarlierRounds())
             if not is_in_memory(generation.model):  # it is loaded anew, and has to warm up again
-                rounds.is_warm = False
+                earlier_timing.is_warm = False
             bar = add_bar(bars, f"{name}: samples{_rank_note(request)}")
             # `working_on` blames any error on this model. But some command-line options are only refused once the model
             # samples. `has_options` blames such a refusal on the command instead.
             with working_on(name, has_options=True):
-                self.speeds[name] = _generate_model(generation, request, bar, self.warned, rounds)
+                self.speeds[name] = _generate_model(generation, request, bar, self.warned, earlier_timing)
             self.generated[name] = round
+
+    def _unload_networks(self) -> None:
+        """Free the GPU for the models. Only the errors of failed networks are kept, so that these are not retried."""
+        self.networks = lasting_failures(self.networks)  # a network that only lacked memory gets another try
+        self.has_networks = False
+        give_back_memory()
 
     def _models_to_sample(self, work: Work) -> list[str]:
         """Return the models that have not been sampled up to their round yet.
@@ -187,7 +191,8 @@ class Session:
         """
         names = []
         for name, round in work.models.items():
-            if name not in self.generated or self.generated[name] != round:
+            is_sampled = name in self.generated and self.generated[name] == round
+            if not is_sampled:
                 names.append(name)
         is_later_round = bool(self.generated)
         if is_later_round:
@@ -208,14 +213,14 @@ class Session:
         if is_idle:
             return []
         if shard.rank == 0:
-            self._warn_of_whole_results(work)
+            self._warn_of_replaced_results(work)
         more_rounds_may_follow = any(round and round.is_early for round in work.models.values())
         self._load_networks(may_continue=more_rounds_may_follow)
 
         generated = [_samples_of(self.generations[name], request, self.speeds) for name in work.models]
         folders = sorted([*generated, *work.folders], key=lambda folder: folder.name != self.base)
         self._log_raft_time(folders)
-        with_bars = list(zip(folders, _scoring_bar(request, folders, bars), strict=True))
+        with_bars = list(zip(folders, _add_scoring_bar(request, folders, bars), strict=True))
         if shard.rank == 0:
             return with_bars
         for folder, bar in with_bars:
@@ -263,7 +268,7 @@ class Session:
         except UserError:
             return 0
 
-    def _warn_of_whole_results(self, work: Work) -> None:
+    def _warn_of_replaced_results(self, work: Work) -> None:
         """Warn if a student's first round, which has only some prompts, replaces a stored result of all prompts. A
         table or a comparison may still need that result. Every model but the base counts as a student."""
         for name, round in work.models.items():
@@ -282,10 +287,8 @@ class Session:
         stay if the GPU has room for the networks too, or if reloading them would run a user's code a second time.
         """
         request, shard = self.request, self.request.shard
-        if shares_gpu(request):
-            models_stay = may_continue and (has_free_room(request.device) or not all(map(can_unload, request.models)))
-            if not models_stay:
-                unload(request.models)
+        if shares_gpu(request) and not _models_stay_on_gpu(request, may_continue):
+            unload(request.models)
         shard.wait()  # until rank 0 has written the manifests, which list each model's samples
         if self.has_networks:
             return
@@ -295,9 +298,18 @@ class Session:
         if not is_still_loaded:
             self.networks = load_networks(request, self.folders, earlier=failures)
         # All ranks keep only the networks of rank 0, although a rank with a larger GPU may have loaded more.
-        of_first_rank = shard.gather(list(self.networks))[0]
-        self.networks = {name: network for name, network in self.networks.items() if name in of_first_rank}
+        names_on_rank_0 = shard.gather(list(self.networks))[0]
+        self.networks = {name: network for name, network in self.networks.items() if name in names_on_rank_0}
         self.has_networks = True
+
+
+def _models_stay_on_gpu(request: Request, may_continue: bool) -> bool:
+    """Return whether the models stay loaded while the metrics' networks use the same GPU.
+
+    They leave unless a later round may sample them again (`may_continue`). In that case they stay if the GPU has room
+    for the networks too. They also stay if a model cannot be unloaded, as reloading it would run a user's code twice.
+    """
+    return may_continue and (has_free_room(request.device) or not all(map(can_unload, request.models)))
 
 
 def _prepare(
@@ -368,13 +380,13 @@ def _generate_model(
     try:
         return generate_and_time(generation, folder, progress, request.shard, earlier_speed, log_line, rounds)
     except Exception as error:
-        activity = _activity_without_memory(error)
+        activity = _out_of_memory_activity(error)
         if activity not in ("sampling", "decoding"):
             raise
-        raise UserError(f"out of memory during: {activity}; {_less_memory(generation)}") from error
+        raise UserError(f"out of memory during: {activity}; {_memory_advice(generation)}") from error
 
 
-def _activity_without_memory(error: Exception) -> str | None:
+def _out_of_memory_activity(error: Exception) -> str | None:
     """Return what a model was doing when it ran out of memory, or None if the error is of another kind."""
     if isinstance(error, OutOfMemory):
         return error.activity
@@ -394,7 +406,7 @@ def _samples_of(generation: Generation, request: Request, speeds: Mapping[str, S
     return replace(read_media(request.out / name, request.suite.name), speed=speeds[name], inputs=inputs)
 
 
-def _less_memory(generation: Generation) -> str:
+def _memory_advice(generation: Generation) -> str:
     """Return advice on how a model's samples could take less memory: a smaller batch, or else a smaller size."""
     if generation.batch_size > 1:
         return f"repeat the command with --batch-size {generation.batch_size // 2}"
@@ -419,7 +431,7 @@ def _locked(request: Request, names: Sequence[str]) -> Iterator[None]:
         yield
 
 
-def _scoring_bar(request: Request, all_media: Sequence[SampleFolder], bars: Progress) -> Sequence[Update]:
+def _add_scoring_bar(request: Request, all_media: Sequence[SampleFolder], bars: Progress) -> Sequence[Update]:
     """Add one progress bar for all folders, and return a function for each folder that updates the bar."""
     kind = "images" if request.suite.frames == 1 else "clips"
     names = ", ".join(media.name for media in all_media)

@@ -294,7 +294,8 @@ def settings_that_save(size: Size, config: Config, processes: int, room: Room, r
     The SAVINGS are tried in order, and each is kept if it helps, until the run fits. The run may still be too large
     with all of them.
     """
-    savings = SAVINGS | {"accumulate": max(1, config.batch * config.context // processes)}
+    samples_per_process = max(1, config.batch * config.context // processes)
+    savings = SAVINGS | {"accumulate": samples_per_process}  # one sample in each micro-batch
     changes: dict[str, Any] = {}
     share = share_of_memory(size, config, processes, room)
     for key, value in savings.items():
@@ -332,7 +333,8 @@ def processes_that_fit(size: Size, config: Config, processes: int, room: Room) -
     """
     powers_of_two = [2**k for k in range(1, 11) if 2**k > processes]
     for count in (processes, *powers_of_two):
-        splits_evenly = count % config.context == 0 and config.batch % (count // config.context) == 0
+        groups = count // config.context  # each group of `context` processes works on the same samples
+        splits_evenly = count % config.context == 0 and config.batch % groups == 0
         if splits_evenly and share_of_memory(size, config, count, room) <= 1:
             return count
     return None
@@ -352,7 +354,7 @@ def what_would_fit(size: Size, config: Config, processes: int, local_processes: 
 
     def room_here(device: str, count: int) -> float:
         """Return the bytes that each process would have here, if the run had `count` processes."""
-        if count == processes:
+        if count == processes:  # the run as it was started
             return room(device, local_processes)
         most_on_this_machine = max(1, torch.cuda.device_count()) if on_gpu else count
         return room(device, min(count, most_on_this_machine))
@@ -542,7 +544,8 @@ def _options_that_fit(size: Size, config: Config, processes: int, gpu: GPU, resu
         return gpu.room if device == "cuda" else math.inf
 
     # Each attempt has the settings to change, and the smallest number of GPUs to try.
-    attempts: list[tuple[dict[str, Any], int]] = [({}, 2 * processes)]
+    only_more_gpus: tuple[dict[str, Any], int] = ({}, 2 * processes)
+    attempts = [only_more_gpus]
     if settings := settings_that_save(size, config, processes, room_on_gpu, resumed):
         attempts.append((settings, processes))
 

@@ -161,7 +161,8 @@ def size_by_formulas(blueprint: Blueprint, overrides: Mapping[str, Any] | None =
     # `adapted_layers` get a LoRA, and `block_layers` make up the FLOPs. A built-in family adapts all linear layers of
     # the blocks, so its pattern finds both. A user's family may adapt fewer, so the FLOPs prefer the built-in pattern.
     adapted_layers = _linear_layers(net, family.adapted_layers)
-    block_layers = _linear_layers(net, WITH_FORMULAS.get(blueprint.pipeline, family).adapted_layers)
+    built_in_family = WITH_FORMULAS.get(blueprint.pipeline, family)
+    block_layers = _linear_layers(net, built_in_family.adapted_layers)
     weights_per_token = sum(
         layer.weight.numel() for name, layer in block_layers.items() if not PROMPT_LAYERS.search(name)
     )
@@ -223,8 +224,8 @@ def decoder_bytes_per_pixel(vae: Mapping[str, Any]) -> float:
     """Return the bytes that an autoencoder with the configuration `vae` takes for each pixel of a decoded frame."""
     if vae.get("patch_size") and "base_dim" in vae:
         return float(DECODER_BYTES_PATCHED * (vae.get("decoder_base_dim") or vae["base_dim"]))
-    width = vae["block_out_channels"][0] if "block_out_channels" in vae else vae.get("base_dim", 96)
-    return float(DECODER_BYTES.get(vae["_class_name"], DECODER_BYTES_DEFAULT) * width)
+    channels = vae["block_out_channels"][0] if "block_out_channels" in vae else vae.get("base_dim", 96)
+    return float(DECODER_BYTES.get(vae["_class_name"], DECODER_BYTES_DEFAULT) * channels)
 
 
 def find_size(spec: str) -> Size:

@@ -141,7 +141,10 @@ def _flops_of_raft(request: Request) -> float:
     """Return the operations that RAFT, the network for optical flow, needs for all clips whose size is known. Return 0
     if RAFT would not run."""
     folders = request.match_media()
-    if "raft" not in networks_of_metrics(request, folders) or not (request.fetch or find("raft", request.weights)):
+    if "raft" not in networks_of_metrics(request, folders):
+        return 0.0
+    will_have_weights = request.fetch or find("raft", request.weights)  # by --fetch, or from a file that exists
+    if not will_have_weights:
         return 0.0
     flops = sum(map(flops_of_folder, folders))
     for model in cast(Sequence[PlannedModel], request.models):

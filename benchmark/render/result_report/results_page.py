@@ -195,19 +195,26 @@ def ordinary_prompts(saved: Mapping[str, SavedResult], by_label: Means, artefact
     name = _first_with_values(by_label, chain.from_iterable(TOPICS.values()))
     if name is None:
         return []
-    # The top of a page shows only one sample of a prompt. So rank by the value of the sample with the lowest seed, and
-    # fall back to the prompt's mean if that sample has no value.
     of_first_samples = {}
     for label, entry in saved.items():
-        by_prompt = {}
-        for prompt_id, mean in by_label[label][name].items():
-            rows = entry.by_prompt.get(prompt_id, [])
-            first_value = min(rows, key=itemgetter("seed")).get(name) if rows else None
-            by_prompt[prompt_id] = float(first_value or mean)
-        of_first_samples[label] = {name: by_prompt}
+        of_first_samples[label] = {name: _first_sample_values(entry, name, by_label[label][name])}
     ranked = nearest_to_median(of_first_samples, name)
     ruined = artefacts.ruined_prompts()
     return sorted(ranked, key=lambda prompt_id: prompt_id in ruined)
+
+
+def _first_sample_values(saved: SavedResult, name: str, means: Mapping[str, float]) -> dict[str, float]:
+    """Return the metric `name` of each prompt's sample with the lowest seed, by prompt id.
+
+    The top of a page shows only that sample, so its value matters more than the prompt's mean. If it has no value, the
+    mean from `means` takes its place.
+    """
+    by_prompt = {}
+    for prompt_id, mean in means.items():
+        rows = saved.by_prompt.get(prompt_id, [])
+        first_value = min(rows, key=itemgetter("seed")).get(name) if rows else None
+        by_prompt[prompt_id] = float(first_value or mean)
+    return by_prompt
 
 
 def nearest_to_median(by_label: Means, name: str) -> list[str]:
@@ -222,7 +229,8 @@ def nearest_to_median(by_label: Means, name: str) -> list[str]:
     for by_metric in by_label.values():
         rows.append([by_metric[name][prompt_id] for prompt_id in ids])
     table = np.array(rows)  # (models, prompts), with the base first
-    if spec(name).scale == Ratio.name:  # so that differences stand for ratios
+    is_compared_by_ratio = spec(name).scale == Ratio.name
+    if is_compared_by_ratio:  # a difference of logarithms stands for a ratio
         table = np.log(np.maximum(table, FLOW_FLOOR))
     changes = table[1:] - table[0] if len(table) > 1 else table
     distances = np.abs(changes - np.median(changes, axis=1, keepdims=True)).sum(axis=0)

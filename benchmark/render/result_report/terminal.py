@@ -200,7 +200,7 @@ def _columns_for(console: Console, overview: Overview) -> dict[str, list[str]]:
     if console.is_terminal:
         if _table_width(_widths(columns)) > console.width:
             columns = _columns(overview, interval="")
-        columns = _fitted(columns, console.width, _least_needed_first(overview, columns))
+        columns = _columns_that_fit(columns, console.width, _least_needed_first(overview, columns))
     return columns
 
 
@@ -227,7 +227,7 @@ def _least_needed_first(overview: Overview, columns: Mapping[str, list[str]]) ->
 
     The first share column is about the suite's own topic, such as motion, so it is dropped after the other shares. The
     share of sharpness goes later still, because no other column shows sharpness. A head may be listed twice, or be
-    absent from the table; `_fitted` skips such entries.
+    absent from the table; `_columns_that_fit` skips such entries.
     """
     accuracy, sharpness = "prompt accuracy", "sharpness kept"
     shares = [head for head in overview.shares_head if head != sharpness]
@@ -251,7 +251,7 @@ def _table_width(widths: Mapping[str, int]) -> int:
     return sum(widths.values()) + COLUMN_GAP * (len(widths) - 1)
 
 
-def _fitted(columns: Mapping[str, list[str]], width: int, optional: Sequence[str]) -> dict[str, list[str]]:
+def _columns_that_fit(columns: Mapping[str, list[str]], width: int, optional: Sequence[str]) -> dict[str, list[str]]:
     """Return the columns that fit into a terminal of this `width`, by their wrapped heads.
 
     The `optional` columns are dropped in their order until the table fits. If it is still too wide, the models' names

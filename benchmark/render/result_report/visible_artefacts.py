@@ -101,8 +101,9 @@ class ArtefactTable:
         if count.in_pairs:
             text += f" (compared: {count.in_pairs.affected} of {count.in_pairs.total})"
         base_column = next(iter(self.columns.values()))
-        base_alone = base_column.get(artefact)
-        if count.in_base is not None and (base_alone is None or base_alone.affected != count.in_base):
+        base_cell = base_column.get(artefact)
+        base_cell_agrees = base_cell is not None and base_cell.affected == count.in_base
+        if count.in_base is not None and not base_cell_agrees:
             text += f" (base: {count.in_base})"
         return f"{text}: FAILED" if count.failed else text
 

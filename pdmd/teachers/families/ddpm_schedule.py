@@ -85,16 +85,16 @@ class Schedule:
         if not is_variance_preserving(name, config):
             raise UserError(f"this {name} has other noise levels than DDPM; pdmd distils U-Nets that DDPM can sample")
         scheduler = getattr(diffusers, name).from_config(dict(config))
-        return Schedule._of_signal(scheduler.alphas_cumprod, prediction, side)
+        return Schedule._of_alphas_cumprod(scheduler.alphas_cumprod, prediction, side)
 
     @staticmethod
     def of_betas(betas: Sequence[float], prediction: str, side: int) -> Schedule:
         """Return the schedule with these betas. Their product is taken in float32, as in diffusers."""
         alphas_cumprod = torch.cumprod(1 - torch.tensor(betas, dtype=torch.float32), 0)
-        return Schedule._of_signal(alphas_cumprod, prediction, side)
+        return Schedule._of_alphas_cumprod(alphas_cumprod, prediction, side)
 
     @staticmethod
-    def _of_signal(alphas_cumprod: Tensor, prediction: str, side: int | None) -> Schedule:
+    def _of_alphas_cumprod(alphas_cumprod: Tensor, prediction: str, side: int | None) -> Schedule:
         """Return the schedule that has this alpha^2 at each timestep.
 
         Only a network that predicts noise has a `top` below 1.

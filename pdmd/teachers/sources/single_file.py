@@ -135,7 +135,7 @@ def converted(file: Path) -> Path:
     supported checkpoint, if its U-Net has more layers than its base's, or if the configuration cannot be downloaded.
     """
     checkpoint = read_checkpoint(file)
-    folder = cache_folder(CONVERTED) / _checksum(file, checkpoint)
+    folder = cache_folder(CONVERTED) / _converted_name(file, checkpoint)
     if not folder.is_dir():
         # Another process may finish the same conversion first.
         with suppress(FileExistsError), whole_folder(folder) as temporary:
@@ -154,7 +154,7 @@ def converted(file: Path) -> Path:
     return folder
 
 
-def _checksum(file: Path, checkpoint: Checkpoint) -> str:
+def _converted_name(file: Path, checkpoint: Checkpoint) -> str:
     """Return the name of the converted folder, which also identifies the model. It is usually the file's checksum.
 
     Earlier versions of pdmd converted some files differently. They ignored the scales of 8-bit weights, and followed
@@ -162,7 +162,8 @@ def _checksum(file: Path, checkpoint: Checkpoint) -> str:
     which must not share the old name. So its name is a hash of the checksum and the scheduler's options.
     """
     sha256, scheduler = cached_sha256(file), checkpoint.sampling.scheduler
-    if checkpoint.has_scales or scheduler != checkpoint.sampling.marked:
+    earlier_versions_differ = checkpoint.has_scales or scheduler != checkpoint.sampling.marked
+    if earlier_versions_differ:
         return json_sha256([sha256, scheduler], sort_keys=True)
     return sha256
 
