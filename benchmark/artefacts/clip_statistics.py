@@ -97,17 +97,18 @@ class ClipStatistics:
         self.recent_tiny: list[np.ndarray] = []  # the same frames at TINY_SIZE
         self.jumps: list[float] = []  # each frame's `jump_size` from the frame before
         self.flashes: list[float] = []  # the `flash_strength` of every third frame
-        # Two sums of squares for each pixel, over the same frames as `flashes`. `oscillation` is of a frame's distance
-        # from the mean of its two neighbours, and `progress` is of half the difference between those neighbours.
+        # Two sums of squares for each pixel, over the same frames as `flashes`. A pixel that goes 10, 20, 30 in three
+        # frames makes only `progress`. One that goes 10, 20, 10 makes only `oscillation`.
         self.oscillation: np.ndarray = np.zeros(1, np.float32)
         self.progress: np.ndarray = np.zeros(1, np.float32)
 
-        # For `own_change` and `look`: the frames at both ends of a few spans of time, by their index
+        # For `own_change` and `look`. They use SPAN_COUNT evenly spaced spans of time, each `span` frames long.
+        # `span_pictures` gets the pictures at both ends of each span, by their frame's index.
         self.span = min(max(1, round(SPAN_SECONDS * (fps or DEFAULT_FPS))), length - 1)
         self.span_starts = np.linspace(0, length - 1 - self.span, SPAN_COUNT).round().astype(int).tolist()
         self.span_pictures: dict[int, np.ndarray] = {}
 
-        # For the statistics of single frames
+        # For the statistics of single frames, which are measured only in the key frames: the first, middle and last
         self.key_indices = key_frame_indices(length)
         self.key_frames: list[np.ndarray] = []
         self.key_frame_statistics: list[dict[str, float]] = []
@@ -115,7 +116,7 @@ class ClipStatistics:
         # For `drift` and `again`
         self.colours: list[np.ndarray] = []
 
-        # For the curves of decay, and for the signature
+        # For the curves of decay, and for the signature: a summary by which two clips of one seed are compared later
         self.decay_indices = decay_frame_indices(length)
         self.cells: dict[int, np.ndarray] = {}  # by a frame's index: a coarse grid of its colour and detail (cells.py)
         self.timeline = Timeline()  # four numbers for every frame (signature.py)
@@ -284,11 +285,12 @@ def flash_strength(before: np.ndarray, now: np.ndarray, after: np.ndarray) -> fl
     Three quarters of the pixels must reach that share. Fast motion changes the brightness of some pixels too, but not
     all in one direction.
     """
-    lit = now > FLICKER_MIN_LEVEL
+    lit = now > FLICKER_MIN_LEVEL  # the pixels that are bright enough to count
     if not lit.any():
         return 0.0
     log_before, log_now, log_after = (np.log(np.maximum(picture[lit], 1)) for picture in (before, now, after))
     excess = np.sort(log_now - (log_before + log_after) / 2)
+    # `excess` is ascending, so three quarters of it lie above its lower quartile, and as many below its upper quartile.
     quarter = lit.sum() // 4
     brighter_by = float(excess[quarter])
     darker_by = -float(excess[-1 - quarter])
@@ -339,6 +341,7 @@ def loop_mismatch(pictures: np.ndarray) -> float:
     shifted_differences = []
     for shift in range(max(1, count // 4), 3 * count // 4 + 1):
         shifted_differences.append(float(abs(pictures[shift:] - pictures[:-shift]).mean()))
+    # Only the first third is compared with the last, since the middle of any clip resembles its own reverse.
     reversed_difference = float(abs(pictures - pictures[::-1])[: max(1, count // 3)].mean())
     usual_difference = float(np.mean(shifted_differences))
     if usual_difference > LOOP_MIN_CHANGE:

@@ -68,9 +68,10 @@ def as_pairs_or_sets(
     - Two folders of images that turn out to have no pairs are compared as sets too.
 
     Some options need pairs, and so rule sets out: gates, the `ballots` of human voters, `needs_pairs`, and the settings
-    in NEED_PAIRS.
+    in NEED_PAIRS. The `settings` say how folders are measured.
 
-    `same_noise` demands that paired samples have the same seeds, and `settings` say how folders are measured.
+    Despite its similar name, `same_noise` does not choose the kind of comparison. It only demands that the two samples
+    of each pair have the same seed.
 
     Raises UserError if the two sides cannot be compared, and if a comparison of sets lacks the weights of DINOv2.
     """
@@ -78,8 +79,8 @@ def as_pairs_or_sets(
     sides = [base, student]
     if same_seed or any(map(is_sample, sides)):
         _check_same_seed_options(sides, same_noise, ballots, as_sets, settings)
-        # Drop the settings that `compare_samples` has no use for. The first two are off, or they would have been
-        # refused above. `most_must_pair` adds nothing here, because every reference needs its partner anyway.
+        # Drop the settings that `compare_samples` does not take. Nothing is lost: the call above refuses "downscale"
+        # and "metrics" if they were set. "most_must_pair" demands that most files have a partner, and here all must.
         for name in ("downscale", "metrics", "most_must_pair"):
             settings.pop(name, None)
         rule = Rule(1.0 if tolerance is None else tolerance, allow, has_metrics=same_seed)
@@ -113,7 +114,7 @@ def _as_pairs_or_else_sets(
     try:
         # If sets are an alternative, a few names that agree by accident do not count as pairs.
         return compare_sides(base, student, gates, same_noise, ballots, most_must_pair=could_be_sets, **settings)
-    except OtherFormatError as refusal:
+    except OtherFormatError as refusal:  # the files pair up, but no pair has the same size and frame rate
         if could_be_sets:
             raise UserError(f"{refusal}, or add --as sets") from refusal
         raise
@@ -182,7 +183,7 @@ def _as_sets(sides: list[Path], refusal: NoPairsError | None, settings: dict[str
         raise UserError(f"{refusal}, or {advice}" if refusal else advice)
     if refusal is None:
         why_sets = ""
-    elif isinstance(refusal, OnlyCountersError):
+    elif isinstance(refusal, OnlyCountersError):  # the files are merely numbered, and equal numbers differ in size
         why_sets = OTHER_SIZES
     else:
         why_sets = OTHER_NAMES

@@ -63,9 +63,9 @@ class Preference:
     share     the student's share of the votes; a vote for "no difference" gives half to each side
     interval  the confidence interval of the share; None if a single person voted, or if all votes are on one prompt
     ties      how many of the `votes` are for "no difference"
-    more      how many more votes on the same prompts would probably decide the question, so that the interval excludes
-              one half. It is 0 if the question is decided. It is None without an interval, or if even MAX_VOTERS people
-              would be too few
+    more      about how many more votes on the same prompts would make the interval exclude one half, and so decide the
+              question. 0 means that it is decided already. None means that there is no interval, or that even
+              MAX_VOTERS people would be too few
     """
 
     question: str
@@ -158,6 +158,7 @@ def count_votes(ballots: Ballots, results: AlignedResults) -> tuple[tuple[Prefer
             )
         for pair, vote in known:
             score_of_left = SCORE_OF_LEFT[vote.choice]
+            # `pair.student` is the anonymous name of the student's sample, and `pair.id` is the prompt's id.
             score = score_of_left if vote.left == pair.student else 1 - score_of_left
             answers.setdefault(ballot.question, []).append((pair.id, ballot.session, score))
     if not answers:
@@ -193,9 +194,11 @@ def preference(question: str, prompts: Sequence[str], people: Sequence[str], sha
     by_prompt = _variance(scores, prompts)
     by_person = _variance(scores, people)
     unclustered = _variance(scores, range(n_votes))
-    # Both clustered variances contain the unclustered one, so it is subtracted once.
+    # Both clustered variances contain the unclustered one, so it is subtracted once. By chance the result may be too
+    # small, or even negative, so it is raised to at least each of the two.
     variance = max(by_prompt + by_person - unclustered, by_prompt, by_person)
     z = float(special.stdtrit(min(n_voters, n_prompts) - 1, (1 + LEVEL) / 2))
+    # How far the interval reaches below and above the share
     below, above = _wilson_arms(share, int(_effective_votes(share, variance, n_votes)), z)
     interval = Interval(share - below, share + above, LEVEL, "Wilson, votes clustered by prompt and by person")
 

@@ -1,7 +1,8 @@
 """Provides the input image of each prompt: the first frame in the image-to-video suite, or the image that an editing
 model edits in the diversity suite. This file calls both "first frames".
 
-A benchmark calls `with_first_frames`, which takes them from one of three sources:
+A benchmark calls `with_first_frames` on its Generation, which holds a suite, its prompts and the model to sample. The
+first frames come from one of three places:
 
 1. The folder of --first-frames (`attach`).
 2. The image files that the user's prompt file names (`named_files`).
@@ -10,6 +11,9 @@ A benchmark calls `with_first_frames`, which takes them from one of three source
 To fill such a folder, `pdmd bench prepare-i2v` calls `prepare`. A prompt's `image` field describes its first frame in
 words, and a text-to-image or text-to-video model gets this description as its prompt. The frames are generated like
 samples: resumable, sharded across ranks, and hashed in manifest.jsonl.
+
+`prompt.first_frame` is the image file, once it is found. `model.first_frames` and `suite.first_frames` are booleans
+that say whether the model or suite starts from an image. A model that does so and has `frames == 1` edits images.
 """
 
 from __future__ import annotations
@@ -135,9 +139,9 @@ def _with_descriptions(generation: Generation) -> PromptSet:
 def named_files(prompts: PromptSet, file: Path | None, edits: bool = False) -> PromptSet | None:
     """Return the prompts with the image files that the user's prompt `file` names as their first frames.
 
-    The files are usually in a column such as `image`. In a data set for editing, that column has the result of each
-    edit, and a column such as `edit_image` has its "source", the image to edit. A model that `edits` gets the sources
-    if there are any.
+    The files are usually in a column such as `image`. A data set for editing has two columns of files instead: `image`
+    has the finished edit, and a column such as `edit_image` has the "source", which is the image to edit. So if the
+    model `edits`, and the file has sources, these are the first frames.
 
     Returns None without a `file`, or if none of its images is an existing file, as when it describes them in words.
 
@@ -150,7 +154,7 @@ def named_files(prompts: PromptSet, file: Path | None, edits: bool = False) -> P
     if sources:
         return _with_sources(prompts, sources, file.parent)
 
-    images = described_images(rows)
+    images = described_images(rows)  # for each row, the entries of a column such as `image`: file names, or words
     all_names: list[str] = []
     for prompt in prompts.prompts:
         all_names += images[prompt.number]
@@ -202,8 +206,8 @@ def unused_sources(file: Path) -> str:
 def shape_warnings(model: Any, prompts: PromptSet) -> list[str]:
     """Return a warning if some first frames have another aspect ratio than the model's samples, and otherwise [].
 
-    pdmd's own models warn of the first such image themselves, and note that in `has_warned_of_shape`. This warning
-    counts all such images, so it sets that flag to silence the model's warning. Other models get no warning.
+    Only pdmd's own models get this warning. They would also warn by themselves, but only of the first such image that
+    they meet. To avoid two warnings, this function sets the model's flag `has_warned_of_shape`.
     """
     warns_of_shapes = hasattr(model, "has_warned_of_shape")
     if not warns_of_shapes:

@@ -69,8 +69,10 @@ class Request:
     base: str | None = None  # the base's folder in `out`: one of `names`, or a result that was measured before
     media_first: bool = False  # whether the table of all results begins with `media`, and not with the models
     reports: bool = True  # whether to write report.md and report.html beside the numbers; a comparison does not
-    needed: Sequence[str] = ()  # the metrics with required gates; the run fails early if one cannot be measured
-    gated: Sequence[str] = ()  # all metrics with gates, even optional ones; the run fails early if it can measure none
+    # A gate may be required or optional. The run fails early if it cannot measure every metric in `needed`, or if it
+    # can measure no metric in `gated`.
+    needed: Sequence[str] = ()  # the metrics whose gates are required
+    gated: Sequence[str] = ()  # the metrics of all gates
     shard: Shard = ALONE  # this process's place among the ranks of a distributed run
     command: str = field(default_factory=provenance.command)  # the command that repeats the run, for reports
     same_seed: bool = False  # whether the table of all results gets PSNR, SSIM and LPIPS to the base
@@ -78,7 +80,9 @@ class Request:
     gates: Path | None = None  # a file of gates for the verdicts; None: the suite's default gates
     until_decided: bool = False  # whether each model stops once it has passed or failed against the base
     metrics: Sequence[Any] = ()  # the user's own: FILE.py:NAME, functions or MetricSpecs; they are loaded here
-    flow_chooser: str = "option"  # who chose `flow`: the user's "option", or the "base" or "gates" that need it
+    # Why `flow` is set, for reports: the user gave the "option", the stored "base" was measured by that version of DIS,
+    # or the "gates" name a metric of DIS.
+    flow_chooser: str = "option"
 
     def __post_init__(self) -> None:
         for name, value in converted(vars(self)).items():  # a caller in Python may pass a str for a Path, for example
@@ -207,8 +211,11 @@ def _is_taken(result_folder: Path, new_media: Path | None) -> bool:
 
     `new_media` is the folder of media that will be measured, or None if a model will be measured.
 
-    The earlier result of a model may be replaced by the result of any model, but not by a result of media. An earlier
-    result of media may be replaced only if the same folder is measured again, or if that folder is gone.
+    The answer depends on what the earlier result has measured:
+
+    - A model: the folder is free for any model, and taken for media.
+    - A folder of media that is gone: the folder is free.
+    - A folder of media that still exists: the folder is free only for measuring those same media again.
     """
     file = result_folder / "result.json"
     try:

@@ -101,9 +101,12 @@ class _Pictures:
     def is_resized_grid(self, file: File, samples: Sequence[File], has_grid_word: bool) -> bool:
         """Return whether an image shows at least two of the `samples`, all resized alike.
 
-        Unless the image `has_grid_word` in its path, the samples must lie at least a tile apart in it. The reason is a
-        collapsed student, whose samples all show one scene. A wider view of that scene contains every sample, all in
-        the same place, and yet it is no grid.
+        The factor of the resizing is unknown. So for each guess at how many samples would fill the image, the image is
+        scaled to hold that many at their own size, and is then searched.
+
+        Finding two samples is not always enough. A collapsed student's samples all show one scene, so a wider view of
+        that scene contains them all, in the same place. So the samples must also lie at least a tile apart, unless the
+        image `has_grid_word` in its path.
         """
         for tile_count in RESIZED_TILES:
             places_by_sample = []
@@ -160,7 +163,7 @@ def _named_copies(pictures: _Pictures) -> dict[File, str]:
     """
     sizes = pictures.sizes
     by_stem = _originals_by_stem(pictures)
-    # The originals by their folder and the words of their names, both without and with a leading counter.
+    # The originals by their folder and the words of their names. 0007-cat.png is under both "cat" and "0007 cat".
     by_words = {(folder, _words(COUNTER.sub("", stem))): file for (folder, stem), file in by_stem.items()}
     by_words |= {(folder, _words(stem)): file for (folder, stem), file in by_stem.items()}
     has_other_sizes = len(set(sizes.values())) > 1
@@ -173,6 +176,7 @@ def _named_copies(pictures: _Pictures) -> dict[File, str]:
             if finished:
                 copies[file] = f"a copy of {finished.name}"
                 continue
+        # Collect the files that this one may be a copy of, and then let the pixels decide.
         originals = [by_stem[file.parent, file.stem]]
         if has_other_sizes:
             for name in _shorter_names(file):
@@ -230,6 +234,9 @@ def _grids_and_unnamed_copies(pictures: _Pictures, files: Sequence[File]) -> dic
 
     An image is a suspect if it has a word such as "grid" in its path, or if its size differs from the usual size. If no
     size is usual, only the word makes a suspect.
+
+    A name can hint at a grid in two strengths. "a grid of streets.png" merely `has_grid_word`, and may be a sample.
+    grid-0001.png `_is_called_grid`, since its name says nothing else.
     """
     sizes = pictures.sizes
     # The usual size is the most common one. If two sizes are equally common, the size that is counted first wins. The
@@ -254,8 +261,8 @@ def _grids_and_unnamed_copies(pictures: _Pictures, files: Sequence[File]) -> dic
             continue
         nearby = _nearby(file, all_files if has_grid_word else of_usual_size)
 
-        # Is it a copy? Only an image of a rare size counts as one. If a folder has a thumbnail of each sample, the
-        # usual size may be that of the thumbnails, and the samples must not be taken for their copies.
+        # Is it a copy? Suppose that a folder has a thumbnail of each sample. The thumbnails' size may then be the usual
+        # one, and the real samples would pass for copies. So a copy's size must be under half as common as the usual.
         has_rare_size = is_unusual and 2 * size_counts[sizes[file]] < usual_count
         if has_rare_size:
             original = _original_of(pictures, file, [sample for sample in nearby if sizes[sample] == usual_size])
@@ -268,11 +275,12 @@ def _grids_and_unnamed_copies(pictures: _Pictures, files: Sequence[File]) -> dic
         is_obvious_grid = _is_called_grid(file) and (is_unusual or pictures.area(file) >= 2 * largest_area)
         if is_obvious_grid or pictures.is_grid(file, nearby):
             extras[file] = "a grid"
-        elif has_grid_word:
+        elif has_grid_word:  # the name justifies the slow search, however often that has failed
             has_other_size = sizes[file] != usual_size
             if has_other_size and pictures.is_resized_grid(file, _nearby(file, likely_samples), has_grid_word=True):
                 extras[file] = "a grid"
         elif pictures.area(file) >= 2 * math.prod(usual_size) and fruitless_searches < MAX_FRUITLESS_SEARCHES:
+            # Only its size is suspicious, and it has room for two samples.
             if pictures.is_resized_grid(file, nearby, has_grid_word=False):
                 extras[file] = "a grid"
             else:

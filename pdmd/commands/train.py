@@ -188,8 +188,11 @@ def _dry_run_of_a_new_run(job: Job, gpus: int, json: Path | None) -> None:
 
 
 def _dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool = False) -> dict[str, Any]:
-    """Print what a run would need, and return the numbers for --json. `resumed` says that the run exists already, so
-    that not all of its settings can change."""
+    """Print what a run would need, and return the numbers for --json.
+
+    The estimate depends on the kind of teacher, so DRY_RUNS chooses one of the next two functions. `resumed` says that
+    the run exists already, so that not all of its settings can change.
+    """
     from pdmd.distributed import processes
     from pdmd.train.sizes import size_settings
 
@@ -223,6 +226,7 @@ def _computed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: b
     check_without_weights(source, config, resumed, warn_on_rank_0)
     size = sizes.size_of_run(source, config)
     # A teacher such as Wan2.2 has several networks ("experts"), and `bounds` are the noise levels between them.
+    # With the setting `student_experts`, each of the student's steps goes to the expert for its noise level.
     config = on_teachers_experts(config, size.bounds)
     if warning := experts_warning(config, size.bounds):
         warn_on_rank_0(warning)

@@ -35,7 +35,8 @@ MIN_DURATION, DEFAULT_DURATION = 20, 100
 #: The bytes with which PNG and AVIF state an HDR transfer function (PQ or HLG), within the first HEADER_BYTES.
 HDR = re.compile(rb"cICP.[\x10\x12]|colrnclx..\0[\x10\x12]", re.DOTALL)
 HEADER_BYTES = 2**16
-#: The limit on a PNG's unpacked text or colour profile. Pillow's own limit is 1 MB, which ComfyUI's workflows exceed.
+#: The limit on a PNG's "notes": its unpacked text or colour profile. Pillow's own limit is 1 MB, which is too little
+#: for the workflows that ComfyUI stores in its images.
 MAX_NOTE_BYTES = 64 * 2**20
 SETTINGS_LOCK = threading.Lock()  # Python's filter of warnings and Pillow's limits belong to all threads
 
@@ -51,6 +52,7 @@ def image_times(path: Path) -> Times:
         check_picture(path, *image.size)
         if image.format in ("PNG", "AVIF") and _is_hdr(path):
             raise UserError(f"{path} is an HDR picture; save it with standard colours (sRGB)")
+        # A single frame that states a duration is treated as an animation.
         if not has_animation(image) and not image.info.get("duration"):
             return Times(1)
         times = _animation_times(image)

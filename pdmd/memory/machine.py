@@ -22,7 +22,7 @@ from pdmd.io.strict import NotNegative, Positive, Range, read
 GPUS = Path(__file__).with_name("gpus.toml")
 GB = 10**9
 HOUR, DAY = 3600.0, 24 * 3600.0
-#: Any device does this many operations within an hour. For a run with fewer, the device's speed is not measured.
+#: A run with fewer operations than this ends within an hour on any device, so measuring the device's speed is needless.
 SHORT_RUN_FLOPS = 5e11
 #: The share of a GPU's free memory that is reserved for fragmentation and for CUDA's libraries (cuBLAS, NCCL).
 MARGIN = 0.05

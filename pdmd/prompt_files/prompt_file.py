@@ -39,7 +39,12 @@ RICH_TEXT = b"{\\rtf"
 ODD_SPACES = str.maketrans({"\u00a0": " ", "\u202f": " ", "\u2007": " ", "\u200b": None})
 
 Log = Callable[[str], object]
-#: (a row for each line of a text file, the file's name, log) -> the rows that are prompts.
+#: A line filter turns the lines of a plain text file into prompts: (a row for each line, the file's name, log) -> rows.
+#: This file has three, and each does the work of the one before it first:
+#: 1. `without_comments` drops comments.
+#: 2. `without_notes` also drops notes such as "Negative prompt: ...", and splits lines such as `clip.mp4|a cat`.
+#: 3. `with_file_names` also splits lines such as `clip.mp4, a cat`.
+#: pdmd now uses the third. compat.py needs the first two, to read a file as earlier versions did.
 LineFilter = Callable[[list[Row], str, Log | None], list[Row]]
 
 
@@ -77,7 +82,7 @@ def parse_rows(content: bytes, name: str, log: Log | None = None) -> list[Row]:
     with a message to `log`. Raises UserError, naming the file and the line, if there is no prompt or a prompt cannot be
     read.
     """
-    return clean_prompts(raw_rows(content, name, with_file_names, log), name, log)
+    return clean_prompts(raw_rows(content, name, with_file_names, log), name, log)  # see LineFilter for the filter
 
 
 def clean_prompts(rows: Iterable[Row], name: str, log: Log | None) -> list[Row]:
@@ -132,8 +137,8 @@ def raw_rows(
 ) -> list[Row]:
     """Recognise a file's format and return its prompts, still with other programs' options and tags.
 
-    `filter_lines` selects the lines of a text file that are prompts. With `titles`, a table may have lines above its
-    header.
+    `filter_lines` is used only for plain text, and turns its lines into prompts. With `titles`, a table may have lines
+    above its header.
     """
     if content.startswith(PARQUET):
         return parquet_rows(content, name)
@@ -193,15 +198,13 @@ def _is_json(text: str, ending: str, name: str, log: Log | None) -> bool:
 
 
 def without_comments(rows: list[Row], name: str, log: Log | None) -> list[Row]:
-    """Return the lines of a text file that do not begin with #."""
+    """The first LineFilter: drop the lines that begin with #."""
     return _without_matching(rows, COMMENT, "comment", name, log)
 
 
 def without_notes(rows: list[Row], name: str, log: Log | None) -> list[Row]:
-    """Return the lines of a text file without comments, and without notes such as "Negative prompt: ...".
-
-    If every line has the form `clip.mp4|caption`, the caption becomes the prompt, and the name becomes "file_name".
-    """
+    """The second LineFilter: drop comments and notes such as "Negative prompt: ...", and split off file names at a
+    bar (|)."""
     rows = without_comments(rows, name, log)
     rows = _without_matching(rows, NOTE, "line", name, log)
     return _split_names_at_bars(rows)
@@ -220,12 +223,7 @@ def _split_names_at_bars(rows: list[Row]) -> list[Row]:
 
 
 def with_file_names(rows: list[Row], name: str, log: Log | None) -> list[Row]:
-    """Return the lines of a text file as `without_notes` does, but also split off file names that are followed by a
-    separator other than "|".
-
-    If every line is like `clip.mp4, a cat`, the caption becomes the prompt, and the name becomes "file_name". Such a
-    list may begin with a header, which is dropped.
-    """
+    """The third LineFilter: drop comments and notes, and split off file names at any separator."""
     rows = without_notes(rows, name, log)
     return _split_names_at_other_separators(rows)
 
@@ -347,7 +345,8 @@ def _captions_by_name(content: Any) -> list[Any]:
             if not isinstance(row, dict):
                 return []
             rows.append({"file_name": file, **row})
-    # {"description": "a cat"} is one prompt under an unknown key, since a plain word is hardly a file's name.
+    # {"description": "a cat"} has the same form, but a key of only letters is hardly a file's name. It is more likely
+    # a single prompt under a key that pdmd does not know, for which `_with_prompt_as_text` will raise an error.
     has_text_under_plain_word = any(isinstance(value, str) and key.isalpha() for key, value in content.items())
     return [] if has_text_under_plain_word else rows
 

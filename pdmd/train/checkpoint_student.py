@@ -6,7 +6,8 @@ other student. So a benchmark can go on after the run has removed the checkpoint
 
 A student consists of one or more networks, its "experts", each for some of the sampling steps. A run trains them in
 "stages", and the `plan` says which experts each stage trains. An optional first stage, the warm start, uses regression.
-A "step" in this file is a training step. `content` is the parsed config.json of the run, and `config` its settings.
+`plan.experts` has the number of each sampling step's expert, such as (0, 0, 1, 1). On its own, a "step" in this file is
+a training step. `content` is the parsed config.json of the run, and `config` its settings.
 """
 
 from __future__ import annotations
@@ -133,10 +134,12 @@ def _load_teacher(
     source = own_module or find_teacher(config.teacher, recorded_teacher(content), run, moved)
     has_moved = moved is not None and source.name == moved.source.name
     if has_moved:
-        # The run's teacher may have been a folder of settings on top of this model, so apply the recorded settings.
+        # The run may have named its teacher by a folder that changes the model's settings, such as its size. The new
+        # place may be the bare model, so apply the settings that the run has recorded.
         source = replace(source, overrides={**source.overrides, **recorded_teacher(content).get("settings", {})})
     check_fine_tune_is_there(run, config)
     try:
+        # `teacher_as_begun` restores the default settings that the run began with, in case pdmd's have changed since.
         teacher = teacher_for_inference(config, teacher_as_begun(source, begun_with.get("teacher")), device)
     except UserError as error:
         raise UserError(f"the checkpoints of {run} need its teacher: {error}") from error
@@ -151,17 +154,18 @@ def _load_teacher(
 def _saved_groups(config: Config, teacher: Teacher, step: int, ended_here: bool) -> list[str]:
     """Return for each expert the group of the checkpoint's tensors that holds its weights, such as "experts.0".
 
-    The student takes the EMA of the weights, and a checkpoint has that in one of two groups:
+    The student takes the EMA of the weights, and where a checkpoint has that depends on the expert:
 
-    - "average" (or "average.K") while expert K is being trained.
-    - "experts.K" otherwise, because a stage ends by putting the EMA in place of the latest weights. If the run
-      `ended_here`, its last stage has ended too.
+    - While expert K is being trained, its EMA is in "average", or in "average.K" if the stage trains several experts.
+    - Any other expert is in "experts.K", because a stage ends by putting the EMA in place of the latest weights. That
+      holds for all experts if the run `ended_here`, or if it keeps no EMA.
     """
     plan = config.plan()
     stage, _ = stage_of(config, step)
     groups = [f"experts.{k}" for k in range(max(plan.experts) + 1)]
     if stage == WARM_START:
-        # One network, the learner, is trained for the sampling steps of several experts. They all take its weights.
+        # The warm start may train fewer networks than the student has, such as only network 0 for all sampling steps.
+        # Each expert then takes the weights of the "learner": the network that has been trained for its steps.
         for expert, learner in zip(plan.experts, warm_start_plan(plan, teacher.bounds).experts, strict=True):
             groups[expert] = f"experts.{learner}"
     elif plan.ema and not ended_here:

@@ -47,16 +47,17 @@ VERSION = 2
 NOTE = "checkpoint.json"
 #: The file with a checkpoint's pools, the cached samples that a later phase starts from (pool.py).
 POOLS = "pools.pt"
-#: The subfolder with the spare checkpoint. A run writes that checkpoint before work during which it could not save,
-#: such as validation. If the run then stops, the spare checkpoint becomes an ordinary one (saving.py).
+#: The subfolder for the "spare" checkpoint, which a run writes as a precaution before risky work such as validation.
+#: It is kept apart, so that it does not push a regular checkpoint out of the few that a run keeps. Usually the next
+#: regular checkpoint replaces it. If the run stops before that, saving.py moves it in among the regular ones.
 SPARE = ".spare"
 #: A key in NOTE. An update consists of several optimiser steps of the critic and one of the student. If a checkpoint
 #: was written in the middle of an update, this key says how many of its steps the critic had taken.
 CRITIC_STEPS = "critic_steps"
 #: The approximate size of a safetensors file. Each file is assembled in host memory before it is written.
 FILE_BYTES = 2**30
-#: The start of a safetensors file's name, which says what rank wrote the file. Files whose names differ only in this
-#: part hold shards of the same tensors.
+#: The start of a safetensors file's name, which says what rank wrote the file. For example, shard-00001-X and
+#: shard-00002-X hold two ranks' shards of the same tensors.
 RANK_IN_NAME = re.compile(r"^shard-\d+-")
 
 
@@ -176,6 +177,9 @@ def _damaged_file_of_groups(checkpoint: Path, groups: Collection[str]) -> Path |
 
     Reading only these files saves time, because the critic and the optimisers are many times as large as the student.
     Checksums are cached, so the processes on one machine share them.
+
+    The files are chosen by their headers, which list their tensors. But a header may itself be damaged, and leave a
+    tensor out. So if shard-00001-X lists a wanted tensor, shard-00002-X is verified too, whatever its own header says.
     """
     from safetensors import SafetensorError
 
@@ -183,9 +187,7 @@ def _damaged_file_of_groups(checkpoint: Path, groups: Collection[str]) -> Path |
     path = checkpoint / SUMS
     try:
         checksums = _recorded_checksums(checkpoint)
-        # A file's header lists its tensors, but a damaged header may leave some out. So if one rank's file has tensors
-        # of these groups, the matching files of all ranks are verified. `needed_names` has their names without ranks.
-        needed_names = set()
+        needed_names = set()  # the names of the files to verify, without the rank: X for shard-00001-X
         for path in checksums:
             if path.suffix == ".safetensors" and _has_tensors_of(path, groups):
                 needed_names.add(RANK_IN_NAME.sub("", path.name))
@@ -194,7 +196,7 @@ def _damaged_file_of_groups(checkpoint: Path, groups: Collection[str]) -> Path |
                 return path
     except (OSError, ValueError, SafetensorError):
         return path
-    if not needed_names:  # the list of checksums has lost the files with these groups
+    if not needed_names:  # no listed file has these groups, so the list of checksums must itself be damaged
         return checkpoint / SUMS
     return None
 
@@ -270,8 +272,9 @@ def save(trainer: RunTrainer, folder: Path, keep: int, critic_steps: int = 0, su
 
     The files are written into a temporary folder, which is renamed at the end, so a checkpoint is whole or absent.
 
-    The last two arguments are for a checkpoint in the middle of an update. `critic_steps` counts the critic's optimiser
-    steps in that update, and `subclass_bytes` is the state of the user's subclass of Trainer from before the update.
+    The last two arguments are for a checkpoint in the middle of an update, when the critic has taken some optimiser
+    steps and the student has not. `critic_steps` counts those steps. `subclass_bytes` is the state of the user's
+    subclass of Trainer from before the update; by default its current state is saved.
 
     Raises UserError on all ranks if any rank cannot write.
     """
@@ -391,8 +394,9 @@ def _load_pools(trainer: RunTrainer, stored: Mapping[Any, Any]) -> None:
 def _tensors(trainer: RunTrainer, optimizers: bool) -> dict[str, Tensor]:
     """Return a trainer's tensors by their names in a checkpoint. Loading into them changes the trainer itself.
 
-    With `optimizers`, they include the optimisers' moments. It must be False before the first step, because torch would
-    create the missing moments by taking a step, and the optimiser would count that step.
+    With `optimizers`, they include the optimisers' moments. If an optimiser has none yet, torch creates them by taking
+    a step. That suits loading, which overwrites them. When saving, the optimiser would count that step, so `optimizers`
+    must be False until the first real step.
     """
     from torch.distributed.checkpoint.state_dict import get_model_state_dict, get_optimizer_state_dict
 

@@ -8,8 +8,9 @@ side. ComparisonReporter renders it from templates/comparison.html.j2, and takes
 `exhibits`. A notebook shows less: the summary, and the pair of samples that lost most.
 
 A Change says how one metric differs between the two models. Its `prompts` run from the greatest loss to the greatest
-gain. An ArtefactCount says how many of the `base`'s and of the `student`'s samples have an artefact, and lists the
-student's affected prompts. `comparison.faults` has these counts.
+gain, and a prompt's `loss` is positive if the student is worse. An ArtefactCount has the numbers of samples with an
+artefact, as `base` and `student`, and lists the student's affected `prompts`. `comparison.faults` has these counts, and
+`comparison.failed` the names of the metrics and artefacts that have failed.
 """
 
 from __future__ import annotations
@@ -99,7 +100,12 @@ def opening_evidence(comparison: Comparison) -> dict[str, str]:
     """Choose the prompt that best shows what the headline is about, for the top of the page.
 
     Returns {prompt id: reason}, with a reason such as "Clips that stand still", or {} if no sample shows the finding.
-    After a failure, an artefact that only the student has is preferred to a loss in a metric.
+
+    An undecided verdict shows a prompt that leaves it in doubt. A failure shows the first of these that exists:
+
+    1. A failed artefact that only the student has.
+    2. The greatest loss in a failed metric.
+    3. A failed artefact that the base has too. It comes last, since both samples of the pair may show it.
     """
     if comparison.verdict == UNDECIDED:
         prompts, reason = doubtful_prompts(comparison)
@@ -110,7 +116,7 @@ def opening_evidence(comparison: Comparison) -> dict[str, str]:
     for count in sorted(comparison.faults, key=lambda count: count.base):  # artefacts that the base lacks come first
         base_has_it_too = count.base > 0
         if base_has_it_too and greatest_loss:
-            break  # both samples of a pair may have this artefact, so the loss is clearer
+            break
         if count.status == FAILED and count.name != MISSING and count.prompts:  # a missing sample cannot be shown
             return {count.prompts[0]: f"{count.what.capitalize()} that {count.says}"}
     return greatest_loss
@@ -156,8 +162,9 @@ def prompts_to_show(comparison: Comparison) -> list[PromptGroup]:
 def _gains_or_rises(change: Change, comparison: Comparison) -> str:
     """Return the word for a metric's better values: "gains", or the neutral "rises" if artefacts may have caused them.
 
-    This concerns only metrics that artefacts can inflate. Such a metric states the largest factor by which a sound
-    model raises it. The word is "rises" if a prompt exceeds that factor, or if the headline mentions an artefact.
+    Flicker, for example, can pass for more motion. A metric that artefacts can inflate states `max_sound_rise`, the
+    largest factor by which a model without artefacts raises it. For such a metric, the word is "rises" if a prompt
+    exceeds that factor, or if an artefact is `notable`, which means that the headline mentions it.
     """
     max_factor = gate_spec_in(comparison.results.student.result, change.metric).max_sound_rise
     if max_factor is None:
@@ -179,8 +186,9 @@ def forest(row: tables.TableRow) -> dict[str, float] | None:
     if row.interval is None or row.change is None:
         return None
     allowed = row.allowed or 0.0  # the change at the gate's margin, such as -0.2; 0 without a gate
-    # The axis must reach the change, the margin, and each end of the interval on the bad side of "no change". The bad
-    # side has the sign of `allowed`. Without a gate, both ends count.
+    # The axis runs from -reach to +reach. It must hold the change, the margin, and the interval's ends on the bad side,
+    # which are those with the sign of `allowed`. So with -0.2 allowed and an interval from -0.3 to +5, it holds -0.3,
+    # and +5 is cut off. Without a gate, it holds both ends.
     bad_ends = [end for end in (row.interval.low, row.interval.high) if end * allowed >= 0]
     least_reach = allowed or _large_change(row)
     reach = 1.1 * max(abs(value) for value in (*bad_ends, least_reach, row.change)) or 1.0
@@ -202,6 +210,7 @@ def forest(row: tables.TableRow) -> dict[str, float] | None:
 
 def _large_change(row: tables.TableRow) -> float:
     """Return a large change in the row's unit. An axis without a gate has room for it, so small changes look small."""
+    # LARGE_CHANGE is a factor. A ratio is relative already, and any other change is in the unit of the base's mean.
     base = row.means[0] if row.means and row.scale != Ratio.name else 1.0
     return (words.LARGE_CHANGE - 1) * base
 

@@ -96,8 +96,10 @@ class Shown:
 class PageMedia:
     """How a page gets its media. By default, the samples' files are embedded in the page.
 
-    folder  if set, the page is saved in this folder, and links to the files instead
-    small   whether downscaled copies are embedded in place of the files
+    If the files are too large for that, one of the two fields is set:
+
+    folder  the page is saved in this folder, and links to the files instead
+    small   True if downscaled copies are embedded in place of the files
     """
 
     folder: Path | None = None
@@ -114,7 +116,7 @@ class PageMedia:
             path = path_inside(home, row["file"])
             link = relative_url(path, self.folder) if self.folder else ""
             pictures = cached_pictures(path, estimator)
-            if pictures is None:
+            if pictures is None:  # an image, which is never cached, or a clip whose pictures are not rendered yet
                 preview = preview_of(path)
                 is_image = preview.length == 1
                 if is_image:
@@ -216,6 +218,7 @@ def image_uri(path: Path) -> str:
 def render_media(preview: ClipPreview, estimator: FlowEstimator) -> Shown:
     """Render the pictures of a clip: its first frame, a strip of frames, and a strip with the flow from each of these
     frames to the next. The caller fills in the seed, the video and the link."""
+    # Each of `preview.steps` is a pair of consecutive frames, for which the estimator yields one field of flow.
     colours = [flow_colour(next(estimator.pairs(step)).flow) for step in preview.steps]
     strip = picture_uri(side_by_side(list(preview.strip)))
     flow = picture_uri(side_by_side(colours))

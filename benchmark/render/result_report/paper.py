@@ -2,8 +2,8 @@
 
 The paper has four metrics: optical flow, dynamic degree, DINOv3 similarity and LPIPS. Each needs a network whose
 weights the user may not have downloaded. A metric without weights then stands in. For example, OpenCV's DIS replaces
-the network RAFT for optical flow, and the metric's name ends in _dis. Reports use the sentences here to say so, and to
-tell the user how to get the paper's metrics.
+the network RAFT for optical flow, and the metric's name ends in _dis, which is the constant DIS. Reports use the
+sentences here to say so, and to tell the user how to get the paper's metrics.
 """
 
 from __future__ import annotations
@@ -85,8 +85,9 @@ STAND_INS = {
     "dinov3_similarity": ("sprites_similarity", "pictures_alike"),
     "lpips": ("sprites_distance", "pictures_alike"),
 }
-#: Why DIS has measured the flow, and what to change to get RAFT. The key is what chose DIS: an option, the stored
-#: result of the base model, or the "gates", which are the limits by which a comparison passes or fails.
+#: DIS may also run on purpose, whether or not RAFT's weights are there. Three things can choose it: an option, the
+#: stored result of the base model, or the "gates", which are the limits by which a comparison passes or fails. Each has
+#: a pair of texts here: why DIS has measured the flow, and what to change to get RAFT.
 CHOICES_OF_DIS = {
     "option": ("--flow chose DIS", "Leave out --flow"),
     "base": ("the base was measured by DIS", "The stored base has only DIS, so measure both models"),
@@ -155,6 +156,7 @@ def how_to_run(result: Result) -> str:
     networks = _networks(_lacking(result))
     if not networks:
         return ""
+    # The advice is such as "Leave out --flow, and add --fetch to download ...", followed by the time that RAFT takes.
     instruction = "Add" if can_run() else "Install torch, and add"
     if choice := _choice_of_dis(result):
         _, how_to_undo = choice

@@ -9,12 +9,16 @@ comparison_reporter.py and comparison.html.j2 lay out three tables from them:
 A gate limits the loss in one metric to a margin, and an Outcome is its decision. An ordinary ("not-worse") gate fails
 if the loss is shown to exceed the margin. A non-inferior gate fails unless the loss is shown to be within the margin.
 
-A check is the finding of any rule: of a gate, or of a count of the samples that have an artefact.
+A check is the finding of any rule: of a gate, or of a count of the samples that have an artefact. Its status is passed,
+failed, or undecided if the evidence does not suffice. A baseline is a result that the user has accepted as a reference.
+A check that is `since_first` compares the student with the first baseline ever accepted, and not with the base.
 
-A Change says how one metric differs between the models. It has one or two ChangeRows, each an estimate with its
-interval, and each may become a TableRow. Most metrics have one ChangeRow. Optical flow has MEAN, which compares the
-arithmetic means, and TYPICAL, which averages the prompts' ratios geometrically. Sharpness has its usual row, and the
-row AT_EQUAL_CONTRAST, which discounts a change of contrast.
+A Change says how one metric differs between the models. Each way of measuring that is a ChangeRow: an estimate with its
+interval, which may become a TableRow. Most metrics have one ChangeRow, without a name. Two metrics have two:
+
+- Optical flow has MEAN, which compares the arithmetic means, and TYPICAL, which averages the prompts' ratios
+  geometrically.
+- Sharpness has its nameless row, and AT_EQUAL_CONTRAST, which discounts a change of contrast.
 """
 
 from __future__ import annotations
@@ -60,7 +64,7 @@ class TableRow:
     change        from the base to the student; None if the base has no motion
     allowed       the change at the gate's margin, such as -0.2; None without a gate
     status        such as "passed"; empty without a gate
-    counts        False for an undecided gate that does not hold up the verdict
+    counts        whether the status counts for the verdict; False for an undecided gate on a secondary metric
     is_geometric  whether the means are geometric
     """
 
@@ -127,10 +131,13 @@ def has_row(change: Change) -> bool:
 
 
 def _rows_to_show(change: Change, outcome: Outcome | None) -> list[ChangeRow]:
-    """Return the rows of a metric that the table shows. TYPICAL and AT_EQUAL_CONTRAST come second.
+    """Return those of a metric's rows that the table shows.
 
-    Both rows of flow are always of interest. Sharpness shows both rows only if the contrast matters for its loss. In
-    all other cases the table shows only the leading row, which is the row that the headline would quote.
+    Usually that is one row: the one that the verdict's headline would quote. There are two exceptions:
+
+    - Optical flow shows MEAN and then TYPICAL, because each can reveal a loss that the other hides.
+    - Sharpness shows its nameless row and then AT_EQUAL_CONTRAST if the contrast matters. It matters if the headline
+      would quote that second row, or if less contrast explains the loss of sharpness.
     """
     quoted_row = with_leading_row(change).judged
     is_optical_flow = any(row.name == TYPICAL for row in change.rows)
@@ -183,18 +190,23 @@ def _tone_row(tone: ChangeRow) -> TableRow:
 
 
 def check_rows(comparison: Comparison) -> list[CheckRow]:
-    """Return a row for each check that blocks a pass and is not among the `table_rows`.
+    """Return a row for each failed or undecided check that blocks a pass, unless `table_rows` shows it already.
 
-    A count of artefacts shows its numbers. The other rows point to a sentence above the table. They are for the gate
-    on speed, a gate that cannot be judged, and a loss since the first accepted baseline.
+    So the table has every reason why the student has not passed. The rows are of two kinds:
+
+    - A count of artefacts shows its numbers, such as 0 for the base, 5 for the student, and "+5 of 20 clips".
+    - Any other check says "see above", since a sentence above the table explains it. This is the gate on speed, a gate
+      that cannot be judged, or a loss since the first baseline.
     """
     in_table = {change.metric for change in comparison.changes if has_row(change)}
     rows = []
+    # Each fault gets one row. A check that `is_repeat` is another check's fault under a worse name. And artefacts that
+    # were counted together have a check each, but share one count, so `each_count_once` keeps only the first of them.
     blocking_checks = [check for check in comparison.checks if check.blocks_pass and not check.is_repeat]
     for check in each_count_once(blocking_checks):
         is_in_table_rows = check.name in in_table and not check.since_first
         if isinstance(check.evidence, ArtefactCount):
-            count = check.evidence.as_judged
+            count = check.evidence.as_judged  # the shared count, if there is one
             name = check_title(check)
             values = [str(count.base), str(count.student), f"{count.student - count.base:+} of {count.of} {count.what}"]
         elif is_in_table_rows:
@@ -251,8 +263,9 @@ def legend(comparison: Comparison, has_means: bool = True) -> str:
 def about_intervals(comparison: Comparison) -> str:
     """Return a sentence on the confidence level of the gates' intervals, and on their tails if these are unequal.
 
-    The good tail is the chance that the student is better than the interval says, and the bad tail that it is worse.
-    All gates share the level, so the sentence takes it from the first gate that has an interval.
+    A 94 % interval misses the truth with a chance of 6 %, and its two tails need not share that equally. There may be
+    a chance of 1 % that the student is better than the interval says (the good tail), and 5 % that it is worse (the bad
+    tail). All gates have the same level, so the sentence takes it from the first gate that has an interval.
     """
     prompt_count = max((change.n for change in comparison.changes), default=0)
     if prompt_count < MIN_PROMPTS:
@@ -262,7 +275,8 @@ def about_intervals(comparison: Comparison) -> str:
         if not outcome.level:  # the gate has no interval
             continue
         if interval := outcome.rows[0].interval:
-            # `outcome.level` is the one-sided confidence of the end that can fail the gate.
+            # `interval.level` is the confidence of the whole interval, 0.94 in the example. `outcome.level` is that of
+            # the one end that can fail the gate: the pessimistic end if it is non-inferior, else the optimistic end.
             failing_tail, other_tail = 1 - outcome.level, outcome.level - interval.level
             if outcome.require == NON_INFERIOR:
                 good_tail, bad_tail = other_tail, failing_tail
@@ -271,7 +285,7 @@ def about_intervals(comparison: Comparison) -> str:
             good, bad = f"{100 * good_tail:.2g} %", f"{100 * bad_tail:.2g} %"
             unequal = f", with unequal tails: {good} on the good side, {bad} on the bad" if good != bad else ""
             return f"Brackets hold {100 * interval.level:.3g} % {intervals}{unequal}."
-    return f"Brackets hold {100 * comparison.level:g} % {intervals}."
+    return f"Brackets hold {100 * comparison.level:g} % {intervals}."  # no gate has an interval
 
 
 # The table of gates.
@@ -289,7 +303,10 @@ def gate_rows(comparison: Comparison) -> list[list[str]]:
 
 
 def loss_text(outcome: Outcome, scale: str) -> str:
-    """Describe the end of the loss's interval that can fail the gate, such as "at least 2.54 %" or "none shown"."""
+    """Describe `outcome.bound`, such as "at least 2.54 %" or "none shown".
+
+    The bound is the end of the loss's interval that can fail the gate. It is positive if the student is worse.
+    """
     if outcome.bound is None:
         return "–"
     if outcome.bound <= 0:

@@ -23,19 +23,20 @@ WAN = re.compile(
     re.DOTALL,
 )
 #: A compound counts as one word although it contains punctuation. It is a "time" (a date with a time of day), an "id"
-#: (a UUID), or a "setting" (a decimal fraction, such as the guidance 7.5). NEGATIVE is a placeholder. UNSIGNED drops
-#: it, and SIGNED fills it with a pattern by which a negative number is a setting too.
+#: (a UUID), or a "setting" (a decimal fraction, such as the guidance 7.5). This is the template of the two expressions
+#: below, which replace its word NEGATIVE.
 COMPOUND = (
     r"(?P<time>(?<!\d)20\d\d-?[01]\d-?[0-3]\d[-_ T]?[0-2]\d[-_:.h]?[0-5]\d(?:[-_:.m]?[0-5]\d)?(?!\d))"
     r"|(?P<id>[0-9a-fA-F]{8}-(?:[0-9a-fA-F]{4}-){3}[0-9a-fA-F]{12})"
     r"|(?P<setting>NEGATIVE(?<![^\W_])\d+\.\d+(?![^\W_]))"
 )
+#: They differ in a name such as "pan_-30". UNSIGNED takes the dash for punctuation, and SIGNED finds the setting -30.
 UNSIGNED = re.compile(COMPOUND.replace("NEGATIVE", ""))
 SIGNED = re.compile(COMPOUND.replace("NEGATIVE", r"(?<=[\s_=])-\d+(?:\.\d+)?(?![^\W_])|"))
 #: The seconds since 1970 of the years 2017 to 2033, perhaps with milliseconds or a fraction.
 UNIX_TIME = re.compile(r"(?P<seconds>1[5-9]\d{8})(\d{3}|\.\d+)?")
-#: These limits tell Unix times from seeds that look like them. Read as times, random seeds would span years, which is
-#: too long for one run. Consecutive seeds would lie one second apart, which is too fast for writing samples.
+#: These limits tell Unix times from seeds that look like them. Random seeds, if read as times, would span years, which
+#: is too long for one run. Consecutive seeds would lie one second apart, which is too fast for writing samples.
 MIN_TIMES, MIN_SECONDS_PER_FILE, MAX_SECONDS_PER_RUN = 3, 2, 90 * 24 * 3600
 #: A name that ends in a running number as ComfyUI writes it. That number is not a seed.
 COUNTED = re.compile(r"(?:.*[-_ ])?(?:\d{5,}_|0\d{4,})", re.DOTALL)
@@ -171,8 +172,12 @@ def name_of(file: str, signed: bool = False) -> Name:
 def names_of(files: Sequence[str], signed: bool = False, others: Iterable[str] = ()) -> list[Name]:
     """Split the names of a folder's files into words, and give Unix times among them the kind "time".
 
-    One name cannot show whether a long number is a Unix time, so the names are read together. `others` are the files of
-    the folder to compare with. If that folder has the same long numbers, they are seeds or ids rather than times.
+    In cat_1718000000.png, the number may be the time of writing, or a seed or an id. One name cannot show which, so the
+    names are read together. Such numbers count as times if all of these hold:
+
+    - Most names have one.
+    - They are spread as the times of one run would be.
+    - They do not recur in `others`, the files of the folder to compare with. Two runs share seeds, but not times.
     """
     names = [name_of(file, signed) for file in files]
     times = _possible_unix_times(names)

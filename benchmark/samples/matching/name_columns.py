@@ -128,8 +128,10 @@ class FolderNames:
     def keys(self, ignored: Iterable[NameColumn], depth: int | None = None, keep_added: bool = False) -> list[str]:
         """Return the key of each file: its name without the `ignored` columns, the marked seed and the `added_words`.
 
-        `depth` is the number of enclosing folders whose words count, or None for all of them. It does not limit the
-        numbers in columns: with depth 0, "run1/cats/a.png" loses "cats", but keeps "run1" if that is in a column.
+        `depth` is the number of enclosing folders whose words count, or None for all of them. So "pets/cats/a.png" has
+        the key "petscatsa" by default, "catsa" with depth 1, and "a" with depth 0. A number in a column stays at any
+        depth, unless that column is ignored: with depth 0, "run1/cats/a.png" gives "run1a" if "run1" is in a column.
+
         With `keep_added`, the keys keep the `added_words`.
         """
         ignored_columns = frozenset(ignored)
@@ -173,6 +175,7 @@ def _seed_column(names: Sequence[Name]) -> NameColumn | None:
     "seed42" always marks a seed. Two separate words, as in "seed 3", only do if most names mark a seed. If just a few
     names have such words, they are more likely a part of the prompt. If no name says "seed", the form "s3" is tried.
     """
+    # For each name, {index of a word: the seed that it states}. `max` of such a dict is the index of the last word.
     marked = [name.marked_seeds() for name in names]
     if not _is_majority(marked):
         marked = [name.marked_seeds(apart=False) for name in names]
@@ -222,7 +225,7 @@ def _other_columns(names: Sequence[Name], seeds: NameColumn | None) -> list[Name
         if any(indices):
             columns.append(NameColumn(kind, kind, indices, _values(names, indices)))
     for part in "name", "folder":
-        free = []
+        free = []  # for each name, the indices of the words that are still free to join a column
         for row, name in enumerate(names):
             seed_indices = seeds.indices[row] if seeds else ()
             free.append(_free_words(name, seed_indices, part))
@@ -256,13 +259,14 @@ def _columns_by_position(names: Sequence[Name], free: Sequence[Sequence[int]], p
     For example, in red_fox_0, two_dogs_0 and a_big_cat_0, position -1 has a number in all three names, and position 2
     in only two of them. So the column is at position -1.
     """
+    # By position, an entry for each name: `(index,)` of its number there, or `()` if it has none.
     numbers = _numbers_by_position(names, free)
     names_without_number = {position: numbers[position].count(()) for position in numbers}
     fullest_first = sorted(numbers, key=lambda position: names_without_number[position])
     columns: list[NameColumn] = []
     taken: list[set[int]] = [set() for _ in names]  # for each name, the words that are in a column already
     for position in fullest_first:
-        indices = []
+        indices = []  # the entries of this position, without the words that an earlier column has taken
         for index, used in zip(numbers[position], taken, strict=True):
             indices.append(index if used.isdisjoint(index) else ())
         if not _is_majority(indices):
@@ -310,7 +314,10 @@ def _only_shared_words_follow(names: Sequence[Name], indices: Sequence[tuple[int
 
 
 def _kind(names: Sequence[Name], indices: Sequence[tuple[int, ...]], is_last: bool) -> Kind:
-    """Return the kind that most numbers of a column have. A single sign or fraction makes the column a "setting"."""
+    """Return the kind that most numbers of a column have.
+
+    One number with a sign or a fraction is enough to make the column a "setting", as in the guidances 5, 6 and 7.5.
+    """
     kinds = Counter(_kind_of_word(name, index[0], is_last) for name, index in zip(names, indices, strict=True) if index)
     return "setting" if "setting" in kinds else kinds.most_common(1)[0][0]
 

@@ -30,11 +30,13 @@ TELLS_PROMPT = "tells the prompt"
 class Label:
     """What a file's name says about its prompt and seed.
 
-    prompt      the name without its seed and ignored numbers. Files with the same text are samples of one prompt, and
-                the text becomes the prompt's id. It is empty if nothing was left out, or if nothing remains
+    prompt      the name as it is written, without its seed and ignored numbers: "A_Fox" for A_Fox-0.png. Files with the
+                same text are samples of one prompt, and the text becomes the prompt's id. It is empty if nothing was
+                left out, or if nothing remains
     seed        None if the name states no seed
-    keys        three keys: of the file's path with all its folders, with only the nearest folder, and with none
-    short_keys  the same keys without the words that only one folder adds to its names, such as "student"
+    keys        the same text without case and punctuation, for matching. There is a key for each of DEPTHS: with all
+                folders, the nearest one, and none. pets/wild/A_Fox-0.png has "petswildafox", "wildafox" and "afox"
+    short_keys  the same keys without the words that only one side adds to all its names, such as "student"
     """
 
     prompt: str
@@ -44,7 +46,12 @@ class Label:
 
 
 def labels_of(side: FolderState, has_sample_groups: bool) -> list[Label]:
-    """Return a label for each file of a folder, in the order of the files."""
+    """Return a label for each file of a folder, in the order of the files.
+
+    Files with one key usually get the same `prompt`, spelled as in the first of them: A_Fox-0.png and a_fox-1.png both
+    get "A_Fox". But A_Fox-0.png and a_fox-0.png have the same seed, so they must show two prompts. Their key is
+    ambiguous, and each keeps its own spelling.
+    """
     folder = side.folder
     seeds = _seed_column(side, has_sample_groups)
     keys_by_depth = [folder.keys(side.ignored, depth, keep_added=True) for depth in DEPTHS]
@@ -95,9 +102,9 @@ def _seed_column(side: FolderState, has_sample_groups: bool) -> NameColumn | Non
 def _possible_seed_columns(side: FolderState) -> list[NameColumn]:
     """Return the ignored columns that may be seeds, the most likely first.
 
-    Only "plain" numbers may be seeds, unlike a time, or a number with letters such as rank0. Later columns are more
-    likely. A column that just numbers the files 0, 1, 2 and so on tells samples apart too. It comes last, and is only
-    listed if it is the names' last number.
+    Only "plain" numbers may be seeds, unlike a time, or a number with letters such as rank0. The further right a column
+    is, the more likely it is. Least likely is a counter that runs through the whole folder, as in cat_0, cat_1, dog_2,
+    dog_3. Such a counter is listed only if it is the names' last number.
     """
     plain = [column for column in reversed(side.folder.columns) if column in side.ignored and column.kind == "plain"]
     likely = [column for column in plain if not column.counts_files]

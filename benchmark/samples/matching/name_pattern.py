@@ -101,8 +101,9 @@ class NamePattern:
     def _texts_of_parts(self, name: str) -> list[str] | None:
         """Return the text that each part of the pattern matches in a name, or None if the name does not fit.
 
-        ComfyUI's names need care. With "{prompt}_*", `_split` reads cat_00001_ as the prompt "cat_00001" and an empty
-        star. But users mean the star to be the counter, so such a name is split again, and the prompt is "cat".
+        `_split` does the matching, and this method corrects one case. ComfyUI writes names such as cat_00001_. With the
+        pattern "{prompt}_*", the prompt takes as much as it can, which is "cat_00001", and leaves the star empty. But
+        users mean the star to be the counter. So the counter goes to the star, and the rest is matched again: "cat".
         """
         texts = _split(self.parts, name)
         counter = CLOSED_COUNTER.search(name)
@@ -201,6 +202,7 @@ def samples_by_pattern(matches: dict[str, PatternMatch]) -> list[Sample]:
         id_parts = [match.folders if folders_differ else "", *match.categories, match.prompt]
         id = "/".join(part for part in id_parts if part)
         if match.seed is None:
+            # A Sample has an id, the prompt's text (unknown here), a seed, a file, and `why` it was matched so.
             samples.append(Sample(id, "", files_so_far[id], file, why=PATTERN + NO_SEED))
         else:
             samples.append(Sample(id, "", match.seed, file, why=PATTERN))
@@ -211,9 +213,9 @@ def samples_by_pattern(matches: dict[str, PatternMatch]) -> list[Sample]:
 def ambiguity_warning(pattern: NamePattern, matches: dict[str, PatternMatch]) -> str:
     """Return a warning if the user probably meant a pattern with more stars, and otherwise an empty string.
 
-    A user may write one * for several parts of a name, such as a date and a time. {prompt} then absorbs some of these
-    parts, and the samples of one prompt count as different prompts. So this function tries patterns with more stars,
-    and suggests the pattern that gives the fewest prompts, but at least two.
+    A user may write one * for several parts of a name, such as a date and a time. Then "*_{prompt}" reads 0612_1530_cat
+    as the prompt "1530_cat", and the samples of one prompt count as different prompts. "*_*_{prompt}" would be right.
+    So this function tries patterns with more stars, and suggests the one with the fewest prompts, but at least two.
     """
     prompts = {match.prompt for match in matches.values()}
     fewest_prompts = len(prompts)

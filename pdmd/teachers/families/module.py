@@ -55,8 +55,8 @@ from pdmd.teachers.sources.run_layout import run_of_checkpoint
 TRIED_LEVELS = (0.02, 1.0, 0.5)
 #: A fingerprint has the velocities at these noise levels, and the conditions of up to this many prompts.
 FINGERPRINT_LEVELS, FINGERPRINT_PROMPTS = (0.7, 0.2), 32
-#: A model's domain says what its samples show. A user's module has this domain. A module that is built into pdmd has
-#: another domain, and needs no code of the user.
+#: A model's domain says what its samples show. Every user's module has the domain "open", which means anything. Only
+#: the toy modules that are built into pdmd have other domains.
 OPEN = "open"
 #: The file in a student's folder that describes each sampling step, so that code without pdmd can run the student.
 STEPS_FILE = "steps.json"
@@ -84,8 +84,11 @@ class ModuleTeacher(Teacher):
     The copies are in evaluation mode, because in training mode a conditional network often drops its condition at
     random. Creating the teacher raises UserError if the module or one of its functions does not do what FlowModel says.
 
-    `net` is the user's own module, which is only copied. `experts` holds one frozen copy, which acts as the teacher.
-    `caller` calls a copy in the module's own convention for time and prediction, and converts the result to a velocity.
+    model    the user's FlowModel
+    net      the nn.Module in that FlowModel, which is only copied
+    experts  a list of one frozen copy, which acts as the teacher. Other teachers may have several networks
+    caller   calls a copy in the module's own convention for time and prediction, and converts the result to a velocity.
+             Its `schedule` maps noise levels to DDPM's timesteps, and is None unless the module was trained on those
     """
 
     kind = MODULE
@@ -141,7 +144,10 @@ class ModuleTeacher(Teacher):
         return x0_from_velocity(x, v, t)
 
     def differences(self) -> list[str]:
-        """Return warnings about a module that may give a poor student. A built-in module is known to be right."""
+        """Return warnings about a module that may give a poor student. A built-in module is known to be right.
+
+        The name comes from `Teacher`, where the warnings say how a teacher differs from its diffusers pipeline.
+        """
         is_built_in = self.domain != OPEN
         if is_built_in:
             return []
@@ -172,7 +178,7 @@ class ModuleTeacher(Teacher):
             parts["condition"] = projections(tree_leaves(_unwrapped(self.encode(prompts))))
         if self.negative is not None:
             parts[f"condition for {self.negative_prompt!r}"] = projections(tree_leaves(_unwrapped(self.negative)))
-        # The checksum covers all prompts that were used, and `projected_velocity` also uses the last prompt.
+        # The fingerprint records a checksum of the prompts behind it. `projected_velocity` has used the last one too.
         return Fingerprint(self.caller.dtype, json_sha256([*prompts, all_prompts[-1]]), parts)
 
     @cached_property
@@ -183,7 +189,8 @@ class ModuleTeacher(Teacher):
     def first_sample(self) -> str:  # type: ignore[override]
         """A checksum of what the user's code computes. Unlike the hash of the weights, it changes with that code.
 
-        The name comes from `Teacher`. Here the checksum covers the fingerprint and the pixels of the trial samples.
+        `Teacher` calls it `first_sample` because it is usually the checksum of one sample. Here it covers the
+        fingerprint, and the pixels that `__init__` has decoded when it tried the module out.
         """
         return json_sha256([self.pixels_sha256, coarse_sha256(self.fingerprint.parts.values())])
 
@@ -206,7 +213,8 @@ class ModuleTeacher(Teacher):
     def check_student(self, grid: Sequence[float], lora: bool) -> None:
         """Raise UserError if `lora` is set, or if no student can be trained with the noise levels in `grid`.
 
-        One backward pass also checks that a copy of the module can learn.
+        One backward pass also checks that a copy of the module can learn. This prepares the teacher for training, too:
+        it stores the `gradient_warnings` of that pass, and takes the `fingerprint`.
         """
         if lora:
             raise UserError(f"{self.name} is a module and takes no LoRA: leave student and fake at full")

@@ -13,10 +13,13 @@ A name may stand for:
 - an "alias": a folder with only a pdmd.json, which names another model as `base` and changes that model's settings;
 - the user's Python code, as FILE.py:FUNCTION. Only `find_module` and `find_sampled` accept such a name.
 
-A pdmd.json is an optional file of settings, such as the size of the samples. A student.json describes a student, and
-records its teacher. A "pin" is owner/name@commit. Runs and students record the pin of their teacher, to find the same
-weights again. A "published" model is a well-known model, such as Wan2.1, whose architecture and default settings pdmd
-keeps in the table PUBLISHED. A "module" is a torch network wrapped in a FlowModel, in place of a diffusers pipeline.
+Other terms:
+
+pdmd.json     an optional file of settings, such as the size of the samples
+student.json  describes a student, and records its teacher
+pin           owner/name@commit. Runs and students record the pin of their teacher, to find the same weights again
+published     a well-known model, such as Wan2.1, whose architecture and default settings are in the table PUBLISHED
+module        a torch network wrapped in a FlowModel, in place of a diffusers pipeline
 """
 
 from __future__ import annotations
@@ -121,21 +124,30 @@ class ModelSource:
     kind           MIXTURE (the built-in Gaussian mixture), UNCONDITIONAL (a U-Net without prompts), PIPELINE, MODULE,
                    or FUNCTION (the user's function that makes samples)
     files          the model's folder, and the files that are loaded from it
-    student        the content of its student.json; None for a teacher
-    settings       the keys of its pdmd.json that both training and sampling follow
     snapshot       its commit on the hub; None for a local model
-    alias_of       for an alias: the model that its pdmd.json names as `base`. An alias always counts as a teacher
-    overrides      keys that replace those in `settings`, such as the keys of an alias's pdmd.json
-    planned        for a dry run of a published model, which has no files: the model's architecture
-    needed_by      for a base: the `spec` of each LoRA student through which it was reached. It stops an endless chain
-                   of bases, in which a damaged student names itself
-    layers         the settings that only sampling follows, as one Layer for each place that states some: first the
-                   pdmd.json files, then the user's options. A later Layer takes precedence
-    teacher_of     for a student's teacher: that student. The teacher must agree with what the student has recorded
-    checkpoint     for the student in a training checkpoint: that checkpoint. The `files` are then temporary
-    module         for the kind MODULE: the FlowModel. A student has its teacher's FlowModel here
+
+    Settings are of two sorts. Some, such as the size, hold for both training and sampling:
+
+    settings       those in the pdmd.json of the model's own folder
+    overrides      those that replace them, such as the keys of an alias's pdmd.json. `pipeline` merges the two
+
+    The others, such as LoRAs, hold only for sampling:
+
+    layers         one Layer for each place that states some: first the pdmd.json files, then the user's options.
+                   `options` merges them, and a later Layer takes precedence
+
+    The remaining fields are set only for some models:
+
+    student        for a student: the content of its student.json
     moved_teacher  for a student: the teacher that the user has named with --teacher. It replaces the recorded teacher
                    if it has the recorded checksum
+    checkpoint     for the student in a training checkpoint: that checkpoint. The `files` are then temporary
+    teacher_of     for a student's teacher: that student. The teacher must agree with what the student has recorded
+    needed_by      for a LoRA student's base: the `spec` of each student through which it was reached. This stops an
+                   endless chain of bases, in which a damaged student names itself
+    alias_of       for an alias: the model that its pdmd.json names as `base`. An alias always counts as a teacher
+    planned        for a dry run of a published model, which has no files: the model's architecture
+    module         for the kind MODULE: the FlowModel. A student has its teacher's FlowModel here
     """
 
     name: str
@@ -189,8 +201,9 @@ class ModelSource:
     def _place_of_base(self, recorded: str) -> str:
         """Return the name of a LoRA student's base, which is usually the name `recorded` in its student.json.
 
-        If the base has moved, `pdmd train --resume --teacher` may have told the student's run the new place. That place
-        is returned if it has the right weights and the recorded place does not.
+        A student.json can be out of date. Say that the base has moved from /old to /new, and the user has resumed the
+        run with `--teacher /new`. The run, which is the folder above the student, then records /new, while the student
+        may still record /old. So both places are tried, the student's first, and the one with the right weights wins.
         """
         assert self.student
         place_in_run = teacher_in_run(self.folder.parent)
@@ -530,8 +543,11 @@ def find_planned(name: str, pin: str = "") -> ModelSource:
 
 
 def _alias(base: ModelSource, name: str, keys: Mapping[str, Any]) -> ModelSource:
-    """Return the alias `name`, which is the model `base` with these keys of a pdmd.json."""
-    overrides, sampling = split_keys(keys)
+    """Return the alias `name`, which is the model `base` with these keys of a pdmd.json.
+
+    The hub id of a public LoRA is an alias too (see `_read_alias`). Messages then call its settings official.
+    """
+    overrides, sampling = split_keys(keys)  # the keys for both training and sampling, and those for sampling only
     alias = replace(base, name=name, student=None, alias_of=base, overrides=overrides)
     is_public_lora = not Path(name).exists()  # every other alias is a folder
     origin = Origin.OFFICIAL if is_public_lora else Origin.YOUR_FILE
@@ -640,8 +656,10 @@ def _kind_of(files: PipelineFolder, student: StudentFile | None) -> str:
 def _read_alias(name: str) -> tuple[str, dict[str, Any]] | None:
     """Return the name of an alias's base, and the other keys of its pdmd.json. Returns None if `name` is no alias.
 
-    The base is a hub id, a built-in teacher, or a path relative to the alias's folder. The hub id of a known public
-    LoRA counts as an alias too: it stands for that LoRA's base, with the LoRA's files as the key `lora`.
+    The base is a hub id, a built-in teacher, or a path relative to the alias's folder.
+
+    One kind of alias has no folder: the hub id of a public LoRA that pdmd knows. A LoRA cannot run alone, so its id is
+    read as if it were a pdmd.json with {"base": the LoRA's base, "lora": the LoRA's files}.
 
     Raises UserError if the base is missing.
     """
@@ -662,6 +680,6 @@ def _read_alias(name: str) -> tuple[str, dict[str, Any]] | None:
         return str(folder / with_home(base)), overrides
     if base not in SHIPPED and not HUB_ID.fullmatch(base):
         raise UserError(f"{folder / SETTINGS_FILE}: its base {base} is neither a hub id nor a path from {folder}")
-    if public := lora_by_hub_id(base):
+    if public := lora_by_hub_id(base):  # the base is a public LoRA, so take that LoRA's base, and apply the LoRA first
         return public.base, overrides | {"lora": [*public.loras, *overrides.get("lora", ())]}
     return base, overrides
